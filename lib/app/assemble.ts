@@ -15,7 +15,7 @@ import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { IdleWitness } from "../adapters/metrics/idle_witness.ts";
 import { StaleCount } from "../adapters/metrics/stale_count.ts";
 import { SumsFile } from "../adapters/metrics/sums_file.ts";
-import { AdminHolder } from "../adapters/processes/admin_holder.ts";
+import { AdminHolder } from "../adapters/sockets/admin_holder.ts";
 import { LaunchRecords, placeOf } from "../adapters/processes/launch_records.ts";
 import { Launcher } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";

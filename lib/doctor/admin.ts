@@ -2,7 +2,7 @@
 // epoch has rejected. Must not: ask it.
 
 import { dirname } from "node:path";
-import { AdminHolder, isPrivate } from "../adapters/processes/admin_holder.ts";
+import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
 import { addressText } from "../base/address.ts";
 import type { CheckedService, Serving } from "./checked_service.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";

@@ -41,7 +41,7 @@ Deno.test("descriptors that can't be read prove nothing, and deny nothing: the s
   try {
     const isUp = () => fetch(`http://127.0.0.1:${port}/ready`).then((answer) => answer.text()).then(() => true);
     await until("its admin answers", isUp);
-    const lib = new URL("../../lib/adapters/processes/", import.meta.url).href;
+    const lib = new URL("../../lib/adapters/sockets/", import.meta.url).href;
     const program = dir.write(
       "look.ts",
       `import { AdminHolder } from "${lib}admin_holder.ts";

@@ -8,7 +8,7 @@ import { hostPort } from "../../base/address.ts";
 import { addsRights } from "../system/file_rights.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
-import { type BoundSocket, BoundSockets } from "../processes/bound_sockets.ts";
+import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";
 import { holders, type HotRestartSocket } from "./hot_restart_sockets.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 

@@ -5,7 +5,7 @@ import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityAnswer, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
 import { addressText } from "../../base/address.ts";
-import { AdminHolder } from "../processes/admin_holder.ts";
+import { AdminHolder } from "../sockets/admin_holder.ts";
 import { stalledOutput } from "../processes/stalled_output.ts";
 import { ask, type Reply } from "../http/http_question.ts";
 import { LISTENERS_TARGET, SOURCES_TARGET, withTimeouts } from "../xds/fetch_timeouts.ts";

@@ -6,7 +6,7 @@ import type { ConnectionCount } from "../../observe/observed.ts";
 import type { AskedEnvoy } from "../../runtime/service/ports.ts";
 import type { IdleWitness } from "../metrics/idle_witness.ts";
 import type { StaleCount } from "../metrics/stale_count.ts";
-import { countAccepted, readListening } from "../processes/listening_sockets.ts";
+import { countAccepted, readListening } from "../sockets/listening_sockets.ts";
 import { type EnvoyAdmin, gaugesTarget, parseStats, sumConnections } from "./admin.ts";
 
 /**

@@ -7,7 +7,7 @@ import type { RepairOutcome, Vitals } from "../../core/model/event.ts";
 import type { Segment } from "../../runtime/service/ports.ts";
 import { holders, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { type Descriptor, descriptorTo, isUnchanged } from "../processes/descriptor_link.ts";
-import { findListening } from "../processes/listening_sockets.ts";
+import { findListening } from "../sockets/listening_sockets.ts";
 import { deadState, readProcStatSync } from "../processes/proc_stat.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";

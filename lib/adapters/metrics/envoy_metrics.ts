@@ -11,7 +11,7 @@ import { ContinuedScrape, firstScrape, lastScrape } from "../../observe/metrics/
 import type { Exposition } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape } from "../../observe/observed.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
-import type { AdminHolder } from "../processes/admin_holder.ts";
+import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { KeptConnection } from "../http/kept_connection.ts";
 import { openAdmin, readText } from "./own_admin.ts";

@@ -5,7 +5,7 @@ import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
 import { CONNECTIONS_TARGET, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { KeptConnection } from "../http/kept_connection.ts";
-import type { AdminHolder } from "../processes/admin_holder.ts";
+import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { openAdmin, readText } from "./own_admin.ts";
 
 const SILENCE_MS = 1_000;

@@ -3,7 +3,7 @@
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { KeptConnection } from "../http/kept_connection.ts";
-import type { AdminHolder } from "../processes/admin_holder.ts";
+import type { AdminHolder } from "../sockets/admin_holder.ts";
 
 /** Rejects where another process listens there. `pid`: see `AdminHolder`. */
 export async function openAdmin(

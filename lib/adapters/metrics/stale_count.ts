@@ -6,7 +6,7 @@
 import type { Epoch } from "../../core/model/epoch.ts";
 import { gaugesTarget, parseStats } from "../envoy/admin.ts";
 import type { KeptConnection } from "../http/kept_connection.ts";
-import type { AdminHolder } from "../processes/admin_holder.ts";
+import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { openAdmin, readText } from "./own_admin.ts";
 
 /** Long, because there is one try: a draining Envoy closes the connection after its first answer. */

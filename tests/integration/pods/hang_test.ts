@@ -2,7 +2,7 @@
 // (tests/integration/faults/scenarios/hang.ts has that).
 
 import assert from "node:assert/strict";
-import { readListening } from "../../../lib/adapters/processes/listening_sockets.ts";
+import { readListening } from "../../../lib/adapters/sockets/listening_sockets.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { deadlock } from "../../support/system/deadlock.ts";
 import { until } from "../../support/until.ts";

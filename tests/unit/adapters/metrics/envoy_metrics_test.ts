@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { EnvoyMetrics } from "../../../../lib/adapters/metrics/envoy_metrics.ts";
 import { SumsFile } from "../../../../lib/adapters/metrics/sums_file.ts";
-import { AdminHolder } from "../../../../lib/adapters/processes/admin_holder.ts";
+import { AdminHolder } from "../../../../lib/adapters/sockets/admin_holder.ts";
 import type { Epoch } from "../../../../lib/core/model/epoch.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { pause } from "../../../support/until.ts";

@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { countAccepted } from "../../../../lib/adapters/processes/listening_sockets.ts";
+import { countAccepted } from "../../../../lib/adapters/sockets/listening_sockets.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;

@@ -15,7 +15,7 @@ import {
   readTable,
   type UnixRow,
 } from "./socket_tables.ts";
-import { descriptorLink } from "./descriptor_link.ts";
+import { descriptorLink } from "../processes/descriptor_link.ts";
 
 /**
  * `own`: the socket is that Envoy's, by a descriptor of its process, or by its user where the descriptors can't be read (another PID

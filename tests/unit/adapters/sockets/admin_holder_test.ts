@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { AdminHolder } from "../../../../lib/adapters/processes/admin_holder.ts";
-import { reached } from "../../../../lib/adapters/processes/socket_tables.ts";
+import { AdminHolder } from "../../../../lib/adapters/sockets/admin_holder.ts";
+import { reached } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 

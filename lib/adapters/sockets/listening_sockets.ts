@@ -10,7 +10,7 @@ import {
   unconnectedRows,
   type UnixRow,
 } from "./socket_tables.ts";
-import { type Descriptor, descriptorLink } from "./descriptor_link.ts";
+import { type Descriptor, descriptorLink } from "../processes/descriptor_link.ts";
 
 export interface Listening {
   /** At its admin's address. */

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { readListening } from "../../../../lib/adapters/processes/listening_sockets.ts";
-import { listeningRows, readListeningTable } from "../../../../lib/adapters/processes/socket_tables.ts";
+import { readListening } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import { listeningRows, readListeningTable } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
