@@ -6,15 +6,8 @@ import { addressText } from "../../base/address.ts";
 import { distrust, thisTrust } from "../files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import {
-  type InetRow,
-  listeningRows,
-  listeningUnixRows,
-  reached,
-  readListeningTable,
-  readTable,
-  type UnixRow,
-} from "./socket_tables.ts";
+import { type InetRow, listeningUnixRows, reached, readTable, type UnixRow } from "./socket_tables.ts";
+import { tcpListeners } from "./tcp_listeners.ts";
 import { descriptorLink } from "../processes/descriptor_link.ts";
 
 /**
@@ -69,7 +62,7 @@ export class AdminHolder {
     }
   }
 
-  /** An Envoy opens no socket for the first two thirds of its start (1.40.0). It is asked every 10 ms, and a table costs 2 ms. */
+  /** An Envoy opens no socket for the first two thirds of its start (1.40.0). It is asked every 10 ms, and a table in /proc costs 2 ms. */
   #isLoading(pid: number): boolean {
     if (mayHaveAdmin(`${this.#procDir}/${pid}/fd`)) return false;
     const nowMs = performance.now();
@@ -145,18 +138,14 @@ export class AdminHolder {
     };
   }
 
-  async #tcp(host: string, port: number): Promise<InetRow[]> {
-    const read = async (name: string) => await readListeningTable(`${this.#procDir}/net/${name}`, port);
-    const rowsOf = (
-      tables: readonly string[],
-    ) => [...reached(host, tables.flatMap(listeningRows).filter((row) => row.port === port))];
-    const tcp = await read("tcp");
-    // Where no socket listens by IPv6 the kernel goes through all buckets of its connections for that: 2 ms, on a machine of 24 GB.
-    const found = /^[\d.]+$/.test(host) ? rowsOf([tcp]) : [];
+  async #tcp(host: string, port: number): Promise<readonly InetRow[]> {
+    const netDir = `${this.#procDir}/net`;
+    const tcp = await tcpListeners(netDir, "tcp", port);
+    const found = /^[\d.]+$/.test(host) ? reached(host, tcp ?? []) : [];
     if (found.length > 0) return found;
-    const tcp6 = await read("tcp6");
-    if (tcp === "" && tcp6 === "") throw new Error(`${this.#procDir}/net/tcp is not there`);
-    return rowsOf([tcp, tcp6]);
+    const tcp6 = await tcpListeners(netDir, "tcp6", port);
+    if (tcp === undefined && tcp6 === undefined) throw new Error(`${netDir}/tcp is not there`);
+    return reached(host, [...tcp ?? [], ...tcp6 ?? []]);
   }
 
   async #unix(path: string): Promise<UnixRow[]> {

@@ -1,15 +1,8 @@
 // Owns: which sockets of this network namespace are bound where another one wants to be. Must not: connect to any, or judge.
 
 import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
-import {
-  type InetRow,
-  listeningRows,
-  listeningUnixRows,
-  readListeningTable,
-  readTable,
-  unconnectedRows,
-  type UnixRow,
-} from "./socket_tables.ts";
+import { type InetRow, listeningUnixRows, readTable, unconnectedRows, type UnixRow } from "./socket_tables.ts";
+import { tcpListeners } from "./tcp_listeners.ts";
 
 export type Place =
   | { readonly kind: "inet"; readonly protocol: "tcp" | "udp"; readonly host: string; readonly port: number }
@@ -53,10 +46,11 @@ export class BoundSockets {
   #rows(table: "tcp" | "tcp6" | "udp" | "udp6"): Promise<ReadonlyMap<number, readonly InetRow[]>> {
     const known = this.#inet.get(table);
     if (known !== undefined) return known;
-    const path = `${this.procDir}/net/${table}`;
-    const rows =
-      (table.startsWith("tcp") ? readListeningTable(path).then(listeningRows) : readTable(path).then(unconnectedRows))
-        .then((all) => Map.groupBy(all, ({ port }) => port), () => new Map());
+    const netDir = `${this.procDir}/net`;
+    const read = table === "tcp" || table === "tcp6"
+      ? tcpListeners(netDir, table)
+      : readTable(`${netDir}/${table}`).then(unconnectedRows);
+    const rows = read.then((all = []) => Map.groupBy(all, ({ port }) => port), () => new Map());
     this.#inet.set(table, rows);
     return rows;
   }

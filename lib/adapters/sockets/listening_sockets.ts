@@ -1,15 +1,8 @@
 // Owns: which sockets a process holds that listen, and how many that were accepted. Must not: connect to any, or judge.
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import {
-  type InetRow,
-  listeningRows,
-  listeningUnixRows,
-  readListeningTable,
-  readTable,
-  unconnectedRows,
-  type UnixRow,
-} from "./socket_tables.ts";
+import { type InetRow, listeningUnixRows, readTable, unconnectedRows, type UnixRow } from "./socket_tables.ts";
+import { OWN_NET_DIR, tcpListeners } from "./tcp_listeners.ts";
 import { type Descriptor, descriptorLink } from "../processes/descriptor_link.ts";
 
 export interface Listening {
@@ -58,7 +51,8 @@ export async function findListening(
       // What is missing may be younger than the tables.
       if (seen.admin && seen.traffic) return seen;
     }
-    const tables = readTables(`${procDir}/${pid}/net`);
+    const isOwn = namespace !== "" && namespace === descriptorLink("/proc/self/ns/net");
+    const tables = readTables(isOwn ? OWN_NET_DIR : `${procDir}/${pid}/net`);
     if (namespace !== "") lately.set(namespace, { atMs: performance.now(), tables });
     return held(`${procDir}/${pid}/fd`, kindsOf(await tables, admin));
   } catch {
@@ -66,18 +60,12 @@ export async function findListening(
   }
 }
 
+/** One after the other: Deno starts a thread for each read that runs beside another, and each thread keeps memory. */
 async function readTables(net: string): Promise<Tables> {
-  const [tcp, tcp6, udp, udp6, unix] = await Promise.all([
-    readListeningTable(`${net}/tcp`),
-    readListeningTable(`${net}/tcp6`),
-    readTable(`${net}/udp`),
-    readTable(`${net}/udp6`),
-    readTable(`${net}/unix`),
-  ]);
   return {
-    tcp: [...listeningRows(tcp), ...listeningRows(tcp6)],
-    udp: [...unconnectedRows(udp), ...unconnectedRows(udp6)],
-    unix: listeningUnixRows(unix),
+    tcp: [...await tcpListeners(net, "tcp") ?? [], ...await tcpListeners(net, "tcp6") ?? []],
+    udp: [await readTable(`${net}/udp`), await readTable(`${net}/udp6`)].flatMap(unconnectedRows),
+    unix: listeningUnixRows(await readTable(`${net}/unix`)),
   };
 }
 
