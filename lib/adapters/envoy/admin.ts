@@ -40,7 +40,7 @@ export class EnvoyAdmin implements Admin {
   }
 
   async identity(admin: AdminAddress, pid?: number): Promise<IdentityAnswer> {
-    const reply = await this.ask(admin, pid, "GET", "/server_info");
+    const reply = await this.ask(admin, pid, "GET", "/server_info", NODE);
     if (reply.kind === "none") {
       const stalled = this.#stalledOf(pid);
       return { kind: "silent", why: reply.why, detail: reply.detail, ...(stalled === undefined ? {} : { stalled }) };
@@ -164,6 +164,7 @@ export class EnvoyAdmin implements Admin {
     pid: number | undefined,
     method: "GET" | "POST",
     target: string,
+    upTo?: string,
   ): Promise<Reply> {
     const foreign = async (): Promise<Reply | undefined> => {
       const holder = await this.#holder.look(admin, pid);
@@ -172,7 +173,7 @@ export class EnvoyAdmin implements Admin {
     };
     const before = await foreign();
     if (before !== undefined) return before;
-    const reply = await ask(admin, { method, target, timeoutMs: this.#timeoutMs, maxBytes: this.#maxBytes });
+    const reply = await ask(admin, { method, target, upTo, timeoutMs: this.#timeoutMs, maxBytes: this.#maxBytes });
     return reply.kind === "none" ? reply : await foreign() ?? reply;
   }
 }
@@ -219,12 +220,13 @@ function isConnecting(stats: ReadonlyMap<string, number>): boolean {
 }
 
 const STALL_LOOK_MS = 1_000;
+/** In /server_info, `node` with its list of extensions is 99 % of the text and comes last (1.38 to 1.40). */
+const NODE = ',\n "node": {';
 const STATES = ["LIVE", "DRAINING", "PRE_INITIALIZING", "INITIALIZING"] as const;
 
 /** Identity from /server_info; undefined when it is something else. */
 export function parseServerInfo(body: string): Identity | undefined {
-  // `node` with its list of extensions is 99 % of the text and comes last (1.38 to 1.40).
-  const node = body.indexOf(',\n "node": {');
+  const node = body.indexOf(NODE);
   const info = (node < 0 ? undefined : parseObject(`${body.slice(0, node)}}`)) ?? parseObject(body);
   const options = asObject(info?.command_line_options);
   const state = STATES.find((known) => known === info?.state);

@@ -5,6 +5,7 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { SilenceWhy } from "../../core/model/event.ts";
 import { reason } from "../../base/errors.ts";
 import { addressText } from "../../base/address.ts";
+import { returnBuffer, takeBuffer } from "./read_buffers.ts";
 
 export type Reply =
   | { readonly kind: "reply"; readonly status: number; readonly body: string }
@@ -18,16 +19,15 @@ export interface Question {
   /** For everything together: connect, send, receive. */
   readonly timeoutMs: number;
   readonly maxBytes: number;
+  /** The body of the reply may end anywhere behind this text. A long string each second is work for the garbage collector. */
+  readonly upTo?: string | undefined;
 }
 
 /** A timer that is later than this says that this process had no time to hear an answer. */
 const LATE_MS = 500;
 
-/** Holds /server_info, which the watchdog asks for each second: 125 kB (1.40.0). */
-const BUFFER_BYTES = 196_608;
-
-/** The buffer of an exchange that has ended, for the next one. V8 frees buffers late, so a new one each second adds up to megabytes. */
-let spare: Uint8Array | undefined;
+/** Where `upTo` is looked for. */
+const BEGINNING_BYTES = 4_096;
 
 const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
 
@@ -66,11 +66,12 @@ class Exchange {
     // The time was over while connecting: a connect can't be taken back, its connection can.
     if (this.#closed) connection.close();
     await writeRequest(connection, this.address, this.question, "close");
-    const buffer = spare ?? new Uint8Array(BUFFER_BYTES);
-    spare = undefined;
-    const reply = parseReply(await this.#readAll(connection, buffer));
-    spare = buffer;
-    return reply;
+    const buffer = takeBuffer();
+    try {
+      return parseReply(await this.#readAll(connection, buffer), this.question.upTo);
+    } finally {
+      returnBuffer(buffer);
+    }
   }
 
   close(): void {
@@ -156,7 +157,7 @@ export function parseReplyHead(bytes: Uint8Array): ReplyHead | undefined {
 }
 
 /** A whole HTTP/1.1 answer, plain, chunked, or ended by the end of the connection. Overwrites `bytes`. */
-export function parseReply(bytes: Uint8Array): Reply {
+export function parseReply(bytes: Uint8Array, upTo?: string): Reply {
   const head = parseReplyHead(bytes);
   if (head === undefined) {
     const begin = decoder.decode(bytes.subarray(0, 200)).slice(0, 60);
@@ -170,6 +171,10 @@ export function parseReply(bytes: Uint8Array): Reply {
     if (length !== undefined && body.length < Number(length)) {
       throw new Garbage(`${body.length} of ${length} bytes of an answer`);
     }
+  }
+  if (upTo !== undefined) {
+    const beginning = decoder.decode(body.subarray(0, BEGINNING_BYTES));
+    if (beginning.includes(upTo)) return { kind: "reply", status, body: beginning };
   }
   return { kind: "reply", status, body: decoder.decode(body) };
 }

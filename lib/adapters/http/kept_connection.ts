@@ -3,9 +3,10 @@
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { readBodyPieces } from "./http_body.ts";
 import { connect, isChunked, parseReplyHead, writeRequest } from "./http_question.ts";
+import { returnBuffer, takeBuffer } from "./read_buffers.ts";
 
 /** The head of an answer is shorter. */
-const BUFFER_BYTES = 65_536;
+const PIECE_BYTES = 65_536;
 
 export class KeptConnection {
   #isOpen = true;
@@ -34,9 +35,10 @@ export class KeptConnection {
 
   async *#answer(asked: Promise<void>, target: string, silenceMs: number): AsyncGenerator<Uint8Array, void, void> {
     let isKept = false;
+    const buffer = takeBuffer();
     try {
       await asked;
-      const bytes = new Uint8Array(BUFFER_BYTES);
+      const bytes = buffer.subarray(0, PIECE_BYTES);
       let [filled, head] = [0, parseReplyHead(bytes.subarray(0, 0))];
       while (head === undefined) {
         const count = await this.#read(bytes.subarray(filled), silenceMs);
@@ -52,6 +54,7 @@ export class KeptConnection {
       });
       isKept = head.headers.get("connection")?.toLowerCase() !== "close";
     } finally {
+      returnBuffer(buffer);
       if (!isKept) this.close();
     }
   }

@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, strictEqual, throws } from "node:assert/strict";
 import { ask, parseReply, type Question, type Reply } from "../../../../lib/adapters/http/http_question.ts";
 import type { AdminAddress } from "../../../../lib/core/model/epoch.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -240,4 +240,14 @@ Deno.test("a question while the answer to another one is half read + each gets i
   deepStrictEqual(await ask(quick.address, get), { kind: "reply", status: 404, body: "quick" });
   rest.resolve();
   deepStrictEqual(await first, { kind: "reply", status: 200, body: "slow" });
+});
+
+Deno.test("parseReply: a long body is cut only behind an early `upTo`, and still has to be whole", () => {
+  const filler = "x".repeat(10_000);
+  const parse = (body: string, length = body.length) =>
+    parseReply(new TextEncoder().encode(`HTTP/1.1 200 OK\r\ncontent-length: ${length}\r\n\r\n${body}`), "node");
+  const [early, late] = [`node${filler}`, `${filler}node${filler}`];
+  deepStrictEqual(parse(early), { kind: "reply", status: 200, body: early.slice(0, 4_096) });
+  deepStrictEqual(parse(late), { kind: "reply", status: 200, body: late });
+  throws(() => parse(early, 20_000), /10004 of 20000 bytes/);
 });
