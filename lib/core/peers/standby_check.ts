@@ -13,8 +13,14 @@ export function isCheckDue(b: StepBuilder, check: StandbyCheck): boolean {
   return check.kind === "unable" && check.recheck !== undefined && b.nowMs >= check.recheck.atMs;
 }
 
-/** Starts the preflight of a check that is due. */
+/** Whether the check has passed, or may pass, without a comparison with this hot restart version of the serving Envoy. */
+export function lacksVersion({ check, hotRestartVersion }: StandingBy, version: string | undefined): boolean {
+  return version !== hotRestartVersion && (check.kind === "able" || checkAttempt(check) !== undefined);
+}
+
+/** Starts the preflight of a check, in place of one that runs. */
 export function beginCheck(b: StepBuilder, phase: StandingBy): void {
+  cancelCheck(b, phase);
   const { check: last, hotRestartVersion } = phase;
   const seenAtMs = b.state.seenChangedAtMs;
   const attempt = b.nextAttempt();
@@ -40,7 +46,7 @@ export function finishCheck(b: StepBuilder, phase: StandingBy, slot: PodSlot, re
   b.to({ ...phase, check: { kind: "unable", seenAtMs, refusal, recheck: { pauseMs, atMs: b.nowMs + pauseMs } } });
 }
 
-/** The Envoy that starts now gets a preflight of its own. */
+/** Ends the preflight of a check that runs. */
 export function cancelCheck(b: StepBuilder, { check }: StandingBy): void {
   const attempt = checkAttempt(check);
   if (attempt !== undefined) b.do({ kind: "cancel_preflight", attempt });

@@ -12,7 +12,7 @@ import { backoffMs, SLOT_PRECEDENCE_MS, STANDBY_LOOK_MS } from "../model/bounds.
 import { firstSlot, isNamed, settle, settleDeath } from "../demand/slot_wish.ts";
 import { awaitEnd, beginDrainedTakeover, drainedTakeoverChecked } from "./drained_takeover.ts";
 import { beginJoining } from "./joining.ts";
-import { beginCheck, cancelCheck, finishCheck, isCheckDue } from "./standby_check.ts";
+import { beginCheck, cancelCheck, finishCheck, isCheckDue, lacksVersion } from "./standby_check.ts";
 
 /** What `--slot` gives. */
 type Slot = NonNullable<Settings["slot"]>;
@@ -40,11 +40,11 @@ export function enterStandingBy(b: StepBuilder, aside: Partial<Aside> = {}): voi
     check,
     misses,
   });
-  look(b, check);
+  look(b, isCheckDue(b, check));
 }
 
-function look(b: StepBuilder, check: StandbyCheck): void {
-  b.do({ kind: "observe_peers", askOwner: isCheckDue(b, check), probeLock: false, probeTakeover: true });
+function look(b: StepBuilder, askOwner: boolean): void {
+  b.do({ kind: "observe_peers", askOwner, probeLock: false, probeTakeover: true });
   b.timer("observe_peers", STANDBY_LOOK_MS);
 }
 
@@ -55,8 +55,8 @@ export function standingBy(b: StepBuilder, phase: StandingBy, event: Event): voi
   if (slot === undefined) return;
   switch (event.kind) {
     case "timer":
-      if (event.name === "observe_peers") look(b, check);
-      return;
+      if (event.name !== "observe_peers") return;
+      return look(b, isCheckDue(b, check) || (check.kind === "able" && phase.hotRestartVersion === undefined));
     case "peers_observed":
       if (event.askedAtMs < phase.sinceMs) return;
       if (drained !== undefined) {
@@ -103,7 +103,7 @@ function served(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObserva
   if (leaves && mayTry && slot.failover && phase.check.kind !== "unable") {
     return takeOver(b, now, { ...byName, leaves });
   }
-  if (isCheckDue(b, now.check)) beginCheck(b, now);
+  if (isCheckDue(b, now.check) || lacksVersion(phase, now.hotRestartVersion)) beginCheck(b, now);
 }
 
 /** No Envoy is there: one of the two slots comes first, the other after a moment. */
