@@ -14,7 +14,7 @@ import { Quota } from "./auth/quota.ts";
 import type { Connection, Handler } from "../http/connection.ts";
 import type { Peer } from "../adapters/system/peer_credentials.ts";
 import { Gate, type GateLimits } from "../http/connection_limit.ts";
-import { connectionsWithin } from "../http/descriptors.ts";
+import { connectionsWithin, portBounds } from "../http/descriptors.ts";
 import { isStreamed } from "./operations/operations.ts";
 import { type RouteLimits, routeLimits } from "./operations/route_limits.ts";
 import type { Client } from "./routes/context.ts";
@@ -139,23 +139,22 @@ async function startTcp(
   const { address, tls } = apiListen;
   const take = (connection: Connection, remoteAddress: string) =>
     serve(connection, credentials.identifier({ remoteAddress }), remoteAddress);
-  const listening = tls === undefined
-    ? listenOnTcp(address, tell, { isFull, take })
-    : tls.clientCaPath === undefined
-    ? listenWithKeys(address, tls, tell, { isFull, take })
-    : (await import("./listeners/mutual_tls_listener.ts")).listenWithClientCertificates(
-      address,
-      { ...tls, clientCaPath: tls.clientCaPath },
-      tell,
-      {
-        isFull,
-        handshakeMs: limits.requestMs,
-        halfOpen: connections,
-        changed: () => admissions.review(),
-        take: (connected, stands) =>
-          serve(socketConnection(connected), credentials.identifier(connected, stands), connected.remoteAddress),
-      },
-    );
+  const listen = async () => {
+    const to = { bounds: portBounds(connections), isFull, take };
+    if (tls === undefined) return listenOnTcp(address, tell, to);
+    const { clientCaPath } = tls;
+    if (clientCaPath === undefined) return listenWithKeys(address, tls, tell, to);
+    const { listenWithClientCertificates } = await import("./listeners/mutual_tls_listener.ts");
+    return listenWithClientCertificates(address, { ...tls, clientCaPath }, tell, {
+      isFull,
+      handshakeMs: limits.requestMs,
+      halfOpen: connections,
+      changed: () => admissions.review(),
+      take: (connected, stands) =>
+        serve(socketConnection(connected), credentials.identifier(connected, stands), connected.remoteAddress),
+    });
+  };
+  const listening = await listen();
   const close = () => {
     listening.close();
     credentials.close();

@@ -3,12 +3,10 @@
 
 import { closeQuietly, type Connection, readToTheEnd } from "./connection.ts";
 import { networkOf } from "./crowd.ts";
+import type { PortBounds } from "./descriptors.ts";
 
 /** A close with unread bytes sends a reset, which can overtake an early answer such as 413 (RFC 9112, 9.6). */
 const LINGER_MS = 500;
-const MOST_LINGERING = 16;
-const MOST_STUCK = 32;
-const MOST_STUCK_OF_ADDRESS = 8;
 
 export class TcpConnections {
   /** What ends each of them, the oldest first. */
@@ -16,10 +14,12 @@ export class TcpConnections {
   /** Closed during a write, with the client's network. On Deno 2.6.10 the descriptor stays until the client reads or leaves. */
   readonly #stuck = new Map<Deno.TcpConn, string>();
 
+  constructor(private readonly most: PortBounds) {}
+
   /** False while clients that don't read hold too many descriptors. */
   hasRoomFor(address: string): boolean {
     const own = [...this.#stuck.values()].filter((from) => from === networkOf(address));
-    return this.#stuck.size < MOST_STUCK && own.length < MOST_STUCK_OF_ADDRESS;
+    return this.#stuck.size < this.most.stuck && own.length < this.most.stuckOfAddress;
   }
 
   /** The result takes one read and one write at a time. */
@@ -62,7 +62,7 @@ export class TcpConnections {
     };
     const timer = setTimeout(end, LINGER_MS);
     const [oldest] = this.#lingering.add(end);
-    if (this.#lingering.size > MOST_LINGERING) oldest?.();
+    if (this.#lingering.size > this.most.lingering) oldest?.();
     socket.closeWrite().then(() => readToTheEnd(socket)).then(end, end);
   }
 }

@@ -14,8 +14,6 @@ import { type TlsFiles, watchFiles } from "./tls_files.ts";
 
 /** For an answer to reach a slow client: at the close, megabytes of it may still be in the buffers of loopback. */
 const LINGER_MS = 10_000;
-/** The 128 connections that the API takes, and some that linger. */
-const MOST_RELAYS = 144;
 const LOOPBACK = "127.0.0.1";
 /** Of a TLS record. */
 const BUFFER_BYTES = 16_384;
@@ -40,7 +38,7 @@ export function listenWithKeys(
   let outer: Listening | undefined;
   let closed = false;
 
-  const isFull = () => to.isFull() || relays.size + connecting.size >= MOST_RELAYS;
+  const isFull = () => to.isFull() || relays.size + connecting.size >= to.bounds.relays;
   const renew = async (): Promise<void> => {
     try {
       const [cert, key] = await Promise.all([Deno.readTextFile(files.certPath), readOwnerWritableText(files.keyPath)]);
@@ -49,7 +47,7 @@ export function listenWithKeys(
       inner?.close();
       inner = { ...acceptAll(fresh, (connection) => void take(connection)), port: fresh.addr.port };
       if (outer !== undefined) tell({ kind: "api_credentials_read", what: "certificates", count: 1 });
-      outer ??= listenOnTcp(address, tell, { isFull, take: (client, from) => void relay(client, from) });
+      outer ??= listenOnTcp(address, tell, { ...to, isFull, take: (client, from) => void relay(client, from) });
     } catch (error) {
       tell({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
     }

@@ -3,6 +3,7 @@
 
 import { isLoopback, type ListenAddress } from "../../config/fields/listen_address.ts";
 import { Gate, type GateLimits } from "../../http/connection_limit.ts";
+import { portBounds } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Observed } from "../../observe/observed.ts";
@@ -26,6 +27,7 @@ export function listenForMetrics(
   const gate = new Gate({ ...bounds, bodyBytes: 0 });
   const listening = listenOnTcp(address, tell, {
     events: { listening: "metrics_listening", waits: "metrics_waits" },
+    bounds: portBounds(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
     take: (connection, from) =>
       gate.serve(connection, (request, gone) => answer(request, observed, address, gone), from),

@@ -5,6 +5,7 @@ import { hostPort } from "../../base/address.ts";
 import { reason } from "../../base/errors.ts";
 import type { ListenAddress } from "../../config/fields/listen_address.ts";
 import type { Connection } from "../../http/connection.ts";
+import type { PortBounds } from "../../http/descriptors.ts";
 import { TcpConnections } from "../../http/tcp_connections.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
@@ -15,13 +16,14 @@ const RETRY_MS = 1_000;
 export interface Take {
   /** What the log calls this listener's events; absent: the API's. */
   readonly events?: { readonly listening: "metrics_listening"; readonly waits: "metrics_waits" };
+  readonly bounds: PortBounds;
   /** Full: what comes is closed before it costs anything. */
   readonly isFull: () => boolean;
   readonly take: (connection: Connection, remoteAddress: string) => void;
 }
 
 export function listenOnTcp(address: ListenAddress, tell: (fact: SupervisorFact) => void, to: Take): Listening {
-  const connections = new TcpConnections();
+  const connections = new TcpConnections(to.bounds);
   const take = (client: Deno.TcpConn) => {
     const from = client.remoteAddr.hostname;
     if (to.isFull() || !connections.hasRoomFor(from)) client.close();

@@ -2,44 +2,70 @@
 import assert from "node:assert/strict";
 import { listenWithKeys } from "../../../lib/api/listeners/keys_tls_listener.ts";
 import type { Connection } from "../../../lib/http/connection.ts";
+import { portBounds } from "../../../lib/http/descriptors.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { freePort } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
-/** How many bytes a client gets that calls `beforeRead` before each read. The server closes behind its answer, then calls `afterClose`. */
-async function received(bytes: number, afterClose: () => void, beforeRead: () => Promise<void>): Promise<number> {
-  await using dir = tempDir();
+async function listener(take: (connection: Connection) => void, bounds = portBounds(64)) {
+  const dir = tempDir();
   const caCerts = [Deno.readTextFileSync(makeAuthority(dir).certPath)];
   const { certPath, keyPath } = makeCertificate(dir, "server", { alternatives: "IP:127.0.0.1" });
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
-  const take = async (connection: Connection) => {
+  const told: string[] = [];
+  const to = { bounds, isFull: () => false, take };
+  const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => told.push(kind), to);
+  await until("it listens", () => told.includes("api_listening"));
+  return {
+    connect: () => Deno.connectTls({ hostname: address.host, port: address.port, caCerts }),
+    async [Symbol.asyncDispose]() {
+      listening.close();
+      await dir[Symbol.asyncDispose]();
+    },
+  };
+}
+
+/** How many bytes a client gets that calls `beforeRead` before each read. The server closes behind its answer, then calls `afterClose`. */
+async function received(bytes: number, afterClose: () => void, beforeRead: () => Promise<void>): Promise<number> {
+  await using server = await listener(async (connection) => {
     await connection.read(new Uint8Array(1));
     const answer = new Uint8Array(bytes);
     for (let sent = 0; sent < bytes;) sent += await connection.write(answer.subarray(sent));
     connection.close();
     afterClose();
-  };
-  const told: string[] = [];
-  const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => told.push(kind), {
-    isFull: () => false,
-    take,
   });
-  try {
-    await until("it listens", () => told.includes("api_listening"));
-    using client = await Deno.connectTls({ hostname: address.host, port: address.port, caCerts });
-    await client.write(new Uint8Array(1));
-    const buffer = new Uint8Array(65_536);
-    for (let sum = 0;;) {
-      await beforeRead();
-      const count = await client.read(buffer).catch(() => null);
-      if (count === null) return sum;
-      sum += count;
-    }
-  } finally {
-    listening.close();
+  using client = await server.connect();
+  await client.write(new Uint8Array(1));
+  const buffer = new Uint8Array(65_536);
+  for (let sum = 0;;) {
+    await beforeRead();
+    const count = await client.read(buffer).catch(() => null);
+    if (count === null) return sum;
+    sum += count;
   }
 }
+
+Deno.test(
+  "TLS with keys: a client beyond the bound of relays is closed until one leaves",
+  { ignore: !hasOpenssl },
+  async () => {
+    const hold = (connection: Connection) =>
+      connection.read(new Uint8Array(1)).catch(() => {}).then(() => connection.close());
+    await using server = await listener(hold, { ...portBounds(64), relays: 1 });
+    const shakeHands = async () => {
+      using client = await server.connect();
+      await client.handshake();
+      return true;
+    };
+    {
+      using first = await server.connect();
+      await first.handshake();
+      await assert.rejects(shakeHands);
+    }
+    await until("the relay is free", () => shakeHands().catch(() => false));
+  },
+);
 
 Deno.test(
   "TLS with keys: a client that pauses for a second gets all of a large answer",
