@@ -5,7 +5,8 @@ import { hasOpenssl } from "../support/certificates.ts";
 import { type Epochd, epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
 import { handoff, scene } from "../integration/scene.ts";
-import { ask, attacked, descriptorsOf, overTls } from "./scene.ts";
+import { openFileCount } from "../support/system/procfs.ts";
+import { ask, attacked, overTls } from "./scene.ts";
 
 /** They say `said`, and nothing more. */
 function crowd(port: number, count: number, said = ""): { open(): number; close(): void } {
@@ -69,7 +70,7 @@ Deno.test("clients take none of the descriptors that handoff and marker need", a
     await until("it answers", async () => {
       return (await ask({ port }, "GET /v1/status", { key: keys.read })).status === 200;
     });
-    assert.ok(descriptorsOf(epochd.pid) < 150);
+    assert.ok(openFileCount(epochd.pid) < 150);
   } finally {
     silent.close();
   }

@@ -89,11 +89,6 @@ export function ask(to: To, line: string, what: Ask = {}): Promise<Answer> {
   return raw(to, head(line, what));
 }
 
-/** Of the kernel: how many descriptors a process has. */
-export function descriptorsOf(pid: number): number {
-  return [...Deno.readDirSync(`/proc/${pid}/fd`)].length;
-}
-
 export interface OverTls {
   readonly epochd: Epochd;
   readonly port: number;

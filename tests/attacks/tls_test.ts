@@ -6,7 +6,8 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certifica
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
 import { scene } from "../integration/scene.ts";
-import { descriptorsOf, type OverTls, overTls } from "./scene.ts";
+import { openFileCount } from "../support/system/procfs.ts";
+import { type OverTls, overTls } from "./scene.ts";
 
 const ignore = !hasOpenssl;
 
@@ -75,7 +76,7 @@ Deno.test({
     const over = await overTls(here);
     const { port, alice, epochd } = over;
     const pair = { cert: Deno.readTextFileSync(alice.certPath), key: Deno.readTextFileSync(alice.keyPath) };
-    const before = descriptorsOf(epochd.pid);
+    const before = openFileCount(epochd.pid);
     const silent: net.Socket[] = [];
     for (let i = 0; i < 20; i++) {
       const localPort = freePort();
@@ -90,7 +91,7 @@ Deno.test({
       secure.destroy();
       other.destroy();
     }
-    await until("all of them are ended", () => descriptorsOf(epochd.pid) <= before + 2);
+    await until("all of them are ended", () => openFileCount(epochd.pid) <= before + 2);
     for (const socket of silent) socket.destroy();
   },
 });
@@ -109,7 +110,7 @@ Deno.test({
       return socket;
     });
     assert.equal((await byOpenssl(over, { save: here.directory.at("session") })).status, 200);
-    assert.ok(descriptorsOf(epochd.pid) < 400);
+    assert.ok(openFileCount(epochd.pid) < 400);
     for (const socket of sockets) socket.destroy();
   },
 });

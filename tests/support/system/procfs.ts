@@ -107,12 +107,6 @@ function readProc(pid: number, file: string): string | undefined {
 
 /** Without threads that wait for work: Deno's pool grows with each burst of I/O, and keeps them. */
 export function occupiedThreadCount(pid: number): number {
-  return [...Deno.readDirSync(`/proc/${pid}/task`)].filter(({ name }) => {
-    try {
-      return !Deno.readTextFileSync(`/proc/${pid}/task/${name}/wchan`).includes("futex");
-    } catch {
-      // It has ended.
-      return false;
-    }
-  }).length;
+  const threads = [...Deno.readDirSync(`/proc/${pid}/task`)];
+  return threads.filter(({ name }) => readProc(pid, `task/${name}/wchan`)?.includes("futex") === false).length;
 }
