@@ -96,6 +96,18 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   return true;
 }
 
+/** For a small heap, and for code of which most runs a few times. docs/adr/0005-footprint.md has the figures. */
+const V8_FLAGS = [
+  // V8 would let the space of young objects grow to 16 MB and more, and keep it.
+  "--max-semi-space-size=1",
+  // Each helper thread keeps memory of its own.
+  "--single-threaded",
+  // Profile and optimize later than a browser does.
+  "--no-maglev",
+  "--invocation-count-for-feedback-allocation=32",
+  "--invocation-count-for-turbofan=30000",
+];
+
 async function build(
   entry: string,
   output: string,
@@ -108,9 +120,7 @@ async function build(
   if (entry === "main.ts") { for (const path of filesUnder(bundle)) await shorten(path); }
   // No code cache: it would be read from a guessable name in /tmp, by a supervisor that often is root.
   const flags = ["--quiet", "--allow-all", "--no-check", "--no-config", "--no-lock", "--no-code-cache"];
-  // V8 would let the space of young objects grow to 16 MB and more, and keep it. On so small a heap, the collector's threads and the
-  // middle compiler cost more than they save: docs/adr/0005-footprint.md.
-  flags.push("--v8-flags=--max-semi-space-size=1,--single-threaded-gc,--no-maglev");
+  flags.push(`--v8-flags=${V8_FLAGS.join(",")}`);
   const [main, record] = [join(bundle, entry.replace(/\.ts$/, ".js")), join(bundle, buildFile)];
   await Deno.writeTextFile(record, JSON.stringify(built));
   // The executable holds the times of these files: one and the same, so that the same inputs give the same bytes.

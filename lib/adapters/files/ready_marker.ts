@@ -36,10 +36,10 @@ export class FileReadyMarker implements ReadyMarker {
   write(epoch: number): Promise<string | undefined> {
     return this.#inTurn(async () => {
       await this.#refuseForeign();
-      await this.#removeTemporary();
       // A file of our own making: a link at this path would be followed. Not synced: a marker is for the living.
       const text = `${this.#wallMs()} ${epoch} ${this.#pid}\n`;
-      await Deno.writeTextFile(this.#temporary, text, { mode: 0o644, createNew: true });
+      const create = () => Deno.writeTextFile(this.#temporary, text, { mode: 0o644, createNew: true });
+      await create().catch(() => this.#removeTemporary().then(create));
       await Deno.rename(this.#temporary, this.path);
       this.#written = text;
     }, "write");

@@ -25,7 +25,11 @@ export interface FieldMeta {
 
 /** Last in the chain: what wraps a schema later loses its description. */
 export function field<S extends z.ZodMiniType>(schema: S, meta: FieldMeta): S {
-  return schema.check(z.meta({ ...meta }));
+  // Fields share bare schemas (scalars.ts), so those are copied. A copy of every field costs a start several milliseconds (zod 4.6.7).
+  const isOwn = ["optional", "prefault"].includes(schema.def.type) && !z.globalRegistry.has(schema);
+  const described = isOwn ? schema : schema.clone();
+  z.globalRegistry.add(described, { ...meta });
+  return described;
 }
 
 export type FieldForm = "switch" | "list" | "integer" | "text";

@@ -16,7 +16,7 @@ export function livingEnvoys({ phase, envoys: { predecessor, thirdGenerations } 
 
 /** The epoch that serves, or served last; undefined before the first is LIVE. */
 export function newestEpoch(state: State): Epoch | undefined {
-  const found = livingEnvoys(state).find(([, role]) => role === "newest")?.[0];
+  const found = inActivity(state.phase).find(([, role]) => role === "newest")?.[0];
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }
 
