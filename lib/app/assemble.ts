@@ -148,7 +148,7 @@ export function assemble(
   const preloadLibrary = () => {
     const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
     const directories = [config.stateDir, ...paths.map(dirname)];
-    return writeLibrary(directories.filter((directory) => distrust(directory, thisTrust()) === undefined));
+    return writeLibrary(directories.values().filter((directory) => distrust(directory, thisTrust()) === undefined));
   };
   const preflight = new CurrentPreflight(generation(config));
   const marker = config.readyMarker === undefined

@@ -237,7 +237,7 @@ export class SharedMemory implements Segment {
    * "cannot open shared memory region" (1.38 to 1.40). systemd's RemoveIPC= removes it when a user who is no system user logs out.
    */
   async handoffObstacle(): Promise<Refusal | undefined> {
-    if ((await this.look()).kind !== "absent") return undefined;
+    if (await exists(this.path)) return undefined;
     const pids = await holders(await this.sockets(), this.#procDir);
     // It may have another /dev/shm than this process, where only its successors look.
     const isThere = await Promise.all(pids.map((pid) => exists(`${this.#procDir}/${pid}/root${this.path}`)));

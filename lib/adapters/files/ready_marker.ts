@@ -35,11 +35,17 @@ export class FileReadyMarker implements ReadyMarker {
 
   write(epoch: number): Promise<string | undefined> {
     return this.#inTurn(async () => {
-      await this.#refuseForeign();
+      this.#refuseForeign();
       // A file of our own making: a link at this path would be followed. Not synced: a marker is for the living.
       const text = `${this.#wallMs()} ${epoch} ${this.#pid}\n`;
-      const create = () => Deno.writeTextFile(this.#temporary, text, { mode: 0o644, createNew: true });
-      await create().catch(() => this.#removeTemporary().then(create));
+      const create = () => Deno.writeTextFileSync(this.#temporary, text, { mode: 0o644, createNew: true });
+      try {
+        create();
+      } catch {
+        await this.#removeTemporary().then(create);
+      }
+      // Only the rename runs on another thread, because ext4 flushes the file for it. Deno's asynchronous write would create the file on
+      // the main thread too, and then wake two threads (2.6.10).
       await Deno.rename(this.#temporary, this.path);
       this.#written = text;
     }, "write");
@@ -48,7 +54,7 @@ export class FileReadyMarker implements ReadyMarker {
   /** Only what this one wrote, by its text: both slots of a pod keep one marker, and pids repeat across PID namespaces. */
   remove(): Promise<string | undefined> {
     return this.#inTurn(async () => {
-      await this.#refuseForeign();
+      this.#refuseForeign();
       if (await Deno.readTextFile(this.path) === this.#written) await Deno.remove(this.path);
     }, "remove");
   }
@@ -59,7 +65,7 @@ export class FileReadyMarker implements ReadyMarker {
    */
   removeStale(removed: () => void = () => {}): Promise<string | undefined> {
     return this.#inTurn(async () => {
-      await this.#refuseForeign();
+      this.#refuseForeign();
       const holder = this.#isPodLocal ? undefined : await this.#livingWriter();
       if (holder !== undefined) {
         throw new Error(`it is held by pid ${holder}, a supervisor that keeps it fresh: give another --ready-marker`);
@@ -84,14 +90,17 @@ export class FileReadyMarker implements ReadyMarker {
     await Deno.remove(this.#temporary).catch(() => {});
   }
 
-  async #refuseForeign(): Promise<void> {
-    const info = await Deno.lstat(this.path).catch((error) => {
-      if (error instanceof Deno.errors.NotFound) return undefined;
+  #refuseForeign(): void {
+    let info: Deno.FileInfo;
+    try {
+      info = Deno.lstatSync(this.path);
+    } catch (error) {
+      if (error instanceof Deno.errors.NotFound) return;
       throw error;
-    });
-    if (info?.isSymlink) throw new Error("it is a symbolic link, expected a file or nothing");
-    if (info?.isDirectory) throw new Error("it is a directory, expected a file or nothing");
-    if (info !== undefined && !info.isFile) throw new Error("it is not a regular file, expected a file or nothing");
+    }
+    if (info.isSymlink) throw new Error("it is a symbolic link, expected a file or nothing");
+    if (info.isDirectory) throw new Error("it is a directory, expected a file or nothing");
+    if (!info.isFile) throw new Error("it is not a regular file, expected a file or nothing");
   }
 
   /** Another epochd that runs now and ran when this marker was written, a moment ago. */

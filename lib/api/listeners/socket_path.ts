@@ -54,8 +54,8 @@ function linkProblem(place: SocketPlace): string | undefined {
 
 /** Where the link leads, if that is `own` or a socket on which a process accepts. */
 export async function livingHolder(place: SocketPlace, own: string): Promise<string | undefined> {
-  if (lstat(place.link)?.isSymlink !== true) return undefined;
-  const target = Deno.readLinkSync(place.link);
+  const target = linkTarget(place.link);
+  if (target === undefined) return undefined;
   const socket = target.startsWith("/") ? target : `${place.directory}/${target}`;
   return socket === own || await isServed(socket) ? socket : undefined;
 }
@@ -111,6 +111,16 @@ async function isServed(path: string): Promise<boolean> {
   } catch (error) {
     const { ConnectionRefused, NotFound, NotADirectory, FilesystemLoop } = Deno.errors;
     return ![ConnectionRefused, NotFound, NotADirectory, FilesystemLoop].some((kind) => error instanceof kind);
+  }
+}
+
+/** Undefined where no link is there. */
+function linkTarget(path: string): string | undefined {
+  try {
+    return Deno.readLinkSync(path);
+  } catch {
+    // Another supervisor may have made the link since then.
+    return lstat(path)?.isSymlink ? Deno.readLinkSync(path) : undefined;
   }
 }
 

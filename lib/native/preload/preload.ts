@@ -15,7 +15,7 @@ const SPLITS = /[\s:$]/;
  * The library in the first of these directories that lets programs run, compared byte by byte and written where it is another one. Where none
  * does (/run is `noexec` on Debian), in this process' memory; undefined where that can't be had either.
  */
-export function writeLibrary(directories: readonly string[], mountInfo = readMountInfo()): string | undefined {
+export function writeLibrary(directories: Iterable<string>, mountInfo = readMountInfo()): string | undefined {
   const bytes = Buffer.from(LIBRARY[Deno.build.arch], "base64");
   for (const directory of directories) {
     const path = join(directory, NAME);
