@@ -1,7 +1,7 @@
 // Owns: the list of listening TCP sockets, by sock_diag(7) or else by `net/tcp`. Must not: say which process holds them.
 // For `net/tcp` the kernel walks the hash table of all connections, even an empty one: 2 to 4 ms on a machine of 24 GB.
 
-import { type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "../system/libc.ts";
+import { EMFILE, ENFILE, errno, type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "../system/libc.ts";
 import { type InetRow, listeningRows, readListeningTable } from "./socket_tables.ts";
 
 /** The tables of this process' network namespace. sock_diag sees no other namespace. */
@@ -31,7 +31,7 @@ const HEAD_BYTES = 16;
 
 /** The kernel sends no longer datagram in a dump. */
 const answer = new DataView(new ArrayBuffer(32_768));
-/** One failure is final: each further try could cost a line in the audit log, or a modprobe. */
+/** A failure is final, except for a lack of descriptors: each further try could cost a line in the audit log, or a modprobe. */
 let hasFailed = false;
 
 /** Undefined where a sandbox forbids netlink, or the kernel lacks `tcp_diag`. */
@@ -39,7 +39,9 @@ export function listenersBySockDiag(table: Table, port = 0): InetRow[] | undefin
   if (hasFailed) return undefined;
   let rows: InetRow[] | undefined;
   try {
-    rows = dump(libc(), table, port);
+    const fd = libc().socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
+    if (fd >= 0) rows = dumpAndClose(libc(), fd, table, port);
+    else if ([EMFILE, ENFILE].includes(errno())) return undefined;
   } catch {
     // This process can't call libc.
   }
@@ -48,9 +50,7 @@ export function listenersBySockDiag(table: Table, port = 0): InetRow[] | undefin
 }
 
 /** No call waits: the kernel writes the first datagram during the request, and the next one during each read. */
-function dump({ socket, sendto, read, close }: Libc, table: Table, port: number): InetRow[] | undefined {
-  const fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
-  if (fd < 0) return undefined;
+function dumpAndClose({ sendto, read, close }: Libc, fd: number, table: Table, port: number): InetRow[] | undefined {
   try {
     const bytes = request(table, port);
     if (sendto(fd, bytes, BigInt(bytes.byteLength), 0, null, 0) < 0) return undefined;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { InetRow } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { listenersBySockDiag, OWN_NET_DIR, tcpListeners } from "../../../../lib/adapters/sockets/tcp_listeners.ts";
-import { libc } from "../../../../lib/adapters/system/libc.ts";
+import { EACCES, EMFILE, libc } from "../../../../lib/adapters/system/libc.ts";
 import { openFileCount } from "../../../support/system/procfs.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
@@ -19,6 +19,18 @@ async function whole(count: number, list: () => Promise<InetRow[] | undefined> |
     return rows.length === count;
   });
   return rows.toSorted((one, other) => one.host.localeCompare(other.host));
+}
+
+function failSockets(errno: number) {
+  const calls = { count: 0 };
+  const errnoAt = new Int32Array(Deno.UnsafePointerView.getArrayBuffer(libc().__errno_location()!, 4));
+  const socket = () => {
+    calls.count++;
+    errnoAt[0] = errno;
+    return -1;
+  };
+  Object.assign(libc(), { socket });
+  return calls;
 }
 
 for (const hostname of ["127.0.0.1", "0.0.0.0", "::1", "::", "::ffff:127.0.0.1"]) {
@@ -55,14 +67,23 @@ Deno.test("sock_diag: a list of several datagrams is whole, and leaves no descri
   assert.deepEqual(await tcpListeners(OWN_NET_DIR, "tcp", port), []);
 });
 
+Deno.test("sock_diag: a process that was out of descriptors for a moment uses it again", () => {
+  const port = freePort();
+  using _listener = Deno.listen({ hostname: "127.0.0.1", port });
+  const { socket } = libc();
+  failSockets(EMFILE);
+  assert.equal(listenersBySockDiag("tcp", port), undefined);
+  Object.assign(libc(), { socket });
+  assert.equal(listenersBySockDiag("tcp", port)?.[0]?.port, port);
+});
+
 // The last test of this file: the failure lasts for the process.
 Deno.test("tcpListeners: a process that gets no netlink socket reads the table, and does not try again", async () => {
   const port = freePort();
   using _listener = Deno.listen({ hostname: "127.0.0.1", port });
   const expected = listenersBySockDiag("tcp", port);
-  let tries = 0;
-  Object.assign(libc(), { socket: () => -++tries });
+  const calls = failSockets(EACCES);
   assert.equal(listenersBySockDiag("tcp", port), undefined);
   assert.deepEqual(await whole(1, () => tcpListeners(OWN_NET_DIR, "tcp", port)), expected);
-  assert.equal(tries, 1);
+  assert.equal(calls.count, 1);
 });
