@@ -20,6 +20,8 @@ export interface RunOptions {
   /** From one handoff to the next; no multiple of `scrapeEveryMs`, so that they meet the scrapes at ever other times. */
   readonly everyMs: number;
   readonly scrapeEveryMs: number;
+  /** Default: `scrapeEveryMs`, as in Prometheus. */
+  readonly scrapeTimeoutMs?: number;
   readonly requestsPerSecond: number;
   readonly held: number;
   readonly parentShutdownTimeMs: number;
@@ -84,11 +86,12 @@ export async function runContinuity(options: RunOptions): Promise<ContinuityRun>
   const sinkRequests = () => sink.value("envoy.http.main.downstream_rq_total") ?? 0;
   const sinkConnections = () => sink.value(`envoy.listener.127.0.0.1_${heldPort}.downstream_cx_active`) ?? 0;
   await until("the sink has all", () => sinkRequests() > 0 && sinkConnections() === options.held);
-  const { scrapeEveryMs: everyMs } = options;
+  const { scrapeEveryMs: everyMs, scrapeTimeoutMs: timeoutMs = everyMs } = options;
   const envoy = startScraper({
     target: { port: adminPort },
     path: "/stats/prometheus",
     everyMs,
+    timeoutMs,
     beside: () => ({
       [SENT]: traffic.snapshot().requests,
       [HELD]: held.open,
@@ -101,12 +104,14 @@ export async function runContinuity(options: RunOptions): Promise<ContinuityRun>
     target: { path: epochd.apiSocket },
     path: "/metrics",
     everyMs,
+    timeoutMs,
     wanted: (series) => /^epochd_\w+_(?:total|count|sum)\b/.test(series),
   });
   const continued = startScraper({
     target: { path: epochd.apiSocket },
     path: "/v1/services/envoy/envoy/metrics",
     everyMs,
+    timeoutMs,
     beside: () => ({ [SENT]: traffic.snapshot().requests }),
     wanted: (series) => COUNTED.test(series),
   });

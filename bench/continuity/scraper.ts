@@ -17,6 +17,7 @@ export interface ScrapeOptions {
   readonly target: Target;
   readonly path: string;
   readonly everyMs: number;
+  readonly timeoutMs: number;
   /** Read in the moment of each scrape, whatever becomes of it: what the scraped one ought to know. */
   readonly beside?: () => Readonly<Record<string, number>>;
   readonly wanted: (series: string) => boolean;
@@ -40,7 +41,7 @@ export function startScraper(options: ScrapeOptions): Scraper {
     const atMs = performance.now();
     for (const [name, value] of Object.entries(options.beside?.() ?? {})) add(name, { atMs, value });
     try {
-      const { status, body } = await fetchOnce(options.target, { path: options.path, timeoutMs: options.everyMs });
+      const { status, body } = await fetchOnce(options.target, { path: options.path, timeoutMs: options.timeoutMs });
       if (status !== 200) throw new Error(`status ${status}`);
       for (const [name, value] of parseExposition(body)) if (options.wanted(name)) add(name, { atMs, value });
     } catch (error) {

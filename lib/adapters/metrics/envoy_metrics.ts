@@ -48,12 +48,11 @@ export class EnvoyMetrics {
 
   /** The text breaks off where Envoy's answer does. `gone`: the client has left, or is answered. */
   scrape(newest: Epoch, gone: AbortSignal): Promise<EnvoyScrape> {
-    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
     return new Promise((resolve) => {
       const answered = this.#inTurn(async () => {
         const counted = this.#counted ??= await this.#begin(newest);
         if (!counted.connection.isOpen) await this.#connectAgain(counted, newest);
-        await this.#answer(counted, writable, gone, () => resolve({ text: readable }));
+        await this.#answer(counted, gone, (text) => resolve({ text }));
       });
       answered.catch((error) => resolve({ problem: reason(error) }));
     });
@@ -146,27 +145,31 @@ export class EnvoyMetrics {
 
   async #answer(
     { sums, connection }: Counted,
-    writable: WritableStream<Uint8Array>,
     gone: AbortSignal,
-    begun: () => void,
+    begun: (text: ReadableStream<Uint8Array>) => void,
   ): Promise<void> {
+    let controller: TransformStreamDefaultController<Uint8Array>;
+    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>({
+      start: (own) => void (controller = own),
+    });
     const writer = writable.getWriter();
     const unwanted = AbortSignal.any([gone, this.#hurry.signal]);
     if (unwanted.aborted) throw new Error("a successor takes over, ask again");
-    const leave = () => void writer.abort().catch(() => {});
+    // Not writer.abort(): it waits for the pending write, which never finishes if nobody reads the response.
+    const leave = () => controller.error(unwanted.reason);
     unwanted.addEventListener("abort", leave);
     const scrape = new ContinuedScrape(sums);
     try {
       // To the end, even where the client has gone: else the connection would be lost.
       for await (const piece of connection.get(TARGET, SILENCE_MS)) {
-        begun();
+        begun(readable);
         const bytes = scrape.take(piece);
         if (!unwanted.aborted) await writer.write(bytes).catch(() => {});
       }
       if (!scrape.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
       await writer.close().catch(() => {});
     } catch (error) {
-      await writer.abort(error).catch(() => {});
+      controller!.error(error);
       throw error;
     } finally {
       unwanted.removeEventListener("abort", leave);

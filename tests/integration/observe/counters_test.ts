@@ -125,3 +125,16 @@ Deno.test("Envoy's metrics + are those of the epoch that serves, also while its 
   assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), sent);
   assert.equal(await counted(), sent);
 });
+
+Deno.test("a HEAD request and clients that leave early do not block later scrapes", async () => {
+  await using here = scene();
+  const epochd = await here.start();
+  for (const method of ["HEAD", "GET", "GET", "GET"]) {
+    using client = await Deno.connect({ transport: "unix", path: epochd.apiSocket });
+    const request = `${method} /v1/services/envoy/envoy/metrics HTTP/1.1\r\nhost: localhost\r\n\r\n`;
+    await client.write(new TextEncoder().encode(request));
+    if (method === "HEAD") await client.read(new Uint8Array(1));
+  }
+  await fetchOnce(here.listener, { path: "/direct" });
+  assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), 1);
+});

@@ -21,6 +21,7 @@ for (const version of ENVOY_VERSIONS) {
       handoffs: HANDOFF_COUNT,
       everyMs: 2_700,
       scrapeEveryMs: 500,
+      scrapeTimeoutMs: 60_000,
       flushEveryMs: 100,
       requestsPerSecond: 150,
       held: 25,

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { EnvoyMetrics } from "../../../../lib/adapters/metrics/envoy_metrics.ts";
 import { SumsFile } from "../../../../lib/adapters/metrics/sums_file.ts";
 import { AdminHolder } from "../../../../lib/adapters/sockets/admin_holder.ts";
-import type { Epoch } from "../../../../lib/core/model/epoch.ts";
+import type { AdminAddress, Epoch } from "../../../../lib/core/model/epoch.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { pause } from "../../../support/until.ts";
+import { pause, until, within } from "../../../support/until.ts";
 
 const PIECES = 150;
 /** 9 MB in all, as 50,000 series have. */
@@ -52,16 +52,20 @@ function serveText(path: string) {
   };
 }
 
+function metricsOf(admin: AdminAddress, stateDir: string) {
+  const metrics = new EnvoyMetrics({
+    holder: new AdminHolder(),
+    file: new SumsFile(stateDir),
+    problem: (problem) => assert.fail(problem),
+  });
+  return { metrics, epoch: { number: 0, attempt: 1, pid: Deno.pid, plan: { admin } } as Epoch };
+}
+
 Deno.test("a scrape is held in pieces: Envoy's text comes as fast as the client takes it, and never as a whole", async () => {
   await using directory = tempDir();
   const admin = { kind: "unix", path: directory.at("admin") } as const;
   await using envoy = serveText(admin.path);
-  const metrics = new EnvoyMetrics({
-    holder: new AdminHolder(),
-    file: new SumsFile(directory.path),
-    problem: (problem) => assert.fail(problem),
-  });
-  const epoch = { number: 0, attempt: 1, pid: Deno.pid, plan: { admin } } as Epoch;
+  const { metrics, epoch } = metricsOf(admin, directory.path);
   const scrape = await metrics.scrape(epoch, new AbortController().signal);
   if ("problem" in scrape) assert.fail(scrape.problem);
   let [taken, ahead] = [0, 0];
@@ -74,4 +78,22 @@ Deno.test("a scrape is held in pieces: Envoy's text comes as fast as the client 
   metrics.close();
   assert.equal(taken, PIECES * PIECE.length);
   assert.ok(ahead < MOST_AHEAD, `${ahead} bytes were held`);
+});
+
+Deno.test("a client that leaves without reading the response does not block the next scrape", async () => {
+  await using directory = tempDir();
+  const admin = { kind: "unix", path: directory.at("admin") } as const;
+  await using envoy = serveText(admin.path);
+  const { metrics, epoch } = metricsOf(admin, directory.path);
+  const client = new AbortController();
+  assert.ok("text" in await metrics.scrape(epoch, client.signal));
+  await until("Envoy has written a piece", () => envoy.written > 0);
+  client.abort();
+  try {
+    const next = await within("the next scrape", metrics.scrape(epoch, new AbortController().signal));
+    if ("problem" in next) assert.fail(next.problem);
+    assert.equal((await new Response(next.text).bytes()).length, PIECES * PIECE.length);
+  } finally {
+    metrics.close();
+  }
 });
