@@ -31,7 +31,7 @@ export async function untilLive(place: Place, over: AbortSignal, ended: () => st
     const why = ended();
     if (why !== undefined) throw new Error(`the supervisor ended before its Envoy was LIVE: ${why}`);
     const live = await liveAmong(place, envoysOf(place.baseId));
-    if (live !== undefined) return live.version;
+    if (live.kind === "live") return live.version;
     await pause();
   }
   throw new Error(
@@ -53,19 +53,22 @@ export async function changeOver(
   await trigger();
   const seen = { number, triggeredAtMs, from };
   let goneAtMs: number | undefined;
-  let live: { readonly version: string } | undefined;
+  let live: Liveness = { kind: "unknown" };
+  let notLiveAtMs = triggeredAtMs;
   const look = () => {
     if (goneAtMs === undefined && !old.some(isAlive)) goneAtMs = now();
   };
-  while (live === undefined) {
+  while (live.kind !== "live") {
     over.throwIfAborted();
     const isVain = ended() !== undefined && envoysOf(place.baseId).length === 0;
     if (isVain || now() - triggeredAtMs > LIVE_LIMIT_MS) {
       return { ...seen, kind: "failed", ...(goneAtMs && { goneAtMs }) };
     }
     look();
+    const polledAtMs = now();
     live = await liveAmong(place, envoysOf(place.baseId).filter((pid) => !old.includes(pid)));
-    if (live === undefined) await pause();
+    if (live.kind === "not_live") notLiveAtMs = polledAtMs;
+    if (live.kind !== "live") await pause();
   }
   const liveAtMs = now();
   const wasGone = goneAtMs !== undefined;
@@ -75,25 +78,24 @@ export async function changeOver(
     look();
   }
   const kind = wasGone ? "replaced" : "handoff";
-  return { ...seen, kind, liveAtMs, to: live.version, ...(goneAtMs !== undefined && { goneAtMs }) };
+  return { ...seen, kind, liveAtMs, notLiveAtMs, to: live.version, ...(goneAtMs !== undefined && { goneAtMs }) };
 }
 
-/** Asked on a fresh connection, and believed only if it is one of these processes that answers. */
-async function liveAmong(
-  { adminPort }: Place,
-  pids: readonly number[],
-): Promise<{ readonly version: string } | undefined> {
-  if (pids.length === 0) return undefined;
+type Liveness = { readonly kind: "live"; readonly version: string } | { readonly kind: "not_live" | "unknown" };
+
+/** Queries the admin on a new connection. A LIVE response counts only if it comes from one of `pids`. */
+async function liveAmong({ adminPort }: Place, pids: readonly number[]): Promise<Liveness> {
+  if (pids.length === 0) return { kind: "not_live" };
   const epochs = pids.map((pid) => {
     const argv = argvOf(pid);
     return Number(argv[argv.indexOf("--restart-epoch") + 1]);
   });
   try {
     const { state, epoch, version } = await serverInfo({ port: adminPort }, ADMIN_LIMIT_MS);
-    return state === "LIVE" && epochs.includes(epoch) ? { version } : undefined;
+    return state === "LIVE" && epochs.includes(epoch) ? { kind: "live", version } : { kind: "not_live" };
   } catch {
     // Between two epochs no admin answers.
-    return undefined;
+    return { kind: "unknown" };
   }
 }
 

@@ -11,7 +11,10 @@ export interface Mark {
    */
   readonly kind: "handoff" | "replaced" | "failed" | "stop";
   readonly triggeredAtMs: number;
+  /** When the meter saw that the successor was LIVE. On a busy machine that can be seconds after it happened. */
   readonly liveAtMs?: number;
+  /** The last time at which the successor was certainly not LIVE yet. Default: `triggeredAtMs`. */
+  readonly notLiveAtMs?: number;
   /** When the last of the old ones was gone. */
   readonly goneAtMs?: number;
   readonly from: string;
@@ -76,7 +79,7 @@ export function excuseOf(
 }
 
 function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bounds): Limit | undefined {
-  const { kind, triggeredAtMs, liveAtMs, goneAtMs } = mark;
+  const { kind, triggeredAtMs, liveAtMs, notLiveAtMs = triggeredAtMs, goneAtMs } = mark;
   switch (kind) {
     case "failed":
     case "replaced":
@@ -97,7 +100,7 @@ function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bo
         if (isDark) return "udp_dark";
         return isWithin(loss.sentAtMs, goneAtMs - ENDING_MS, goneAtMs + LOOK_MS) ? "udp_end" : undefined;
       }
-      const isCut = isWithin(loss.atMs, liveAtMs + bounds.parentShutdownTimeMs - SLACK_MS, goneAtMs + AFTER_DARK_MS);
+      const isCut = isWithin(loss.atMs, notLiveAtMs + bounds.parentShutdownTimeMs - SLACK_MS, goneAtMs + AFTER_DARK_MS);
       // Only what is held on purpose longer than any parent lives: all others end in time, and a cut of theirs is a drop.
       return protocol === "tcp-for-ever" && loss.kind === "reset" && isCut ? "parent_shutdown" : undefined;
     }

@@ -28,7 +28,7 @@ Deno.test("drop meter + epochd as its own peer, by a command line with placehold
     assert.deepEqual(
       [one.drops, one.losses.filter(({ limit }) => limit === undefined)],
       [0, []],
-      `${one.scenario} ${one.key}`,
+      `${one.scenario} ${one.key}: ${JSON.stringify({ losses: one.losses, marks: one.marks })}`,
     );
   }
   for (const one of scenarios.slice(0, 2)) {

@@ -12,12 +12,14 @@ const HANDOFF: Mark = {
   number: 1,
   kind: "handoff",
   triggeredAtMs: 10_000,
+  notLiveAtMs: 10_170,
   liveAtMs: 10_200,
   goneAtMs: 15_220,
   from: "1.40.0",
   to: "1.40.0",
 };
 const OLD: Mark = { ...HANDOFF, from: "1.39.3" };
+const SEEN_LATE: Mark = { ...HANDOFF, liveAtMs: 11_900 };
 const REPLACED: Mark = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
 const STOP: Mark = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
@@ -36,6 +38,7 @@ const CASES: readonly [string, Protocol | "load", Loss, Mark, Limit | undefined]
     undefined,
   ],
   ["what is never closed, cut at parent-shutdown", "tcp-for-ever", loss("reset", 15_210), HANDOFF, "parent_shutdown"],
+  ["the same, when the meter saw LIVE late", "tcp-for-ever", loss("reset", 15_210), SEEN_LATE, "parent_shutdown"],
   ["the same, cut while the parent drains", "tcp-for-ever", loss("reset", 12_000), HANDOFF, undefined],
   ["the same, refused", "tcp-for-ever", loss("refused", 15_210), HANDOFF, undefined],
   ["the same where the parent had been killed", "tcp-for-ever", loss("reset", 10_050), REPLACED, undefined],
