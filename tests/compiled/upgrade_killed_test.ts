@@ -11,7 +11,10 @@ import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scen
 /** The new Envoy is not LIVE before the signal is there, however busy the machine is. */
 const waitsFor = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });
 
-for (const moment of ["upgrade_began", "predecessor_found", "epoch_spawned"] as const) {
+/** The log events of an upgrade before the new Envoy is LIVE. At the last one it has taken over the admin address. */
+const STEPS_BEFORE_LIVE = ["upgrade_began", "preflight_passed", "predecessor_found", "epoch_spawned", "epoch_progress"];
+
+for (const moment of STEPS_BEFORE_LIVE) {
   Deno.test(`the new one is killed (-9) at ${moment} + the old one serves on, says why, and the next upgrade goes through`, async () => {
     await using here = await upgradeScene();
     const epochd = await here.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
@@ -87,6 +90,29 @@ Deno.test("the new one is killed (-9) after it has taken over + the old one take
   const { stdout } = await new Deno.Command(here.installed, { args: ["--version"] }).output();
   assert.equal(new TextDecoder().decode(stdout).split(" ")[1], version);
   await here.stop();
+});
+
+// A LIVE Envoy has made its predecessor close the listen sockets, and it dies with its supervisor. No process holds the
+// sockets until the old supervisor has started another Envoy (docs/limitations.md). Once the relay keeps copies of the
+// sockets, remove "refused" from this list.
+const FAILURES_AFTER_LIVE = ["refused", "reset", "closed_early"];
+
+Deno.test("after the new supervisor is killed at LIVE, the old one accepts connections again", async () => {
+  await using here = await upgradeScene();
+  const epochd = await here.start({ parentShutdownTimeMs: 60_000 });
+  const during = here.traffic();
+  const command = here.upgrade(here.other);
+  const { pid } = await epochd.waitForEvent("upgrade_began");
+  await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
+  const since = epochd.log.mark();
+  Deno.kill(pid as number, "SIGKILL");
+  assert.equal((await within("the command", command)).code, 1);
+  await epochd.waitForEvent("epoch_live", undefined, { since });
+  const { failuresByKind } = await during.stop();
+  assert.deepEqual(Object.keys(failuresByKind).filter((kind) => !FAILURES_AFTER_LIVE.includes(kind)), []);
+  const afterwards = here.traffic();
+  await until("100 requests", () => afterwards.snapshot().requests >= 100);
+  assertUnhurt(await afterwards.stop());
 });
 
 Deno.test("the old one is killed (-9) while its epochs drain + the new one goes on, the command ends well, the file is installed", async () => {

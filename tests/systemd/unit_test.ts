@@ -2,10 +2,12 @@
 import assert from "node:assert/strict";
 import { otherVersion } from "../compiled/upgrade_scene.ts";
 import { assertUnhurt } from "../integration/scene.ts";
-import { freePorts } from "../support/ports.ts";
+import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
+import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until } from "../support/until.ts";
+import { blackHole } from "../support/xds/xds.ts";
 import { type Host, startHost, unitDir, whyNoSystemd } from "./host.ts";
 
 const why = whyNoSystemd();
@@ -13,11 +15,13 @@ const suffix = why === undefined ? "" : ` (skipped: ${why})`;
 const test = (name: string, fn: () => Promise<void>) =>
   Deno.test({ name: `${name}${suffix}`, ignore: why !== undefined, fn });
 
-async function host(outlives = false): Promise<{ readonly here: Host; readonly port: number }> {
+async function host(outlives = false): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
-  const here = await startHost({ outlives, bootstrap: { listenPort, adminPort, upstreamPort } });
+  const ports = { listenPort, adminPort, upstreamPort };
+  const here = await startHost({ outlives, bootstrap: ports });
   return {
+    ports,
     here: {
       ...here,
       async [Symbol.asyncDispose]() {
@@ -118,12 +122,17 @@ test("a supervisor that hangs is found by the watchdog, one that is killed is st
 });
 
 test("the new supervisor is killed before it has taken over + the unit stays as it is, nothing failed", async () => {
-  const { here, port } = await host();
+  const { here, port, ports } = await host();
   await using _ = here;
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   const main = await here.show("MainPID");
   const traffic = startTraffic({ port });
   const other = await otherVersion(here.directory.at("new/epochd"));
+  // The new Envoy waits for this control plane, so the kill comes before LIVE however busy the machine is.
+  // upgrade_killed_test.ts covers a kill after LIVE, which refuses connections.
+  await using controlPlane = blackHole(freePort());
+  const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } as const;
+  Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, xds }));
   const command = here.run(EPOCHD, "upgrade", "--to", other);
   const next = await until("the new one is there", () => here.pids("epochd").find((pid) => isNext(pid)), {
     everyMs: 1,
