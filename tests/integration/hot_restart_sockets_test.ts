@@ -1,16 +1,13 @@
 // Owns: hot restart sockets that are files in the state directory, beside supervisors and Envoys that know abstract names alone, and when
 // they are removed. Must not: attack them (tests/attacks does).
 import assert from "node:assert/strict";
-import { serverInfo } from "../support/envoy/admin.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
-import { before, releaseBefore } from "../support/release.ts";
 import { until, within } from "../support/until.ts";
 import { assertUnhurt, handoff, type Scene, scene } from "./scene.ts";
 
-const release = await releaseBefore();
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** Another supervisor of the same base id and state directory; its API and marker are its own. */
@@ -38,14 +35,7 @@ Deno.test("a bare Envoy and another epochd find the base id held, and the epoch 
   await using bare = spawnEnvoy({ baseId, bootstrapPath });
   assert.equal((await within("its end", bare.exit)).code, 1);
   await until("it has said why", () => /unable to bind domain socket.*errno=98/.test(bare.log()));
-  const others = [
-    {},
-    { extraArguments: ["--hot-restart-sockets", "abstract"] },
-    ...("why" in release ? [] : [
-      { program: release.program },
-      { program: release.program, extraArguments: ["--cross-pod"] },
-    ]),
-  ];
+  const others = [{}, { extraArguments: ["--hot-restart-sockets", "abstract"] }];
   await Promise.all(others.map(async (options) => {
     const other = beside(here, options);
     const { code } = await within("its end", other.exit);
@@ -54,28 +44,6 @@ Deno.test("a bare Envoy and another epochd find the base id held, and the epoch 
   epochd.signal("SIGHUP");
   await handoff(epochd, 1, "done");
   assertUnhurt(await traffic.stop());
-});
-
-Deno.test({
-  name:
-    `killed, then ${before.version} in its place, and back + each begins at epoch 0 when the Envoys before have ended`,
-  ignore: "why" in release,
-  async fn() {
-    if ("why" in release) return;
-    await using here = scene();
-    const first = await here.start(SHORT);
-    const { baseId } = first;
-    const programs = [release.program, undefined, release.program];
-    for (const program of programs) {
-      const serving = here.started.at(-1)!;
-      serving.signal("SIGKILL");
-      await within("its end", serving.exit);
-      const next = await here.start({ ...SHORT, baseId, ...(program === undefined ? {} : { program }) });
-      assert.deepEqual([next.envoyPids().length, (await serverInfo(here.admin)).epoch], [1, 0]);
-      next.signal("SIGHUP");
-      await handoff(next, 1, "done");
-    }
-  },
 });
 
 Deno.test("the files are removed: a handoff fails and says so, nothing else fails, a drained restart makes them anew", async () => {

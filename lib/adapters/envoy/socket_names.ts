@@ -56,7 +56,7 @@ export class SocketNames {
   }
 
   /**
-   * Starts an Envoy. One that has files takes the place of a file without looking whether it is in use, and epochd 0.1.0, other
+   * Starts an Envoy. One that has files takes the place of a file without looking whether it is in use, and other
    * supervisors and a bare Envoy look for abstract names alone. So it inherits a socket of the abstract name that it would have had, which
    * is not read: for as long as it lives, another epoch of that name ends with errno 98, and a supervisor finds the base id held.
    */

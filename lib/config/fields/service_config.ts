@@ -38,9 +38,9 @@ export function stateDirOf(name: string, fields: ServiceFields): string {
 /** A socket's path has at most 107 bytes; Envoy adds up to 38 to that of the directory (`/envoy_udp_parent_` and 20 digits). */
 export const LONGEST_SOCKET_DIR_BYTES = 69;
 
-/** What a chain of epochs begins with; one that is joined keeps what it has. epochd 0.1.0 joins abstract names alone. */
-export function hotRestartSockets({ hotRestartSockets, crossPod, stateDir }: ServiceConfig): "files" | "abstract" {
-  return hotRestartSockets ?? (crossPod || !mayHoldSockets(stateDir) ? "abstract" : "files");
+/** Returns the kind of hot restart sockets for a new epoch 0. Every later epoch uses its predecessor's kind. */
+export function hotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig): "files" | "abstract" {
+  return hotRestartSockets ?? (mayHoldSockets(stateDir) ? "files" : "abstract");
 }
 
 export function mayHoldSockets(directory: string): boolean {

@@ -169,8 +169,7 @@ export const serviceFields = {
     lifecycle: "static",
     staticWhy: "epochs that hand over to each other have the same",
     placeholder: "KIND",
-    defaultText:
-      "`files`; `abstract` with --cross-pod, --slot or --on-supervisor-death serve, and where the path is too long",
+    defaultText: "`files`; `abstract` if the state directory's path is too long",
   }),
   jitter: field(z.prefault(duration(), "0s"), {
     description: "Longest random delay before a hot restart for a changed file: bootstrap, executable or epochd.yaml",

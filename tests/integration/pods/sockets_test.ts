@@ -2,14 +2,12 @@
 
 import assert from "node:assert/strict";
 import { argvOf } from "../../support/system/procfs.ts";
-import { before, releaseBefore } from "../../support/release.ts";
-import { until, within } from "../../support/until.ts";
+import { until } from "../../support/until.ts";
 import { assertUnhurt } from "../scene.ts";
 import { node } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 
-const release = await releaseBefore();
-const FILES = ["--hot-restart-sockets", "files"];
+const ABSTRACT = ["--hot-restart-sockets", "abstract"];
 
 /** What its newest Envoy was told, and what the status says of it. */
 async function socketsOf(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
@@ -24,11 +22,11 @@ async function drain(pod: Pod): Promise<void> {
 
 Deno.test("a chain keeps its sockets from pod to pod + 0 failed, said in the status, and a drained restart changes them", async () => {
   await using here = node();
-  const a = here.pod("a");
+  const a = here.pod("a", { flags: ABSTRACT });
   await a.ready();
   assert.deepEqual(await socketsOf(a), ["abstract", undefined]);
   let traffic = here.traffic();
-  const b = here.pod("b", { flags: FILES });
+  const b = here.pod("b");
   await b.ready();
   assert.deepEqual(await socketsOf(b), ["abstract", "abstract"]);
   assertUnhurt(await traffic.stop());
@@ -42,19 +40,10 @@ Deno.test("a chain keeps its sockets from pod to pod + 0 failed, said in the sta
   const elsewhere = here.directory.at("elsewhere");
   Deno.mkdirSync(elsewhere, { mode: 0o700 });
   const mount = ["sh", "-c", `mount --bind "${here.stateDir}" "${elsewhere}" && exec "$@"`, "sh"];
-  const c = here.pod("c", { under: mount, flags: ["--state-dir", elsewhere] });
+  const c = here.pod("c", { under: mount, flags: [...ABSTRACT, "--state-dir", elsewhere] });
   await c.ready();
   assert.deepEqual(await socketsOf(c), ["files", "files"]);
   assertUnhurt(await traffic.stop());
-  // What an epochd that knows abstract names alone needs.
-  const early = here.pod("early", { ...("why" in release ? {} : { program: release.program }) });
-  if ("why" in release) return;
-  assert.equal((await within("its end", early.exit)).code, 3);
-  assert.match(early.log.tail(), /base_id_held/);
   await drain(c);
   assert.deepEqual(await socketsOf(c), ["abstract", undefined]);
-  traffic = here.traffic();
-  const old = here.pod(`epochd ${before.version}`, { program: release.program });
-  await old.live(1);
-  assertUnhurt(await traffic.stop());
 });

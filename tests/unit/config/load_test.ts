@@ -99,7 +99,7 @@ Deno.test("load names a wrong variable as it was given", async () => {
 
 Deno.test("variables that are no settings are left alone: of epochd itself, its tests, and Kubernetes", () => {
   const others = [
-    ...["EPOCHD_SUCCEEDS", "EPOCHD_SUPERVISOR", "EPOCHD_LAUNCHER", "EPOCHD_COMMIT", "EPOCHD_CLUSTER"],
+    ...["EPOCHD_SUCCEEDS", "EPOCHD_SUPERVISOR", "EPOCHD_LAUNCHER", "EPOCHD_COMMIT"],
     ...["EPOCHD_TEST_PROGRAM", "EPOCHD_TEST_LOGS", "EPOCHD_PROPERTY_RUNS", "EPOCHD_FUZZ_RUNS", "EPOCHD_CHAOS_SEED"],
     ...["EPOCHD_SERVICE_HOST", "EPOCHD_SERVICE_PORT", "EPOCHD_PORT", "EPOCHD_PORT_80_TCP", "EPOCHD_API_PORT"],
   ];
@@ -232,8 +232,8 @@ Deno.test("load refuses hot restart sockets in a state directory that is too lon
   assert.equal(kindOf(await loaded(flags)), "abstract");
   const fits = { ...flags, "state-dir": long.slice(0, -1) };
   assert.equal(kindOf(await loaded(fits)), "files");
-  assert.equal(kindOf(await loaded({ ...fits, "cross-pod": true })), "abstract");
-  assert.equal(kindOf(await loaded({ ...fits, "cross-pod": true, "hot-restart-sockets": "files" })), "files");
+  assert.equal(kindOf(await loaded({ ...fits, "cross-pod": true })), "files");
+  assert.equal(kindOf(await loaded({ ...fits, "hot-restart-sockets": "abstract" })), "abstract");
 });
 
 Deno.test("load refuses a gate that is no address or holds a password, a group of other signs, two gates, and a first bootstrap without one", async () => {

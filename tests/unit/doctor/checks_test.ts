@@ -68,9 +68,11 @@ Deno.test("doctor + the segment is absent, healthy, poisoned, of another layout,
 Deno.test("doctor + hot restart sockets as they are, and as they are asked for", async () => {
   await using here = machine();
   says(checkHotRestartSockets(here.service()), "ok", /^files in .*, closed to other users$/);
-  says(checkHotRestartSockets(here.service({}, { cross_pod: true })), "ok", /^abstract names: each process/);
+  says(checkHotRestartSockets(here.service({}, { cross_pod: true })), "ok", /^files in /);
+  const abstract = { hot_restart_sockets: "abstract" } as const;
+  says(checkHotRestartSockets(here.service({}, abstract)), "ok", /^abstract names: each process/);
   says(checkHotRestartSockets(here.running()), "warn", /^epoch 4 was joined with abstract names.*asked for: files$/);
-  says(checkHotRestartSockets(here.running({}, { cross_pod: true })), "ok", /^abstract names/);
+  says(checkHotRestartSockets(here.running({}, abstract)), "ok", /^abstract names/);
 });
 
 Deno.test("doctor + another mount at /dev/shm than Envoy's is found", async () => {
