@@ -25,7 +25,10 @@ Deno.exit(await main(Deno.args));
 async function main(texts: readonly string[]): Promise<number> {
   const cases = (await load()).filter(({ scenario }) =>
     texts.length === 0 || texts.some((text) => scenario.name.includes(text))
-  );
+  ).filter(({ scenario: { name, skipReason } }) => {
+    if (skipReason !== undefined) print(`skipped: ${name} (${skipReason})`);
+    return skipReason === undefined;
+  });
   const startMs = performance.now();
   const rows: Result[] = [];
   const waiting = [...cases];
