@@ -6,6 +6,8 @@
 # BUILD_IMAGE   Debian or Ubuntu. One that has the toolchain in /opt/epochd-tools already (tools/setup.py --compile makes it, with
 #               TOOLS_DIR=/opt/epochd-tools) is used without a package manager and without a network.
 # BASE_IMAGE    `system`, the glibc of BUILD_IMAGE and nothing else, or an image with a glibc of its own, such as distroless/cc.
+# ALLOW_SUBSTITUTE_RUNTIME
+#               `true` accepts a third party's copy of Deno's runtime if Deno's own is unavailable (docs/releasing.md).
 ARG BUILD_IMAGE=debian:12-slim
 ARG BASE_IMAGE=system
 
@@ -19,12 +21,17 @@ RUN if [ ! -x "$TOOLS_DIR/bin/deno" ]; then \
       apt-get install --yes --no-install-recommends ca-certificates libgcc-s1 python3 python3-pip && \
       rm -rf /var/lib/apt/lists/*; \
     fi
-COPY tools/setup.py tools/
-RUN if [ ! -x "$TOOLS_DIR/bin/deno" ]; then python3 tools/setup.py --compile --no-envoy; fi
+ARG ALLOW_SUBSTITUTE_RUNTIME=false
+COPY tools/setup.py tools/denort.sha256 tools/
+RUN if [ ! -x "$TOOLS_DIR/bin/deno" ]; then \
+      python3 tools/setup.py --compile --no-envoy \
+        $([ "$ALLOW_SUBSTITUTE_RUNTIME" != true ] || echo --allow-substitute-runtime); \
+    fi
 COPY deno.json deno.lock main.ts probe.ts operator.ts ./
 COPY lib lib
 COPY tools tools
-RUN "$TOOLS_DIR/bin/deno" run --allow-all --quiet tools/image_root.ts /image
+RUN "$TOOLS_DIR/bin/deno" run --allow-all --quiet tools/image_root.ts /image \
+      $([ "$ALLOW_SUBSTITUTE_RUNTIME" != true ] || echo --allow-substitute-runtime)
 
 FROM scratch AS system
 COPY --from=build /image/system/ /

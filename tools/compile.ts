@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { minify } from "terser";
-import { type Build, buildFile } from "../lib/base/build.ts";
+import { type Build, buildFile, describeRuntime } from "../lib/base/build.ts";
 import { digestOf as sha256Of } from "../lib/install/file_copy.ts";
 import { formatManifest, type Manifest, manifestName, programFiles } from "../lib/install/manifest.ts";
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
@@ -61,7 +61,11 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   await lock.lock(true);
 
   const toolchain = await findToolchain(processor);
-  const built: Build = { commit: await commitOf(INPUTS), bundler: Deno.version.deno };
+  const built: Build = {
+    commit: await commitOf(INPUTS),
+    bundler: Deno.version.deno,
+    substitutePin: toolchain.runtime.substitutePin,
+  };
   const digest = await digestOf(toolchain, built);
   const stamp = join(output, ".digest");
   const names = [
@@ -198,11 +202,10 @@ async function deno(command: string, args: readonly string[], env: Record<string
   await run(command, args, { cwd: projectDir, env: { DENO_DIR: join(toolsDir, "cache", basename(command)), ...env } });
 }
 
-/** Setup says it once, when it downloads; who compiles later has to know as well. */
-function fallbackNote({ bundler, compiler }: Toolchain): string {
-  return compiler === bundler
-    ? ""
-    : `, with the fallback ${basename(compiler)}: its epochd takes no client certificates (--api-client-ca)`;
+function substituteWarning({ runtime }: Toolchain): string {
+  if (runtime.substitutePin === undefined) return "";
+  return `\nruntime: Deno ${runtime.version}, ${describeRuntime(runtime)}\n` +
+    "This build refuses client certificates (--api-client-ca). See docs/releasing.md.";
 }
 
 if (import.meta.main) Deno.exit(await main(Deno.args));
@@ -215,7 +218,7 @@ async function main([flag, name = "", ...rest]: readonly string[]): Promise<numb
   }
   try {
     const text = (await compile(processor)) ? `built ${distOf(processor)}` : `${distOf(processor)} is current`;
-    Deno.stdout.writeSync(new TextEncoder().encode(`${text}${fallbackNote(await findToolchain(processor))}\n`));
+    Deno.stdout.writeSync(new TextEncoder().encode(`${text}${substituteWarning(await findToolchain(processor))}\n`));
     return 0;
   } catch (error) {
     say(error instanceof Error ? error.message : String(error));

@@ -1,6 +1,7 @@
 /**
- * What `compile.ts` builds with: bundler, compiler, denort and libgcc, for this machine's processor or another one.
- * Owns which of them are taken. Must not: install anything but what another processor needs, which setup.py leaves out.
+ * Locates the bundler, the compiler, the runtime (denort) and libgcc that `compile.ts` builds with.
+ *
+ * @module
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +15,19 @@ export interface Toolchain {
   readonly compiler: string;
   readonly denort: string;
   readonly library: string;
+  readonly runtime: Runtime;
 }
+
+/** The runtime that `deno compile` copies into each executable, as setup.py recorded it. */
+export interface Runtime {
+  /** Deno's version, such as `2.9.8`. */
+  readonly version: string;
+  /** The PyPI package that the substitute runtime was extracted from, as `name==version`. Absent for Deno's own. */
+  readonly substitutePin?: string;
+}
+
+/** The flag that lets a release or an image contain the substitute runtime. */
+export const ALLOW_SUBSTITUTE_FLAG = "--allow-substitute-runtime";
 
 export const LIBRARY = "libgcc_s.so.1";
 
@@ -22,11 +35,15 @@ export const LIBRARY = "libgcc_s.so.1";
 const LIBRARY_MARK = OWN_PROCESSOR === "aarch64" ? "AArch64" : "x86-64";
 
 export async function findToolchain(processor: Processor): Promise<Toolchain> {
-  const own = findOwnToolchain();
-  if (processor === OWN_PROCESSOR) return { ...own, library: await findLibrary() };
-  const system = await bringOther(processor);
-  const denort = own.denort.replace(join(toolsDir, "compile"), otherDir(processor));
-  return { ...own, denort, library: join(system, LIBRARY) };
+  const { compiler, ...runtime } = readRuntimeRecord();
+  const isOwn = processor === OWN_PROCESSOR;
+  return {
+    bundler: join(toolsDir, "bin/deno"),
+    compiler: join(toolsDir, compiler),
+    denort: join(isOwn ? join(toolsDir, "compile") : otherDir(processor), `denort-${runtime.version}`),
+    library: isOwn ? await findLibrary() : join(await bringOther(processor), LIBRARY),
+    runtime,
+  };
 }
 
 /** The C library and libgcc of another processor, as its Debian has them; with an Envoy beside `system` where one is asked for. */
@@ -39,22 +56,10 @@ export function otherDir(processor: Processor): string {
   return join(toolsDir, "other", processor);
 }
 
-function findOwnToolchain(): Omit<Toolchain, "library"> {
-  const bundler = join(toolsDir, "bin/deno");
-  const dir = join(toolsDir, "compile");
-  const names = existsSync(dir) ? Array.from(Deno.readDirSync(dir), (entry) => entry.name).sort() : [];
-  const denorts = names.filter((name) => name.startsWith("denort-"));
-  // One without a deno of its own beside it is the pinned Deno's own, and wins over the fallback pair.
-  const own = denorts.find((name) => !names.includes(name.replace("denort-", "deno-")));
-  if (!existsSync(zig)) {
-    throw new Error(`no C compiler in ${toolsDir}: run \`make compile\` or \`deno task setup:compile\``);
-  }
-  if (existsSync(bundler) && own) return { bundler, compiler: bundler, denort: join(dir, own) };
-  const paired = denorts.at(-1);
-  if (!existsSync(bundler) || !paired) {
-    throw new Error(`no compiler in ${toolsDir}: run \`make compile\` or \`deno task setup:compile\``);
-  }
-  return { bundler, compiler: join(dir, paired.replace("denort-", "deno-")), denort: join(dir, paired) };
+function readRuntimeRecord(): Runtime & { readonly compiler: string } {
+  const path = join(toolsDir, "compile/runtime.json");
+  if (!existsSync(path) || !existsSync(zig)) throw new Error(`no compiler in ${toolsDir}: run \`make compile\``);
+  return JSON.parse(Deno.readTextFileSync(path));
 }
 
 /** The run path of denort names the executable's own directory; Envoy's distroless image has no libgcc of its own. */

@@ -1,12 +1,14 @@
 /**
- * `image_root.ts DIR`: the contents of the images: DIR/program is epochd's, DIR/operator the operator's, and DIR/system is for a base without
+ * `image_root.ts DIR [--allow-substitute-runtime]`: the contents of the images: DIR/program is epochd's, DIR/operator the operator's, and DIR/system is for a base without
  * a C library of its own.
  * Owns what is in each image, and where. Called by the Dockerfile; expects the toolchain of `setup.py --compile`.
  */
 import { dirname, join } from "node:path";
 import { manifestName, modeOf, programFiles } from "../lib/install/manifest.ts";
 import { compile, distDir } from "./compile.ts";
+import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { glibcFiles } from "./glibc.ts";
+import { OWN_PROCESSOR } from "./processor.ts";
 
 export const imageHome = "/usr/local/lib/epochd";
 
@@ -46,4 +48,15 @@ async function put(from: string, to: string, mode: number): Promise<void> {
   await Deno.chmod(to, mode);
 }
 
-if (import.meta.main) await makeImageRoot(Deno.args[0]!);
+if (import.meta.main) {
+  // A build image may bring its own toolchain, so setup.py's check has not necessarily run.
+  const { substitutePin } = (await findToolchain(OWN_PROCESSOR)).runtime;
+  if (substitutePin !== undefined && !Deno.args.includes(ALLOW_SUBSTITUTE_FLAG)) {
+    const message =
+      `the toolchain has the substitute runtime from the PyPI package ${substitutePin}, not Deno's own. ` +
+      "To accept it, pass --build-arg ALLOW_SUBSTITUTE_RUNTIME=true (see docs/releasing.md)\n";
+    Deno.stderr.writeSync(new TextEncoder().encode(message));
+    Deno.exit(1);
+  }
+  await makeImageRoot(Deno.args[0]!);
+}

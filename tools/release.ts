@@ -1,13 +1,14 @@
 /**
  * Builds dist/release/: for each processor a tar.gz, a deb and an rpm, for both the container images and the chart, an SBOM, SHA256SUMS,
  * and signatures where MINISIGN_SECRET_KEY holds a key. The same commit gives the same bytes (docs/releasing.md).
- * Owns the folder and the names in it. Expects the toolchain of `setup.py --compile`.
+ *
+ *     release.ts [--allow-substitute-runtime]
  */
 import { join } from "node:path";
 import config from "../deno.json" with { type: "json" };
 import { digestOf } from "../lib/install/file_copy.ts";
 import { compile, distDir, distOf } from "./compile.ts";
-import { findToolchain } from "./compile_toolchain.ts";
+import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { IMAGE_FILES, type ImageProgram } from "./image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
 import { type ArchiveFile, writeArchive, writeChart } from "./release/archive.ts";
@@ -16,14 +17,16 @@ import { programImage, writeOciArchive } from "./release/image.ts";
 import { writePackages } from "./release/packages.ts";
 import { sbom } from "./release/sbom.ts";
 import { signerOf } from "./release/signing.ts";
-import { outputOf } from "./run.ts";
+import { outputOf, runPython } from "./run.ts";
 import { projectDir } from "./toolchain.ts";
 
 export const releaseDir: string = join(distDir, "release");
 const SUMS = "SHA256SUMS";
 const NAME = `epochd-${config.version}`;
 
-export async function release(): Promise<void> {
+/** @throws If Deno's own runtime is unavailable and `allowsSubstitute` is false. */
+export async function release(allowsSubstitute: boolean): Promise<void> {
+  await runPython("tools/setup.py", "--compile", "--no-envoy", ...(allowsSubstitute ? [ALLOW_SUBSTITUTE_FLAG] : []));
   const processors = Object.keys(PROCESSORS) as Processor[];
   const signer = signerOf(Deno.env);
   const timeSeconds = await releaseTime();
@@ -48,7 +51,7 @@ export async function release(): Promise<void> {
     await writeOciArchive(images, work, join(out, `${program}-${config.version}-image.tar`));
   }
   await writeChart(join(out, `${NAME}.tgz`));
-  const runtime = (await findToolchain(OWN_PROCESSOR)).denort.split("-").at(-1)!;
+  const { runtime } = await findToolchain(OWN_PROCESSOR);
   await Deno.writeTextFile(join(out, `${NAME}.cdx.json`), await sbom(runtime, timeSeconds));
 
   const names = Array.from(Deno.readDirSync(out), ({ name }) => name).sort();
@@ -77,8 +80,15 @@ async function remove(path: string): Promise<void> {
 
 if (import.meta.main) {
   const write = (text: string) => Deno.stdout.writeSync(new TextEncoder().encode(text));
+  const unknown = Deno.args.find((arg) => arg !== ALLOW_SUBSTITUTE_FLAG);
+  if (unknown !== undefined) {
+    Deno.stderr.writeSync(
+      new TextEncoder().encode(`release: ${unknown}: expected ${ALLOW_SUBSTITUTE_FLAG} or nothing\n`),
+    );
+    Deno.exit(2);
+  }
   try {
-    await release();
+    await release(Deno.args.includes(ALLOW_SUBSTITUTE_FLAG));
     write(await Deno.readTextFile(join(releaseDir, SUMS)));
     const isSigned = Array.from(Deno.readDirSync(releaseDir)).some(({ name }) => name.endsWith(SIGNATURE));
     write(`built ${releaseDir}, ${isSigned ? "signed" : "not signed (MINISIGN_SECRET_KEY holds no key)"}\n`);

@@ -1,6 +1,8 @@
 /** The Dockerfile, built and used as in a cluster: epochd gets into Envoy's image and hands over there, with the least of rights. */
 import assert from "node:assert/strict";
 import { projectDir } from "../../tools/toolchain.ts";
+import { findToolchain } from "../../tools/compile_toolchain.ts";
+import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { imageHome } from "../../tools/image_root.ts";
 import { domainSockets, freeBaseId } from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
@@ -18,6 +20,8 @@ const obstacle = await dockerObstacle();
 const BUILD = "localhost/epochd-build";
 const IMAGE = "localhost/epochd";
 const ENVOY = "localhost/envoy:1.40.0";
+const BUILD_ARGS = ["--build-arg", `BUILD_IMAGE=${BUILD}`, "--network", "none"];
+const ALLOW_SUBSTITUTE = ["--build-arg", "ALLOW_SUBSTITUTE_RUNTIME=true"];
 const LEAST = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges", "--user", IMAGE_USER];
 
 Deno.test({
@@ -38,16 +42,16 @@ Deno.test({
 
     await step("it builds without a network, from images made here", async () => {
       await makeBuildImage(docker, BUILD);
-      await docker.must(
-        "build",
-        "--build-arg",
-        `BUILD_IMAGE=${BUILD}`,
-        "--network",
-        "none",
-        "--tag",
-        IMAGE,
-        projectDir,
-      );
+      await docker.must("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
+    });
+
+    await step("without ALLOW_SUBSTITUTE_RUNTIME, it builds only with Deno's own runtime", async () => {
+      const { code, stdout, stderr } = await docker.try("build", ...BUILD_ARGS, projectDir);
+      if ((await findToolchain(OWN_PROCESSOR)).runtime.substitutePin === undefined) {
+        return assert.equal(code, 0, stderr);
+      }
+      assert.notEqual(code, 0);
+      assert.match(stdout + stderr, /has the substitute runtime .* pass --build-arg ALLOW_SUBSTITUTE_RUNTIME=true/);
     });
 
     await step("it holds epochd, glibc and nothing else, and no shell starts in it", async () => {
@@ -82,8 +86,8 @@ Deno.test({
         "--input",
         (await writeImages([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
       );
-      const bases = ["--build-arg", `BUILD_IMAGE=${BUILD}`, "--build-arg", `BASE_IMAGE=${ENVOY}`];
-      await docker.must("build", ...bases, "--network", "none", "--tag", `${IMAGE}:based`, projectDir);
+      const bases = [...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--build-arg", `BASE_IMAGE=${ENVOY}`];
+      await docker.must("build", ...bases, "--tag", `${IMAGE}:based`, projectDir);
       assert.match(
         await docker.must("run", "--rm", "--network", "none", ...LEAST, `${IMAGE}:based`, "--version"),
         /^epochd \d/,
@@ -92,7 +96,7 @@ Deno.test({
 
     await step("the operator has an image of its own", async () => {
       const tag = `${IMAGE}-operator`;
-      const build = ["build", "--build-arg", `BUILD_IMAGE=${BUILD}`, "--network", "none", "--target", "operator"];
+      const build = ["build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--target", "operator"];
       await docker.must(...build, "--tag", tag, projectDir);
       const run = ["run", "--rm", "--network", "none", ...LEAST];
       assert.match(await docker.must(...run, tag, "--version"), /^epochd-operator \d/);

@@ -49,7 +49,7 @@ export async function writePackages(options: PackageOptions): Promise<void> {
     rpm: { buildhost: "localhost" },
   };
   await Deno.writeTextFile(path, JSON.stringify(described));
-  await runPython("tools/setup.py", "--compile", "--release", "--no-envoy");
+  await runPython("tools/setup.py", "--release", "--no-envoy");
   for (const packager of PACKAGERS) {
     await run(join(toolsDir, "bin/nfpm"), ["package", "--config", path, "--packager", packager, "--target", out], {
       env: { SOURCE_DATE_EPOCH: String(timeSeconds) },

@@ -5,7 +5,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Enums, Models, Serialize, Spec } from "@cyclonedx/cyclonedx-library";
+import { describeRuntime } from "../../lib/base/build.ts";
 import config from "../../deno.json" with { type: "json" };
+import type { Runtime } from "../compile_toolchain.ts";
 import { outputOf } from "../run.ts";
 import { projectDir } from "../toolchain.ts";
 
@@ -25,17 +27,18 @@ interface NpmPackage {
   readonly localPath: string;
 }
 
-/** `runtime`: the version of Deno inside the executables. */
-export async function sbom(runtime: string, timeSeconds: number): Promise<string> {
+/** Returns the CycloneDX document, as JSON, for executables that contain `runtime`. */
+export async function sbom(runtime: Runtime, timeSeconds: number): Promise<string> {
   const parts: readonly Part[] = [
     ...await npmParts(),
     {
       name: "denort",
-      version: runtime,
+      version: runtime.version,
       licence: "MIT",
-      purl: `pkg:github/denoland/deno@v${runtime}`,
-      description: "Deno's runtime with V8: the first part of epochd",
+      purl: `pkg:github/denoland/deno@v${runtime.version}`,
+      description: `Deno's runtime with V8, inside every compiled executable; origin: ${describeRuntime(runtime)}`,
     },
+    ...substituteParts(runtime),
     {
       name: "musl",
       licence: "MIT",
@@ -61,6 +64,14 @@ export async function sbom(runtime: string, timeSeconds: number): Promise<string
   for (const part of parts) bom.components.add(component(Enums.ComponentType.Library, part));
   const serializer = new Serialize.JsonSerializer(new Serialize.JSON.Normalize.Factory(Spec.Spec1dot6));
   return `${serializer.serialize(bom, { sortLists: true, space: 2 })}\n`;
+}
+
+/** Lists the package that supplied the substitute runtime, so that scanners match advisories against it. */
+function substituteParts({ substitutePin }: Runtime): readonly Part[] {
+  if (substitutePin === undefined) return [];
+  const [name, version] = substitutePin.split("==") as [string, string];
+  const description = "denort was extracted from this package's executable; none of its JavaScript is included";
+  return [{ name, version, licence: "MIT", purl: `pkg:pypi/${name}@${version}`, description }];
 }
 
 function component(type: Enums.ComponentType, { name, version, licence, purl, description }: Part): Models.Component {

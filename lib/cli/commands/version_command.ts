@@ -1,7 +1,7 @@
 // Owns: `epochd version`: which epochd this is, built from what, for which processor. Must not: ask a supervisor.
 
 import type { Command } from "commander";
-import { readBuild } from "../../base/build.ts";
+import { describeRuntime, readBuild } from "../../base/build.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";
@@ -13,6 +13,7 @@ export function addVersionOptions(command: Command, terminal: Terminal, end: (co
       version,
       commit: build?.commit ?? "source",
       deno: Deno.version.deno,
+      runtime: build === undefined ? "source" : describeRuntime(build),
       bundler: build?.bundler ?? Deno.version.deno,
       processor: Deno.build.arch,
     };

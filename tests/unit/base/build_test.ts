@@ -6,6 +6,10 @@ Deno.test("readBuild reads what compile.ts wrote down, and is undefined where ep
   await using dir = tempDir();
   assert.equal(readBuild(), undefined);
   assert.equal(readBuild(dir.path), undefined);
-  dir.write(buildFile, '{"commit":"abc+changes","bundler":"2.9.8"}');
-  assert.deepEqual(readBuild(dir.path), { commit: "abc+changes", bundler: "2.9.8" });
+  dir.write(buildFile, '{"commit":"abc+changes","bundler":"2.9.8","substitutePin":"some-package==1.0"}');
+  assert.deepEqual(readBuild(dir.path), {
+    commit: "abc+changes",
+    bundler: "2.9.8",
+    substitutePin: "some-package==1.0",
+  });
 });

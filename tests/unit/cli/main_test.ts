@@ -23,6 +23,7 @@ Deno.test("epochd version --json tells version, commit, Deno and processor", asy
     version,
     commit: "source",
     deno: Deno.version.deno,
+    runtime: "source",
     bundler: Deno.version.deno,
     processor: Deno.build.arch,
   };
