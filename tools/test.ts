@@ -1,100 +1,160 @@
 /**
- * Runs the checks and the tests, and ends with the line `N passed, N failed[, N skipped]`. A test that fails has failed: none is run
- * a second time. What fails is named at the end, with the command that runs it alone.
+ * Runs the static checks and the tests, and ends with the line `N passed, N failed[, N skipped]`. A failed test is never
+ * retried. The summary names each one with the command that runs it alone.
  *
- *     test.ts [RING | FOLDER | FILE]... [--filter NAME]
+ *     test.ts [GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]
+ *
+ * With CI=true it installs missing Debian packages, and a skipped test counts as a failure.
+ *
+ * @module
  */
 import { existsSync } from "node:fs";
+import { parseArgs } from "node:util";
+import { reason } from "../lib/base/errors.ts";
+import { binariesObstacle } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
 import { provideStandIn } from "./native/stand_in.ts";
-import { projectDir } from "./toolchain.ts";
+import { outputOf, runPython } from "./run.ts";
 import { runChecks } from "./test/checks.ts";
 import { type FileOutcome, report } from "./test/report.ts";
-import { CHECK, filesOf, ON_REQUEST, ringNames, type TestFile } from "./test/rings.ts";
-import { denoTest, type Run } from "./test/run.ts";
+import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
+import { denoTest, failSkippedTests } from "./test/run.ts";
+import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
+import { projectDir } from "./toolchain.ts";
 
-/** Files at once, for each core: most of them wait for processes. With three, two cores are busy and deadlines get close. */
-const FILES_PER_CORE = 2;
+/** Most test files wait for processes. With three for each core, the cores are saturated. */
+const PARALLEL_FILES = 2 * navigator.hardwareConcurrency;
+const IS_CI = Deno.env.get("CI") === "true";
+const USAGE = `usage: make test ARGS='[GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]'
+groups: default (make test), system (make test-system)
+suites: ${[CHECK, ...SUITES.map(({ name }) => name)].join(", ")}`;
+
+interface Plan {
+  readonly runsChecks: boolean;
+  readonly files: readonly TestFile[];
+  readonly filter: string | undefined;
+  readonly mayInstallPackages: boolean;
+}
 
 if (import.meta.main) Deno.exit(await main(Deno.args));
 
 async function main(args: readonly string[]): Promise<number> {
   Deno.chdir(projectDir);
-  const startMs = performance.now();
-  const filterAt = args.includes("--filter") ? args.indexOf("--filter") : args.length;
-  const [, filter] = args.slice(filterAt, filterAt + 2);
-  const given = args.toSpliced(filterAt, 2);
-  const unknown = given.filter((target) => target !== CHECK && filesOf(target) === undefined);
-  if (unknown.length > 0 || filterAt === args.length - 1) {
-    print(`usage: test [RING | FOLDER | FILE]... [--filter NAME], rings: ${[CHECK, ...ringNames()].join(", ")}`);
-    if (unknown.length > 0) print(`neither a ring nor a file: ${unknown.join(", ")}`);
+  let plan: Plan;
+  try {
+    plan = parsePlan(args);
+  } catch (error) {
+    print(`${reason(error)}\n${USAGE}`);
     return 2;
   }
-
-  const targets = given.length > 0 ? given : [CHECK, ...ringNames().filter((ring) => !ON_REQUEST.includes(ring))];
-  const files = targets.flatMap((target) => filesOf(target) ?? []);
-  if (files.length > 0) await prepare(files);
-  const run = (file: TestFile) => runFile(file, files.length === 1, filter);
-  const [failedChecks, fast] = await Promise.all([
-    targets.includes(CHECK) ? runChecks(print) : [],
-    runSideBySide(files.filter(({ isFast }) => isFast), run),
-  ]);
-  const outcomes = [...fast, ...await runSideBySide(files.filter(({ isFast }) => !isFast), run)];
-
+  const startMs = performance.now();
+  const { outcomes, failedSteps } = await runPlan(plan);
   print("");
-  const { passed, failed } = report(outcomes, failedChecks, print);
-  const skipped = outcomes.flatMap(({ cases }) => cases).filter(({ outcome }) => outcome === "skipped").length;
-  const isEmpty = passed + failed === 0 && files.length > 0;
+  const { passed, failed, skipped } = report(outcomes, failedSteps, print);
+  const isEmpty = passed + failed === 0 && plan.files.length > 0;
   if (isEmpty) print("no test was executed, which counts as a failure");
   print(`\ntook ${Math.round((performance.now() - startMs) / 1000)} s`);
   print(`${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`);
   return failed > 0 || isEmpty ? 1 : 0;
 }
 
-/** Builds once what many files need, so that none of them waits for another's build. */
-async function prepare(files: readonly TestFile[]): Promise<void> {
-  if (!existsSync(zig)) return;
-  // An epochd that runs from source finds it where this puts it.
-  await provideStandIn();
-  // Tests that need it say what is wrong if this fails.
-  if (files.some(({ isFast }) => !isFast)) await compile().catch(() => {});
+/** @throws For an unknown flag, and for a target that selects no test file. */
+function parsePlan(args: readonly string[]): Plan {
+  const { values, positionals } = parseArgs({
+    args: [...args],
+    options: { "filter": { type: "string" }, "install-packages": { type: "boolean" } },
+    allowPositionals: true,
+  });
+  const targets = positionals.length > 0 ? positionals : ["default"];
+  const all = listTestFiles();
+  const unknown = targets.find((target) => target !== CHECK && !all.some((file) => isSelectedBy(file, target)));
+  if (unknown !== undefined) throw new Error(`${unknown}: expected a group, a suite, or a path with test files`);
+  return {
+    runsChecks: targets.includes(CHECK) || targets.includes("default"),
+    files: all.filter((file) => targets.some((target) => isSelectedBy(file, target))),
+    filter: values.filter,
+    mayInstallPackages: IS_CI || values["install-packages"] === true,
+  };
+}
+
+async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; failedSteps: readonly string[] }> {
+  const { files } = plan;
+  const cpuBound = files.filter(({ suite }) => suite.isCpuBound);
+  const onKubernetes = files.filter(({ suite }) => suite.needs?.kubernetes);
+  const others = files.filter((file) => !cpuBound.includes(file) && !onKubernetes.includes(file));
+  const failedSteps: string[] = [];
+  const step = (name: string, action: () => Promise<unknown>) =>
+    action().catch((error) => void failedSteps.push(`${name}: ${reason(error)}`));
+  const needs = files.map(({ suite }) => suite.needs ?? {});
+  const missingPackages = await reportRequirements(needs, plan.mayInstallPackages);
+
+  // On a fresh machine the Kubernetes build is the longest step, so it starts first. Its tests report a failure.
+  const kubernetesBuilt = onKubernetes.length > 0 ? binariesObstacle() : undefined;
+  const prepared = Promise.all([
+    plan.mayInstallPackages && missingPackages.length > 0 &&
+    step("install Debian packages", () => installPackages(missingPackages)),
+    needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
+    files.length > cpuBound.length && step("compile", compile),
+  ]);
+  // `make check` does not install the C compiler. An epochd that runs from source looks for this program.
+  if (existsSync(zig)) await step("build epochd-stand-in", provideStandIn);
+  const [failedChecks, first] = await Promise.all([
+    plan.runsChecks ? runChecks(print) : [],
+    runFiles(cpuBound, PARALLEL_FILES, plan),
+    prepared,
+  ]);
+  const rest = await Promise.all([
+    // One at a time, because a machine has one test cluster.
+    Promise.resolve(kubernetesBuilt).then(() => runFiles(onKubernetes, 1, plan)),
+    runFiles(others, PARALLEL_FILES, plan),
+  ]);
+  const checks = failedChecks.map((name) => `${name}\n  alone: make test ARGS=${CHECK}`);
+  return { outcomes: [...first, ...rest.flat()], failedSteps: [...checks, ...failedSteps] };
+}
+
+/** Prints what the selected suites need and what this machine lacks. Returns the missing Debian packages. */
+async function reportRequirements(needs: readonly Requirements[], mayInstall: boolean): Promise<readonly string[]> {
+  const packages = [...new Set(needs.flatMap(({ packages = [] }) => packages))].sort();
+  const missing = await findMissingPackages(packages);
+  const lines: string[] = [];
+  if (needs.some(({ root }) => root)) lines.push(`root: ${Deno.uid() === 0 ? "ok" : "MISSING"}`);
+  if (needs.some(({ go }) => go)) lines.push(`Go: ${await outputOf("go", ["version"]) === "" ? "MISSING" : "ok"}`);
+  if (packages.length > 0) {
+    lines.push(
+      `Debian packages (${packages.join(" ")}): ${missing.length === 0 ? "ok" : `MISSING ${missing.join(" ")}`}`,
+    );
+  }
+  if (lines.length === 0) return [];
+  print(`These tests need:\n${lines.map((line) => `  ${line}`).join("\n")}`);
+  if (missing.length > 0) {
+    print(
+      mayInstall ? "Installing the missing packages." : "To install the missing packages, add ARGS=--install-packages.",
+    );
+  }
+  print(`A test that lacks something ${IS_CI ? "fails, because CI=true" : "is skipped"}.\n`);
+  return missing;
 }
 
 /**
- * Each file in a process of its own, several at once. The threads of `deno test --parallel` would share the umask, the environment, signals
- * and descriptors, so that one test could fail another.
+ * Runs each file in its own process, `parallel` at a time. The threads of `deno test --parallel` would share the umask,
+ * the environment, signals and descriptors, so one test could fail another.
  */
-async function runSideBySide(
-  files: readonly TestFile[],
-  run: (file: TestFile) => Promise<Run>,
-): Promise<readonly FileOutcome[]> {
-  const waiting = [...files];
+async function runFiles(files: readonly TestFile[], parallel: number, plan: Plan): Promise<readonly FileOutcome[]> {
   const outcomes: FileOutcome[] = [];
-  const busyLanes = new Set<string>();
-  const work = async (): Promise<void> => {
-    while (true) {
-      const at = waiting.findIndex(({ lane }) => lane === undefined || !busyLanes.has(lane));
-      if (at < 0) return;
-      const [file] = waiting.splice(at, 1) as [TestFile];
-      if (file.lane !== undefined) busyLanes.add(file.lane);
-      outcomes.push(outcomeOf(file, await run(file)));
-      if (file.lane !== undefined) busyLanes.delete(file.lane);
-    }
+  const queue = files.entries();
+  const work = async () => {
+    for (const [index, file] of queue) outcomes[index] = await runFile(file, plan);
   };
-  await Promise.all(Array.from({ length: FILES_PER_CORE * navigator.hardwareConcurrency }, work));
-  return files.map(({ path }) => outcomes.find((outcome) => outcome.path === path)!);
+  await Promise.all(Array.from({ length: parallel }, work));
+  return outcomes;
 }
 
-async function runFile({ path }: TestFile, isAlone: boolean, filter: string | undefined): Promise<Run> {
-  return await denoTest(path, {
-    ...(isAlone ? {} : { output: write }),
-    ...(filter === undefined ? {} : { filter }),
-  });
-}
-
-function outcomeOf({ path, ring }: TestFile, { cases, isBroken, durationMs }: Run): FileOutcome {
-  return { path, ring, cases, isBroken, seconds: durationMs / 1000 };
+async function runFile(file: TestFile, { files, filter }: Plan): Promise<FileOutcome> {
+  const run = await denoTest(file, { filter, output: files.length === 1 ? undefined : write });
+  // `make test` must also pass as an ordinary user, and some of its tests need root.
+  const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
+  return { path: file.path, suite: file.suite.name, ...(maySkip ? run : failSkippedTests(run)) };
 }
 
 function print(line: string): void {

@@ -9,7 +9,7 @@ import { debianProgram } from "../support/system/debian_program.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { helmObstacle, template } from "./helm.ts";
 
-const promtool = await debianProgram("promtool", "prometheus");
+const promtool = debianProgram("promtool", "prometheus");
 
 interface Alert {
   readonly alert: string;

@@ -11,7 +11,7 @@ import { freePorts } from "../support/ports.ts";
 import { until } from "../support/until.ts";
 import { helmObstacle, template } from "./helm.ts";
 
-const prometheus = await debianProgram("prometheus");
+const prometheus = debianProgram("prometheus");
 const obstacle = helmObstacle ?? prometheus.obstacle ?? (hasOpenssl ? undefined : "openssl is missing");
 
 // deno-lint-ignore no-explicit-any

@@ -3,6 +3,8 @@
 import { tempDir } from "../support/tempdir.ts";
 
 const pin = "schemathesis==4.32.5";
+/** pip needs a minute on an idle machine, and several on a busy one. */
+const INSTALL_TIMEOUT_MS = 15 * 60_000;
 const root = decodeURIComponent(new URL("../../", import.meta.url).pathname);
 const home = `${Deno.env.get("TOOLS_DIR") ?? `${root}.tools`}/schemathesis`;
 
@@ -20,6 +22,7 @@ export async function bringSchemathesis(): Promise<{ readonly path: string } | {
       "pip",
       "install",
       "--quiet",
+      "--no-cache-dir",
       "--disable-pip-version-check",
       "--log",
       log,
@@ -43,7 +46,7 @@ async function version(path: string): Promise<string | undefined> {
 }
 
 async function run(path: string, args: readonly string[]): Promise<void> {
-  const signal = AbortSignal.timeout(180_000);
+  const signal = AbortSignal.timeout(INSTALL_TIMEOUT_MS);
   const command = new Deno.Command(path, { args: [...args], stdin: "null", stdout: "null", stderr: "piped", signal });
   const { success, stderr } = await command.output();
   if (success) return;

@@ -19,7 +19,7 @@ const program = new Program("github.com/projectcontour/contour", "v1.33.8", "cmd
 const NAMESPACE = "projectcontour";
 const SELECTOR = "app=envoy";
 const ENTRANCE = { hostname: NODE_ADDRESS, port: 80 } as const;
-const obstacle = await clusterObstacle() ?? await namesObstacle() ?? await program.obstacle();
+const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
 
 Deno.test({
   name: `Contour's Envoys hand over${obstacle === undefined ? "" : ` (${obstacle})`}`,

@@ -17,7 +17,7 @@ const IMAGE = `docker.io/envoyproxy/gateway:${program.version}`;
 const ENVOY = "localhost/envoy:1.39.3";
 /** The namespace that the file names. */
 const NAMESPACE = "envoy-gateway-system";
-const obstacle = await clusterObstacle() ?? await namesObstacle() ?? await program.obstacle();
+const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
 
 Deno.test({
   name: `Envoy Gateway's Envoys hand over${obstacle === undefined ? "" : ` (${obstacle})`}`,

@@ -1,11 +1,11 @@
 // Owns: names of Services for the pods of the test cluster, each leading to one pod. Must not: know Kubernetes.
+import { existsSync } from "node:fs";
 import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
-import { installPackages } from "../support/system/debian_program.ts";
 
 const PROGRAM = "/usr/sbin/dnsmasq";
 
-export async function namesObstacle(): Promise<string | undefined> {
-  return await installPackages("dnsmasq is missing (Debian: dnsmasq-base)", () => ["dnsmasq-base"], [PROGRAM]);
+export function namesObstacle(): string | undefined {
+  return existsSync(PROGRAM) ? undefined : "dnsmasq is missing (Debian: dnsmasq-base)";
 }
 
 /** `service`: NAME.NAMESPACE. */

@@ -12,7 +12,7 @@ import { startTraffic, type Traffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { Docker, dockerObstacle } from "./docker.ts";
 
-const obstacle = await dockerObstacle() ?? (await debianProgram("docker-compose")).obstacle;
+const obstacle = await dockerObstacle() ?? debianProgram("docker-compose").obstacle;
 
 /** Debian 12 has Compose as a program of its own; `docker compose` asks for a plugin. */
 const PLUGIN = `#!/bin/sh

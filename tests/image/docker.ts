@@ -1,7 +1,6 @@
 // Owns: a Docker daemon of the test's own - its data, its socket, no bridge, no firewall rules - and commands to it.
 // Must not: touch a daemon that is there already.
-import { existsSync } from "node:fs";
-import { installPackages } from "../support/system/debian_program.ts";
+import { findMissingPackages } from "../../tools/test/requirements.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
 
@@ -13,26 +12,13 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** Debian's packages, and a file of each that tells whether it is there. */
-const PACKAGES: Readonly<Record<string, string>> = {
-  "docker.io": "/usr/sbin/dockerd",
-  "busybox-static": "/bin/busybox",
-};
-
-/** Why there can be no daemon here; installs Debian's packages where they are missing. */
+/** Returns why no Docker daemon can run on this machine, or undefined if one can. */
 export async function dockerObstacle(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a Docker daemon needs root";
   const namespaces = await run("unshare", ["--mount", "--pid", "--net", "--fork", "true"]);
   if (namespaces.code !== 0) return `namespaces are out of reach: ${namespaces.stderr.trim()}`;
-  const names = Object.keys(PACKAGES);
-  const missing = names.filter((name) => !existsSync(PACKAGES[name]!));
-  const packages = async () => {
-    // Before Debian 13 the client is a part of docker.io.
-    const hasClient = (await run("apt-cache", ["show", "docker-cli"])).code === 0;
-    return missing.includes("docker.io") && hasClient ? [...missing, "docker-cli"] : missing;
-  };
-  const why = `${missing.join(" and ")} can't be installed: this is no Debian`;
-  return await installPackages(why, packages, Object.values(PACKAGES));
+  const missing = await findMissingPackages(["docker.io", "busybox-static"]);
+  return missing.length === 0 ? undefined : `missing Debian packages: ${missing.join(" ")}`;
 }
 
 export class Docker implements AsyncDisposable {

@@ -9,25 +9,18 @@ import { until, within } from "../support/until.ts";
 import { api } from "./config/config_scene.ts";
 import { assertUnhurt, eventsOf, handoff, scene } from "./scene.ts";
 
-const [, runtime = ""] = /\(deno (\S+)\)/.exec((await runEpochd(["--version"])).stdout) ?? [];
-const [major = 0, minor = 0, patch = 0] = runtime.split(".").map(Number);
-const servesTls = major * 1e6 + minor * 1e3 + patch >= 2_007_014;
-
-Deno.test({
-  name: `api.tls_cert is refused on Deno ${runtime}, by its name and the least one, and nothing starts`,
-  ignore: servesTls,
-  fn: async () => {
-    await using here = scene();
-    const { code, stderr } = await runEpochd([
-      ...["run", "--envoy-config", here.bootstrapPath, "--envoy-path", "/bin/true"],
-      ...["--api-listen", "127.0.0.1:9", "--api-keys-file", "/dev/null", "--api-tls-cert", "/c", "--api-tls-key", "/k"],
-    ]);
-    assert.equal(code, 2);
-    assert.match(
-      stderr,
-      new RegExp(`--api-tls-cert /c: expected Deno 2\\.7\\.14 or newer for TLS .*this epochd has ${runtime}`),
-    );
-  },
+Deno.test("the compiled epochd refuses --api-client-ca exactly if its runtime cannot verify client certificates", async () => {
+  await compile();
+  await using here = scene();
+  const { deno } = JSON.parse((await runEpochd(["version", "--json"], "dist")).stdout);
+  // The missing roles make every runtime exit with 2 before it starts anything.
+  const { code, stderr } = await runEpochd([
+    ...["run", "--envoy-config", here.bootstrapPath, "--envoy-path", "/bin/true", "--api-listen", "127.0.0.1:9"],
+    ...["--api-client-ca", "/ca", "--api-tls-cert", "/c", "--api-tls-key", "/k"],
+  ], "dist");
+  assert.equal(code, 2);
+  const refusal = /--api-client-ca \/ca: expected Deno 2\.7\.14 or newer for client certificates/;
+  assert.equal(refusal.test(stderr), deno !== Deno.version.deno, stderr);
 });
 
 async function statusOf(port: number, key: string): Promise<number | undefined> {

@@ -39,7 +39,7 @@ const families: Readonly<Record<(typeof PACKAGERS)[number], Family>> = {
 
 for (const packager of PACKAGERS) {
   const { program, install, remove } = families[packager];
-  const why = whyNoSystemd() ?? (await debianProgram(program)).obstacle;
+  const why = whyNoSystemd() ?? debianProgram(program).obstacle;
   Deno.test({
     name: `${packager}: install, upgrade under traffic, remove + no request fails, nothing is left${
       why === undefined ? "" : ` (skipped: ${why})`

@@ -2,12 +2,13 @@
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { version } from "../../lib/base/version.ts";
+import { ALLOW_SUBSTITUTE_FLAG } from "../../tools/compile_toolchain.ts";
 import { imageHome } from "../../tools/image_root.ts";
 import { projectDir, toolsDir } from "../../tools/toolchain.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 
-const why = (await Promise.all(["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))))
+const why = ["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))
   .find(({ obstacle }) => obstacle !== undefined)?.obstacle;
 
 Deno.test({
@@ -74,7 +75,7 @@ async function release(folder: TempDir, secretKey: string): Promise<void> {
     await Deno.mkdir(dirname(folder.at(path)), { recursive: true });
     await Deno.copyFile(join(projectDir, path), folder.at(path));
   }
-  await run(Deno.execPath(), "run", "-A", "--quiet", folder.at("tools/release.ts"), {
+  await run(Deno.execPath(), "run", "-A", "--quiet", folder.at("tools/release.ts"), ALLOW_SUBSTITUTE_FLAG, {
     TOOLS_DIR: toolsDir,
     EPOCHD_COMMIT: "one",
     SOURCE_DATE_EPOCH: "1750000000",

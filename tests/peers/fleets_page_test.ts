@@ -7,7 +7,7 @@ import { chromiumObstacle, openBrowser } from "../support/peers/chromium.ts";
 import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
 
-const obstacle = await chromiumObstacle();
+const obstacle = chromiumObstacle();
 /** Where a developer can look at it. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 

@@ -8,7 +8,7 @@ import { runEpochd } from "../support/epochd.ts";
 import { freePorts } from "../support/ports.ts";
 import { pause, until } from "../support/until.ts";
 
-const obstacle = await chromiumObstacle();
+const obstacle = chromiumObstacle();
 /** Where a developer can look at it. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 

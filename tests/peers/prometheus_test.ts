@@ -13,7 +13,7 @@ import { until, within } from "../support/until.ts";
 
 await provideStandIn();
 
-const prometheus = await debianProgram("prometheus");
+const prometheus = debianProgram("prometheus");
 const { obstacle } = prometheus;
 const name =
   "rate() and increase() across handoffs + as a real Prometheus computes them, and Envoy's counters by epochd never fall";

@@ -5,7 +5,7 @@ import { scene } from "../integration/scene.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 
-const promtool = await debianProgram("promtool", "prometheus");
+const promtool = debianProgram("promtool", "prometheus");
 const { obstacle } = promtool;
 
 async function check(text: string): Promise<string> {

@@ -4,7 +4,7 @@
 import fc from "fast-check";
 
 const factor = Number(Deno.env.get("EPOCHD_PROPERTY_RUNS") ?? "1");
-/** The ring runs the same cases each time, so that red means the change at hand; longer runs draw new ones. */
+/** The suite runs the same cases each time, so that red means the change at hand; longer runs draw new ones. */
 const seed = Deno.env.get("EPOCHD_PROPERTY_SEED") ?? (factor <= 1 ? "1" : undefined);
 const path = Deno.env.get("EPOCHD_PROPERTY_PATH");
 

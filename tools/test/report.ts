@@ -1,20 +1,19 @@
-// Owns: what is printed at the end: a row a ring, the slowest files, what was skipped, what failed and how to run it alone.
-// Must not: decide whether the run is good.
-import type { TestCase } from "./run.ts";
+/**
+ * Prints the summary of a test run: one row for each suite, the slowest files, the skipped tests and the failures.
+ *
+ * @module
+ */
+import type { Run, TestCase } from "./run.ts";
 
 export interface Totals {
   readonly passed: number;
   readonly failed: number;
+  readonly skipped: number;
 }
 
-export interface FileOutcome {
-  /** What was run. */
+export interface FileOutcome extends Run {
   readonly path: string;
-  readonly ring: string;
-  readonly cases: readonly TestCase[];
-  /** It failed outside of its tests. */
-  readonly isBroken: boolean;
-  readonly seconds: number;
+  readonly suite: string;
 }
 
 const SLOWEST_FILES = 15;
@@ -23,33 +22,38 @@ const FILTER_LENGTH = 60;
 /** Of an error. CI may keep no more of the output than its end, so the reason stands there. */
 const ERROR_LENGTH = 1_000;
 
+/** `failedSteps` describes each static check or preparation step that failed. Each counts as one failure. */
 export function report(
   outcomes: readonly FileOutcome[],
-  failedChecks: readonly string[],
+  failedSteps: readonly string[],
   print: (line: string) => void,
 ): Totals {
-  printRow(print, "ring", ["passed", "failed", "skipped", "seconds"]);
-  for (const ring of new Set(outcomes.map(({ ring }) => ring))) {
-    const own = outcomes.filter((outcome) => outcome.ring === ring);
-    const seconds = own.reduce((sum, file) => sum + file.seconds, 0).toFixed(1);
-    printRow(print, ring, [count(own, "passed"), failures(own).length, count(own, "skipped"), seconds]);
+  printRow(print, "suite", ["passed", "failed", "skipped", "seconds"]);
+  for (const suite of new Set(outcomes.map(({ suite }) => suite))) {
+    const own = outcomes.filter((outcome) => outcome.suite === suite);
+    const seconds = (own.reduce((sum, file) => sum + file.durationMs, 0) / 1000).toFixed(1);
+    printRow(print, suite, [count(own, "passed"), failures(own).length, count(own, "skipped"), seconds]);
   }
-  const slowest = outcomes.filter(({ seconds }) => seconds >= 1).sort((a, b) => b.seconds - a.seconds);
+  const slowest = outcomes.filter(({ durationMs }) => durationMs >= 1000).sort((a, b) => b.durationMs - a.durationMs);
   if (slowest.length > 1) {
     print("\nThe slowest files, in seconds:");
-    for (const { path, seconds } of slowest.slice(0, SLOWEST_FILES)) {
-      print(`${seconds.toFixed(1).padStart(7)}  ${path}`);
+    for (const { path, durationMs } of slowest.slice(0, SLOWEST_FILES)) {
+      print(`${(durationMs / 1000).toFixed(1).padStart(7)}  ${path}`);
     }
   }
   for (const { name } of casesOf(outcomes, "skipped")) print(`skipped: ${name}`);
 
   const failed = failures(outcomes);
-  for (const check of failedChecks) print(`\nFAILED ${check}\n  alone: make test ARGS=check`);
+  for (const step of failedSteps) print(`\nFAILED ${step}`);
   for (const { path, name, error } of failed) {
     print(`\nFAILED ${path}: ${name ?? OUTSIDE}\n  alone: ${commandFor(path, name)}`);
     if (error !== undefined) print(error.trim().slice(0, ERROR_LENGTH).replaceAll(/^/gm, "  | "));
   }
-  return { passed: count(outcomes, "passed"), failed: failed.length + failedChecks.length };
+  return {
+    passed: count(outcomes, "passed"),
+    failed: failed.length + failedSteps.length,
+    skipped: count(outcomes, "skipped"),
+  };
 }
 
 const OUTSIDE = "it can't be loaded, failed outside of its tests, or took too long";

@@ -1,6 +1,14 @@
-// Owns: one `deno test` on one file, and what came of each test by its JUnit report. Must not: choose files or judge.
+/**
+ * Runs `deno test` on one file and reads the result of each test from its JUnit report.
+ *
+ * @module
+ */
+import { GO_BUILD_TIMEOUT_MS } from "../../tests/support/system/go.ts";
 import { projectDir } from "../toolchain.ts";
-import { limitMsOf } from "./limits.ts";
+import type { TestFile } from "./suites.ts";
+
+/** A file that runs for longer counts as hung. The longest one takes ten minutes. */
+const FILE_TIMEOUT_MS = 20 * 60_000;
 
 export interface TestCase {
   readonly name: string;
@@ -17,12 +25,12 @@ export interface Run {
 }
 
 export interface RunOptions {
-  readonly filter?: string;
+  readonly filter?: string | undefined;
   /** Gets what the tests print, when they have ended. Default: it is printed as it comes. */
-  readonly output?: (text: Uint8Array) => void;
+  readonly output?: ((text: Uint8Array) => void) | undefined;
 }
 
-export async function denoTest(file: string, { filter, output }: RunOptions = {}): Promise<Run> {
+export async function denoTest({ path, suite }: TestFile, { filter, output }: RunOptions = {}): Promise<Run> {
   const startMs = performance.now();
   const junit = await Deno.makeTempFile({ prefix: "epochd-test-", suffix: ".xml" });
   try {
@@ -30,13 +38,13 @@ export async function denoTest(file: string, { filter, output }: RunOptions = {}
       args: [
         ...["test", "--allow-all", "--no-check", `--junit-path=${junit}`],
         ...(filter === undefined ? [] : [`--filter=${filter}`]),
-        file,
+        path,
       ],
       cwd: projectDir,
       stdin: "null",
       stdout: output === undefined ? "inherit" : "piped",
       stderr: output === undefined ? "inherit" : "piped",
-      signal: AbortSignal.timeout(limitMsOf(file)),
+      signal: AbortSignal.timeout(FILE_TIMEOUT_MS + (suite.needs?.go ? GO_BUILD_TIMEOUT_MS : 0)),
     });
     const isOk = output === undefined ? (await command.spawn().status).success : await collect(command, output);
     const text = await Deno.readTextFile(junit);
@@ -47,6 +55,15 @@ export async function denoTest(file: string, { filter, output }: RunOptions = {}
   } finally {
     await Deno.remove(junit).catch(() => {});
   }
+}
+
+/** Turns each skipped test into a failure, so that a missing tool cannot make a CI run pass. */
+export function failSkippedTests(run: Run): Run {
+  const error = "the test was skipped, which is a failure with CI=true";
+  return {
+    ...run,
+    cases: run.cases.map((one) => one.outcome === "skipped" ? { ...one, outcome: "failed", error } : one),
+  };
 }
 
 async function collect(command: Deno.Command, output: (text: Uint8Array) => void): Promise<boolean> {

@@ -2,7 +2,7 @@
 // Must not: start a cluster.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { GO_BUILD_LIMIT_MS } from "../../../tools/test/limits.ts";
+import { GO_BUILD_TIMEOUT_MS } from "../../support/system/go.ts";
 
 export const nodeDir: string = join(import.meta.dirname!, "../node");
 export const clusterDir: string = Deno.env.get("CLUSTER_DIR") ??
@@ -13,7 +13,6 @@ export const kubectlPath: string = join(clusterDir, "bin/kubectl");
 
 /** Builds what is not built yet; resolves to the reason where that is out of reach. */
 export async function binariesObstacle(): Promise<string | undefined> {
-  if (Deno.env.get("EPOCHD_CLUSTER") === "off") return "EPOCHD_CLUSTER=off";
   if (Deno.build.os !== "linux") return "Linux is needed";
   if (!await has("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
   if (!await has("go")) return undefined;
@@ -26,7 +25,7 @@ export async function binariesObstacle(): Promise<string | undefined> {
     stdin: "null",
     stdout: "null",
     stderr: "piped",
-    signal: AbortSignal.timeout(GO_BUILD_LIMIT_MS),
+    signal: AbortSignal.timeout(GO_BUILD_TIMEOUT_MS),
   }).output();
   return success ? undefined : `helm and Kubernetes can't be built: ${lastLine(stderr)}`;
 }

@@ -1,6 +1,7 @@
 // Owns: one Kubernetes for tests: up, questions to it, down. Must not: know what is installed on it.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { CLUSTER_PACKAGES, findMissingPackages } from "../../../tools/test/requirements.ts";
 import { writeImage } from "../../support/image.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { binariesObstacle, clusterDir, has, helmPath, kubectlPath, lastLine, nodeDir } from "./binaries.ts";
@@ -16,23 +17,20 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** Why no cluster can be had here; undefined where one can. Builds and installs what is missing. */
+/** Why no cluster can be had here; undefined where one can. Builds Kubernetes if needed, but installs no package. */
 export async function clusterObstacle(): Promise<string | undefined> {
-  if (Deno.env.get("EPOCHD_CLUSTER") === "off") return "EPOCHD_CLUSTER=off";
   if (Deno.uid() !== 0) return "a cluster needs root";
-  for (const program of ["gcc", "unshare", "nsenter", "apt-get"]) {
+  for (const program of ["unshare", "nsenter"]) {
     if (!await has(program)) return `a cluster needs ${program}`;
   }
+  const missing = await findMissingPackages(CLUSTER_PACKAGES);
+  if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
   const namespaces = await run("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
   if (namespaces.code !== 0) return `namespaces are out of reach: ${namespaces.stderr.trim()}`;
   const binaries = await binariesObstacle();
   if (binaries !== undefined) return binaries;
-  for (const script of ["packages.sh", "pause.sh"]) {
-    const { success, stderr } = await new Deno.Command("bash", { args: [join(nodeDir, script)], stdout: "null" })
-      .output();
-    if (!success) return `${script} failed: ${lastLine(stderr)}`;
-  }
-  return undefined;
+  const pause = await new Deno.Command("bash", { args: [join(nodeDir, "pause.sh")], stdout: "null" }).output();
+  return pause.success ? undefined : `pause.sh failed: ${lastLine(pause.stderr)}`;
 }
 
 /** A command that failed, with what it said. */

@@ -4,9 +4,9 @@ import { fetchOnce } from "../traffic/http_client.ts";
 import { tempDir } from "../tempdir.ts";
 import { until, within } from "../until.ts";
 
-/** Undefined where there is a Chromium, or one could be installed. */
-export async function chromiumObstacle(): Promise<string | undefined> {
-  return (await debianProgram("chromium")).obstacle;
+/** Returns why browser tests must be skipped, or undefined if Chromium is installed. */
+export function chromiumObstacle(): string | undefined {
+  return debianProgram("chromium").obstacle;
 }
 
 export interface Browser extends AsyncDisposable {

@@ -1,6 +1,7 @@
 // Owns: the go command for test programs that are built of published modules. Must not: know a program.
 
-import { GO_BUILD_LIMIT_MS } from "../../../tools/test/limits.ts";
+/** With empty caches, Kubernetes takes 7 minutes on two idle cores and more than 20 while other tests run. */
+export const GO_BUILD_TIMEOUT_MS: number = 60 * 60_000;
 
 export interface GoOptions {
   readonly cwd?: string;
@@ -15,7 +16,7 @@ export async function go(args: readonly string[], { cwd = "/", env = {} }: GoOpt
     // A toolchain of another version would have to be downloaded.
     env: { CGO_ENABLED: "0", GOTOOLCHAIN: "local", ...env },
     stdin: "null",
-    signal: AbortSignal.timeout(GO_BUILD_LIMIT_MS),
+    signal: AbortSignal.timeout(GO_BUILD_TIMEOUT_MS),
   }).output();
   const decoder = new TextDecoder();
   if (!success) throw new Error(`go ${args.join(" ")}: ${decoder.decode(stderr).trim().split("\n").at(-1)}`);

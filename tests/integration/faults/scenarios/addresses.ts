@@ -5,10 +5,10 @@ import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { epochdCommand } from "../../../support/epochd.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
-import { isRoot } from "../../triggers/support/program.ts";
 import type { Scene } from "../support/scene.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
+import { rootSkipReason } from "../../../support/system/privileges.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];
 
@@ -94,6 +94,8 @@ const TAKEN: readonly Taken[] = [
   },
 ];
 
+const areLowPortsPrivileged = Deno.readTextFileSync("/proc/sys/net/ipv4/ip_unprivileged_port_start").trim() === "1024";
+
 export const scenarios: readonly Scenario[] = [{
   name: "static addresses that can't be had: each is refused before a fork with its reason, and a long stream lives on",
   async run(stage) {
@@ -113,9 +115,8 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "a listener's port below 1024 without the right to bind it: refused before a fork, named, epoch 0 untouched",
+  skipReason: rootSkipReason ?? (areLowPortsPrivileged ? undefined : "every user may bind low ports here"),
   async run(stage) {
-    const isOpen = Deno.readTextFileSync("/proc/sys/net/ipv4/ip_unprivileged_port_start").trim() !== "1024";
-    if (!isRoot || isOpen) return "skipped: this user can't give the right up, or every port is free to all";
     const program = ["setpriv", "--bounding-set", "-net_bind_service", "--", ...epochdCommand()] as const;
     const scene = await stage.serve({ program });
     const since = scene.mark();

@@ -12,6 +12,7 @@ import { heldEnvoy } from "../support/held_envoy.ts";
 import { smallFileSystem } from "../support/small_file_system.ts";
 import { NO_TIMEOUT_MS, type Scenario } from "../support/scenario.ts";
 import type { Scene } from "../support/scene.ts";
+import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 const QUICK = ["--watchdog", "1s"];
 const KILL = ["--on-hang", "kill"];
@@ -190,9 +191,10 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name:
     "newest stopped (SIGSTOP) while the ready marker's disk is full: noticed all the same, and back when it goes on",
+  skipReason: namespaceSkipReason,
   async run(stage) {
     const disk = smallFileSystem(stage);
-    if (disk === undefined) return "skipped: this user may not mount";
+    assert.ok(disk !== undefined, "cannot mount a tmpfs");
     const readyMarker = `${disk.path}/ready`;
     const scene = await stage.serve({ extraArguments: [...QUICK, "--ready-marker", readyMarker] });
     const full = scene.mark();

@@ -91,8 +91,8 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name:
     "certificate from a file, replaced by one of another key: a restart is refused, handshakes go on with the one of before",
+  skipReason: hasOpenssl ? undefined : "openssl is missing",
   async run(stage) {
-    if (!hasOpenssl) return "skipped: no openssl";
     const [port, directory] = [freePort(), stage.use(tempDir())];
     makeAuthority(directory);
     const [one, other] = [makeCertificate(directory, "one"), makeCertificate(directory, "other")];

@@ -11,6 +11,7 @@ import { until, within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
+import { rootSkipReason } from "../../../support/system/privileges.ts";
 
 /** As Envoy lays it out: size, layout version, two mutexes, flags. */
 function segment(sizeBytes: number, says: { readonly size: number; readonly layout: number; readonly flags: number }) {
@@ -130,8 +131,8 @@ export const scenarios: readonly Scenario[] = [
   ...refusals,
   {
     name: "segment of another user, found at the start: named with both users and refused, exit 3",
+    skipReason: rootSkipReason,
     async run(stage) {
-      if (Deno.uid() !== 0) return "skipped: this user can't make one";
       const nobody = 65_534;
       const baseId = freeBaseId();
       Deno.writeFileSync(segmentPath(baseId), segment(104, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 });
@@ -150,8 +151,8 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "segment of another user, found by root: replaced, as Envoy itself does",
+    skipReason: rootSkipReason,
     async run(stage) {
-      if (Deno.uid() !== 0) return "skipped: this user can't make one";
       const baseId = freeBaseId();
       Deno.writeFileSync(segmentPath(baseId), segment(104, { size: 104, layout: 11, flags: 1 }), { mode: 0o600 });
       Deno.chownSync(segmentPath(baseId), 65_534, 65_534);

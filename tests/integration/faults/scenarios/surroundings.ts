@@ -9,6 +9,7 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
+import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** epochd started by `python3 -c CODE COMMAND...`, which ends in an exec. */
 function startedBy(code: string): { readonly program: readonly [string, ...string[]] } {
@@ -79,6 +80,7 @@ function mountFile(stage: Stage, source: string, path: string): boolean {
 export const scenarios: readonly Scenario[] = [{
   name:
     "bootstrap that is a mount of its own: status and log say that a replacement outside is never seen; a write into it is",
+  skipReason: namespaceSkipReason,
   async run(stage) {
     let mounted = false;
     const scene = await stage.serve({
@@ -89,7 +91,7 @@ export const scenarios: readonly Scenario[] = [{
         mounted = mountFile(stage, directory.write("outside.yaml", Deno.readTextFileSync(path)), path);
       },
     });
-    if (!mounted) return "skipped: this user may not mount";
+    assert.ok(mounted, "cannot bind-mount the bootstrap");
     scene.directory.write("outside.yaml", scene.text({ generation: "written" }));
     await until("it is followed", () => scene.traffic.snapshot().generations.includes("written"));
     const told = await scene.event("watch_changed", ({ mode }) => mode === "mount", 0);

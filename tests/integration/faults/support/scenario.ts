@@ -10,6 +10,8 @@ export interface Scenario {
   readonly name: string;
   /** Failures that the fault itself makes unavoidable (no epoch is left to serve). Default: none may fail. */
   readonly mayFail?: readonly Failure[];
+  /** Why this machine or user cannot run the scenario. It is then reported as skipped. */
+  readonly skipReason?: string | undefined;
   /** Acts and asserts, and tells in a few words what came of it. What it starts goes through the stage. */
   readonly run: (stage: Stage) => Promise<string>;
 }
@@ -68,9 +70,14 @@ export async function perform(scenario: Scenario): Promise<Row> {
 /** One test for each scenario. */
 export function register(scenarios: readonly Scenario[]): void {
   for (const scenario of scenarios) {
-    Deno.test(scenario.name, async () => {
-      const { error } = await perform(scenario);
-      if (error !== undefined) throw new Error(error);
-    });
+    const { name, skipReason } = scenario;
+    Deno.test(
+      skipReason === undefined ? name : `${name} (${skipReason})`,
+      { ignore: skipReason !== undefined },
+      async () => {
+        const { error } = await perform(scenario);
+        if (error !== undefined) throw new Error(error);
+      },
+    );
   }
 }

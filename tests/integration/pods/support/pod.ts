@@ -8,6 +8,7 @@ import type { LogEvent } from "../../../support/log_lines.ts";
 import { LoggedProcess } from "../../../support/logged_process.ts";
 import { argvOf, childrenOf, isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
+import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 export interface PodOptions {
   readonly name: string;
@@ -29,7 +30,10 @@ export interface PodOptions {
   readonly watchdog?: string;
   /** A flag given here replaces the one that this helper would give; `--no-cross-pod` takes that flag away. */
   readonly flags?: readonly string[];
-  /** Without: in the namespaces of the test, so that its death reaches its Envoy as a signal only. */
+  /**
+   * Whether the pod has its own PID and mount namespaces. Default: true if this user may create them. Without them, the
+   * supervisor's death reaches its Envoy only as a signal.
+   */
   readonly isolated?: boolean;
   /** In front of everything, such as `setpriv --reuid 1234`. */
   readonly under?: readonly string[];
@@ -40,9 +44,10 @@ const ISOLATION = ["unshare", "--pid", "--fork", "--kill-child=SIGKILL", "--moun
 export class Pod extends LoggedProcess {
   readonly marker: string;
   readonly apiSocket: string;
+  readonly #isIsolated: boolean;
 
   constructor(readonly options: PodOptions) {
-    const { directory, name, isolated = true } = options;
+    const { directory, name, isolated = namespaceSkipReason === undefined } = options;
     Deno.mkdirSync(directory, { recursive: true, mode: 0o700 });
     const [marker, apiSocket] = [`${directory}/ready`, `${directory}/api.sock`];
     const line = [
@@ -52,6 +57,7 @@ export class Pod extends LoggedProcess {
       ...argumentsOf(options, apiSocket, marker),
     ];
     super(line, { name, environment: { POD_NAME: name } });
+    this.#isIsolated = isolated;
     this.marker = marker;
     this.apiSocket = apiSocket;
   }
@@ -59,7 +65,7 @@ export class Pod extends LoggedProcess {
   /** The supervisor's pid, seen from here; undefined before it runs and after its end. */
   get pid(): number | undefined {
     if (this.ended !== undefined) return undefined;
-    if (this.options.isolated === false) return this.startedPid;
+    if (!this.#isIsolated) return this.startedPid;
     return childrenOf(this.startedPid)[0]?.pid;
   }
 

@@ -6,11 +6,11 @@ import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
 import type { Scene } from "../../faults/support/scene.ts";
 import type { Stage } from "../../faults/support/stage.ts";
-import { behind, canRun, isRoot, mustRun } from "../support/program.ts";
+import { behind, mustRun } from "../support/program.ts";
+import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** `--kill-child`: nothing outlives a test that breaks off. */
 const UNSHARE = ["--pid", "--fork", "--mount-proc", "--kill-child"] as const;
-const canUnshare = isRoot && await canRun("unshare", ...UNSHARE, "true");
 
 /** epochd as PID 1, and what it is called out here. */
 async function serveAsInit(stage: Stage, extraArguments: readonly string[] = []) {
@@ -34,7 +34,7 @@ async function endsBySigterm(scene: Scene, init: number): Promise<void> {
   assert.equal((await within("its end", scene.epochd.exit)).code, 0);
 }
 
-export const scenarios: readonly Scenario[] = !canUnshare ? [] : [
+const asInit: readonly Scenario[] = [
   {
     name:
       "as PID 1: handoffs, a refused one, a child that dies; every Envoy and validator is reaped; SIGTERM ends it with 0",
@@ -102,3 +102,5 @@ export const scenarios: readonly Scenario[] = !canUnshare ? [] : [
     },
   },
 ];
+
+export const scenarios: readonly Scenario[] = asInit.map((one) => ({ ...one, skipReason: namespaceSkipReason }));

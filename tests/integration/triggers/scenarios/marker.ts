@@ -8,7 +8,8 @@ import type { Scenario } from "../../faults/support/scenario.ts";
 import type { Scene } from "../../faults/support/scene.ts";
 import type { Stage } from "../../faults/support/stage.ts";
 import { probe } from "../support/probe.ts";
-import { canRun, isRoot, mustRun } from "../support/program.ts";
+import { mustRun } from "../support/program.ts";
+import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** A file system of `size` bytes in a directory of the scenario, gone with it. */
 async function mounted(stage: Stage, directory: TempDir, size: string) {
@@ -49,8 +50,6 @@ async function lostAndBack(scene: Scene, marker: string, why: RegExp, giveBack: 
 function lastReady(scene: Scene): unknown {
   return scene.epochd.log.events.findLast(({ event }) => event === "ready_changed")?.ready;
 }
-
-const canMount = isRoot && await canRun("unshare", "--mount", "mount", "-t", "tmpfs", "none", "/mnt");
 
 const withMounts: readonly Scenario[] = [
   {
@@ -203,7 +202,7 @@ export const scenarios: readonly Scenario[] = [
       return "nothing was overwritten, Ready when it was gone";
     },
   })),
-  ...(canMount ? withMounts : []),
+  ...withMounts.map((one) => ({ ...one, skipReason: namespaceSkipReason })),
 ];
 
 function assertUntouched(directory: TempDir): void {

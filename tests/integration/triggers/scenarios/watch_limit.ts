@@ -11,8 +11,9 @@ const canLimit = await canRun("unshare", "--user", "--map-root-user", "true");
 
 const limits = ["max_inotify_instances", "max_inotify_watches"] as const;
 
-export const scenarios: readonly Scenario[] = !canLimit ? [] : limits.map((limit): Scenario => ({
+export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
   name: `${limit} is used up: falls back to polling and says so, changes are still seen, events come back`,
+  skipReason: canLimit ? undefined : "needs user namespaces",
   async run(stage) {
     const file = `/proc/sys/user/${limit}`;
     const program = behind(

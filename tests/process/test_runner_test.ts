@@ -1,0 +1,59 @@
+/**
+ * Tests the runner behind `make test`, as a process.
+ *
+ * @module
+ */
+import assert from "node:assert/strict";
+import { projectDir } from "../../tools/toolchain.ts";
+import { writeProgram } from "../support/system/program.ts";
+import { tempDir } from "../support/tempdir.ts";
+
+/** Runs it on a machine where every Go build and every apt-get call fails, and where dpkg lists no package. */
+async function runOnBrokenMachine(ci: "true" | "", ...args: string[]) {
+  await using bin = tempDir();
+  const log = bin.write("apt-get.log", "");
+  writeProgram(bin.at("go"), "#!/bin/sh\necho 'the build broke' >&2\nexit 1\n");
+  writeProgram(bin.at("dpkg-query"), "#!/bin/sh\nexit 1\n");
+  writeProgram(bin.at("apt-get"), `#!/bin/sh\necho "$@" >> ${log}\necho 'no network' >&2\nexit 100\n`);
+  const { code, stdout } = await new Deno.Command(Deno.execPath(), {
+    args: ["run", "--allow-all", "--quiet", `${projectDir}/tools/test.ts`, ...args],
+    env: { CI: ci, PATH: `${bin.path}:${Deno.env.get("PATH")}` },
+  }).output();
+  return { code, stdout: new TextDecoder().decode(stdout), calledAptGet: Deno.readTextFileSync(log) !== "" };
+}
+
+const PASSING_FILE = "tests/unit/base/build_test.ts";
+
+Deno.test("a tool that fails to build skips its tests, but fails them with CI=true", async () => {
+  const local = await runOnBrokenMachine("", PASSING_FILE, "control_plane");
+  assert.match(local.stdout, /\n\d+ passed, 0 failed, \d+ skipped\n$/);
+  assert.equal(local.code, 0);
+  const ci = await runOnBrokenMachine("true", PASSING_FILE, "control_plane");
+  assert.match(ci.stdout, /FAILED tests\/control_plane\/.*the build broke/);
+  assert.match(ci.stdout, /\n\d+ passed, [1-9]\d* failed\n$/);
+  assert.equal(ci.code, 1);
+});
+
+Deno.test("Debian packages are installed only with CI=true or --install-packages, and a failure fails the run", async () => {
+  // The filter selects no test: only the preparation matters here.
+  const args = ["tests/peers/promtool_test.ts", "--filter", "no such test"];
+  const plain = await runOnBrokenMachine("", ...args);
+  assert.match(plain.stdout, /MISSING chromium .*\n.*--install-packages/);
+  assert.equal(plain.calledAptGet, false);
+  for (
+    const run of [
+      await runOnBrokenMachine("true", ...args),
+      await runOnBrokenMachine("", ...args, "--install-packages"),
+    ]
+  ) {
+    assert.match(run.stdout, /FAILED install Debian packages: apt-get .*\nno network[^]*\n0 passed, 1 failed\n$/);
+  }
+});
+
+Deno.test("an unknown target or flag exits with 2 and is named", async () => {
+  for (const bad of ["no-such-suite", "docs", "--no-such-flag"]) {
+    const { code, stdout } = await runOnBrokenMachine("", bad);
+    assert.equal(code, 2);
+    assert.ok(stdout.split("\n")[0]!.includes(bad), stdout);
+  }
+});

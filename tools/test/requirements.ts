@@ -1,0 +1,53 @@
+/**
+ * What system tests need from the machine, and the installation of missing Debian packages.
+ *
+ * @module
+ */
+import { outputOf, run } from "../run.ts";
+
+export interface Requirements {
+  readonly root?: true;
+  readonly go?: true;
+  /** helm and Kubernetes, which the runner builds from Go modules into the user's cache folder. */
+  readonly kubernetes?: true;
+  /** aioquic, which the runner installs into .tools/. */
+  readonly http3?: true;
+  /** Names of Debian packages. */
+  readonly packages?: readonly string[];
+}
+
+/** The Debian packages that a node of the test cluster consists of. */
+export const CLUSTER_PACKAGES: readonly string[] = [
+  "containerd",
+  "containernetworking-plugins",
+  "curl",
+  "gcc",
+  "iproute2",
+  "iptables",
+  "libc6-dev",
+  "openssl",
+  "procps",
+  "runc",
+];
+
+/** Returns the packages that dpkg does not list as installed. Without dpkg, that is all of them. */
+export async function findMissingPackages(packages: readonly string[]): Promise<readonly string[]> {
+  if (packages.length === 0) return [];
+  const listed = await outputOf("dpkg-query", ["--show", "--showformat=${Package} ${db:Status-Status}\n", ...packages]);
+  const lines = listed.split("\n");
+  return packages.filter((name) => !lines.includes(`${name} installed`));
+}
+
+/**
+ * Installs Debian packages with apt-get, which needs root.
+ *
+ * @throws With apt-get's error output.
+ */
+export async function installPackages(packages: readonly string[]): Promise<void> {
+  const aptGet = (...args: string[]) =>
+    run("apt-get", ["-qq", "-o", "DPkg::Lock::Timeout=300", ...args], { env: { DEBIAN_FRONTEND: "noninteractive" } });
+  await aptGet("update");
+  // Since Debian 13 the Docker client is a separate package.
+  const needsClient = packages.includes("docker.io") && await outputOf("apt-cache", ["show", "docker-cli"]) !== "";
+  await aptGet("install", "--yes", "--no-install-recommends", ...packages, ...(needsClient ? ["docker-cli"] : []));
+}

@@ -1,0 +1,113 @@
+/**
+ * The test suites: which files each one has, which command runs it, and what it needs from the machine.
+ *
+ * @module
+ */
+import { existsSync, globSync } from "node:fs";
+import { relative } from "node:path";
+import { CLUSTER_PACKAGES, type Requirements } from "./requirements.ts";
+
+/** The target that runs format, lint, types and the other static checks. It has no test files. */
+export const CHECK = "check";
+
+export interface Suite {
+  readonly name: string;
+  /** `default` is `make test` and `system` is `make test-system`. A `manual` suite runs only when it is named. */
+  readonly group: "default" | "system" | "manual";
+  /** Globs below tests/. Default: the folder with the suite's name. A file belongs to the first suite that matches. */
+  readonly paths?: readonly string[];
+  /** Its tests compute and never wait, so they finish before any test with an Envoy starts. */
+  readonly isCpuBound?: true;
+  readonly needs?: Requirements;
+}
+
+const CLUSTER: Requirements = { root: true, go: true, kubernetes: true, packages: CLUSTER_PACKAGES };
+
+/** In the order in which they start: suites with long files come early, so that no long file runs alone at the end. */
+export const SUITES: readonly Suite[] = [
+  { name: "unit", group: "default", isCpuBound: true },
+  { name: "transcripts", group: "default", isCpuBound: true },
+  { name: "property", group: "default", isCpuBound: true },
+  { name: "cluster", group: "system", needs: CLUSTER },
+  { name: "operator", group: "system", needs: { go: true, kubernetes: true, packages: ["openssl"] } },
+  { name: "chart", group: "system", needs: { go: true, kubernetes: true, packages: ["openssl", "prometheus"] } },
+  {
+    name: "image",
+    group: "system",
+    needs: { root: true, packages: ["busybox-static", "docker-compose", "docker.io"] },
+  },
+  { name: "systemd", group: "system", needs: { root: true, packages: ["systemd"] } },
+  { name: "contract", group: "system" },
+  {
+    // The long fault runs. The `integration` suite keeps the short ones.
+    name: "faults",
+    group: "system",
+    paths: [
+      "compiled/{probe_fuzz,upgrade_killed,upgrade_refused}_test.ts",
+      "integration/faults/{binary,hang,kill,orphan,rollback,run_failure,segment,stuck,surroundings}_test.ts",
+      "integration/fleet/taken_back_test.ts",
+      "integration/orphans/{chaos,kill,steps}_test.ts",
+      "integration/pods/{hang,kill,settings,sockets,start,until_empty}_test.ts",
+      "integration/push/{faults,kill}_test.ts",
+      "integration/triggers/{clock,init,jitter,killed,marker,stopping,streams,watch_limit}_test.ts",
+    ],
+    needs: { root: true, packages: ["gcc", "openssl"] },
+  },
+  {
+    // Tests that repeat for each Envoy version.
+    name: "matrix",
+    group: "system",
+    paths: [
+      "integration/{adapters,features}/*_test.ts",
+      "integration/{envoy_facts,support,until_empty}_test.ts",
+      "integration/observe/stats_continuity_test.ts",
+      "integration/triggers/control_plane_test.ts",
+    ],
+    needs: { packages: ["iproute2", "openssl"] },
+  },
+  { name: "meter", group: "system", paths: ["integration/meter/*_test.ts"], needs: { http3: true, packages: ["wrk"] } },
+  { name: "reproducible", group: "system", paths: ["compiled/reproducible_test.ts"] },
+  { name: "peers", group: "system", needs: { packages: ["chromium", "fish", "prometheus", "zsh"] } },
+  { name: "compiled", group: "default" },
+  { name: "integration", group: "default" },
+  { name: "attacks", group: "default" },
+  { name: "process", group: "default" },
+  { name: "arm64", group: "manual", needs: { root: true, packages: ["qemu-user-static"] } },
+  { name: "control_plane", group: "manual", needs: { go: true } },
+  { name: "fleet", group: "manual", needs: CLUSTER },
+  { name: "gateways", group: "manual", needs: { ...CLUSTER, packages: [...CLUSTER_PACKAGES, "dnsmasq-base"] } },
+  { name: "packages", group: "manual", needs: { root: true, packages: ["minisign", "rpm", "skopeo", "systemd"] } },
+  { name: "slots", group: "manual", needs: CLUSTER },
+];
+
+export interface TestFile {
+  /** Relative to the project's root. */
+  readonly path: string;
+  readonly suite: Suite;
+}
+
+/**
+ * Lists every test file in the order of {@link SUITES}. The current directory must be the project's root.
+ *
+ * @throws If a file belongs to no suite or a glob matches no file, so that a rename cannot silently drop a test.
+ */
+export function listTestFiles(): readonly TestFile[] {
+  const unassigned = new Set(globSync("tests/**/*_test.ts"));
+  const files = SUITES.flatMap((suite) =>
+    (suite.paths ?? [`${suite.name}/**/*_test.ts`]).flatMap((glob) => {
+      const paths = globSync(`tests/${glob}`).sort();
+      if (paths.length === 0) throw new Error(`suite ${suite.name}: no file matches tests/${glob}`);
+      return paths.filter((path) => unassigned.delete(path)).map((path) => ({ path, suite }));
+    })
+  );
+  if (unassigned.size > 0) throw new Error(`add a suite to tools/test/suites.ts for ${[...unassigned].join(", ")}`);
+  return files;
+}
+
+/** Whether a command-line target (a group, a suite, a folder or a file) includes the file. */
+export function isSelectedBy({ path, suite }: TestFile, target: string): boolean {
+  if (target === suite.name || target === suite.group) return true;
+  if (!existsSync(target)) return false;
+  const given = relative(".", target);
+  return path === given || path.startsWith(`${given}/`);
+}
