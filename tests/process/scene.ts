@@ -4,7 +4,7 @@ import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type Epochd, type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { type FakeBehaviours, type FakeEnvoy, fakeEnvoy } from "../support/fake_envoy/fake_envoy.ts";
 import type { LogEvent } from "../support/log_lines.ts";
-import { freePort } from "../support/ports.ts";
+import { freePorts } from "../support/ports.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 
 export interface Scene extends AsyncDisposable {
@@ -19,10 +19,10 @@ export interface Scene extends AsyncDisposable {
 export function scene(behaviours: FakeBehaviours = {}): Scene {
   const directory = tempDir();
   const envoy = fakeEnvoy(directory.path, behaviours);
-  const adminPort = freePort();
+  const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = directory.at("envoy.yaml");
   let generation = 0;
-  const edit = () => void writeBootstrap(bootstrapPath, { listenPort: 1, adminPort, generation: String(generation++) });
+  const edit = () => void writeBootstrap(bootstrapPath, { listenPort, adminPort, generation: String(generation++) });
   edit();
   const started: Epochd[] = [];
   return {

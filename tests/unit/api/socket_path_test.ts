@@ -130,7 +130,8 @@ Deno.test("socketProblem says why no socket can be had, and leaves nothing where
   Deno.chmodSync(dir.at("open"), 0o777);
   assert.match(socketProblem(dir.at("open", "api.sock")) ?? "", /others may write to it/);
   assert.match(socketProblem(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
-  assert.match(socketProblem("/proc/api.sock") ?? "", /\/proc\/api-\d+\.sock can't be bound: /);
+  const expected = Deno.uid() === 0 ? /\/proc\/api-\d+\.sock can't be bound: / : /\/proc belongs to uid 0/;
+  assert.match(socketProblem("/proc/api.sock") ?? "", expected);
   const other = Deno.listen({ transport: "unix", path: ownSocket(socketPlace(dir.at("api.sock")), Deno.pid, 0) });
   assert.equal(socketProblem(dir.at("api.sock")), undefined);
   assert.deepEqual(names(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
