@@ -18,7 +18,7 @@ export async function run(command: string, args: readonly string[], options: Den
   }
 }
 
-/** One of the set-up's scripts, which say in a line what is wrong. */
+/** Runs one of the setup scripts and passes its warnings on. Throws with the script's message if it fails. */
 export async function runPython(script: string, ...args: readonly string[]): Promise<void> {
   const { success, stderr } = await new Deno.Command(Deno.env.get("PYTHON") || "python3", {
     args: [join(projectDir, script), ...args],
@@ -27,6 +27,7 @@ export async function runPython(script: string, ...args: readonly string[]): Pro
     stdout: "null",
   }).output();
   if (!success) throw new Error(new TextDecoder().decode(stderr).trim());
+  Deno.stderr.writeSync(stderr);
 }
 
 /** What it wrote to stdout, whatever came of it; nothing where there is no such program. */

@@ -4,7 +4,8 @@
  *
  *     test.ts [GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]
  *
- * With CI=true it installs missing Debian packages, and a skipped test counts as a failure.
+ * With CI=true it installs missing Debian packages, and a skipped test counts as a failure. The exception is
+ * an ordinary user's run of the default group, which has tests that need root.
  *
  * @module
  */
@@ -19,11 +20,11 @@ import { outputOf, runPython } from "./run.ts";
 import { runChecks } from "./test/checks.ts";
 import { type FileOutcome, report } from "./test/report.ts";
 import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
-import { denoTest, failSkippedTests } from "./test/run.ts";
+import { denoTest, failSkippedTests, skippedRun } from "./test/run.ts";
 import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
-/** Most test files wait for processes. With three for each core, the cores are saturated. */
+/** Two files for each core, because most of them wait for processes. Three would saturate the cores. */
 const PARALLEL_FILES = 2 * navigator.hardwareConcurrency;
 const IS_CI = Deno.env.get("CI") === "true";
 const USAGE = `usage: make test ARGS='[GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]'
@@ -91,9 +92,10 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
 
   // On a fresh machine the Kubernetes build is the longest step, so it starts first. Its tests report a failure.
   const kubernetesBuilt = onKubernetes.length > 0 ? binariesObstacle() : undefined;
+  if (plan.mayInstallPackages && missingPackages.length > 0) {
+    await step("install Debian packages", () => installPackages(missingPackages));
+  }
   const prepared = Promise.all([
-    plan.mayInstallPackages && missingPackages.length > 0 &&
-    step("install Debian packages", () => installPackages(missingPackages)),
     needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
     files.length > cpuBound.length && step("compile", compile),
   ]);
@@ -129,7 +131,9 @@ async function reportRequirements(needs: readonly Requirements[], mayInstall: bo
   print(`These tests need:\n${lines.map((line) => `  ${line}`).join("\n")}`);
   if (missing.length > 0) {
     print(
-      mayInstall ? "Installing the missing packages." : "To install the missing packages, add ARGS=--install-packages.",
+      mayInstall
+        ? "Installing the missing packages."
+        : "To install the missing packages, add --install-packages to ARGS.",
     );
   }
   print(`A test that lacks something ${IS_CI ? "fails, because CI=true" : "is skipped"}.\n`);
@@ -151,7 +155,9 @@ async function runFiles(files: readonly TestFile[], parallel: number, plan: Plan
 }
 
 async function runFile(file: TestFile, { files, filter }: Plan): Promise<FileOutcome> {
-  const run = await denoTest(file, { filter, output: files.length === 1 ? undefined : write });
+  const run = file.suite.needs?.root && Deno.uid() !== 0
+    ? skippedRun(`${file.path} (needs root)`)
+    : await denoTest(file, { filter, output: files.length === 1 ? undefined : write });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
   const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
   return { path: file.path, suite: file.suite.name, ...(maySkip ? run : failSkippedTests(run)) };

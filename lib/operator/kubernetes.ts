@@ -186,7 +186,7 @@ export function refusalOf(error: unknown): string | undefined {
   }
 }
 
-/** Deno's own HTTP: node:https, which the client would take, does not serve on 2.6.10, the base of the fallback's executables. */
+/** Deno's own HTTP: node:https, which the client would take, does not serve on 2.6.10, the substitute runtime. */
 function transport(config: KubeConfig) {
   const { caData, caFile, skipTLSVerify } = config.getCurrentCluster()!;
   const user = config.getCurrentUser();

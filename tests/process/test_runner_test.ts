@@ -13,6 +13,7 @@ async function runOnBrokenMachine(ci: "true" | "", ...args: string[]) {
   await using bin = tempDir();
   const log = bin.write("apt-get.log", "");
   writeProgram(bin.at("go"), "#!/bin/sh\necho 'the build broke' >&2\nexit 1\n");
+  writeProgram(bin.at("openssl"), "#!/bin/sh\n");
   writeProgram(bin.at("dpkg-query"), "#!/bin/sh\nexit 1\n");
   writeProgram(bin.at("apt-get"), `#!/bin/sh\necho "$@" >> ${log}\necho 'no network' >&2\nexit 100\n`);
   const { code, stdout } = await new Deno.Command(Deno.execPath(), {

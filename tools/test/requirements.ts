@@ -6,6 +6,7 @@
 import { outputOf, run } from "../run.ts";
 
 export interface Requirements {
+  /** For any other user, the runner skips the whole suite. */
   readonly root?: true;
   readonly go?: true;
   /** helm and Kubernetes, which the runner builds from Go modules into the user's cache folder. */

@@ -57,6 +57,11 @@ export async function denoTest({ path, suite }: TestFile, { filter, output }: Ru
   }
 }
 
+/** Returns the result for a file that was not started. It counts as one skipped test. */
+export function skippedRun(name: string): Run {
+  return { cases: [{ name, outcome: "skipped" }], isBroken: false, durationMs: 0 };
+}
+
 /** Turns each skipped test into a failure, so that a missing tool cannot make a CI run pass. */
 export function failSkippedTests(run: Run): Run {
   const error = "the test was skipped, which is a failure with CI=true";

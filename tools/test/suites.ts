@@ -16,7 +16,7 @@ export interface Suite {
   readonly group: "default" | "system" | "manual";
   /** Globs below tests/. Default: the folder with the suite's name. A file belongs to the first suite that matches. */
   readonly paths?: readonly string[];
-  /** Its tests compute and never wait, so they finish before any test with an Envoy starts. */
+  /** The runner finishes these suites before it starts any test with an Envoy, which they would starve of CPU. */
   readonly isCpuBound?: true;
   readonly needs?: Requirements;
 }

@@ -58,7 +58,7 @@ Deno.test("slots: a link that leads elsewhere is refused, not followed", async (
   strictEqual((await slots.verify(digest))?.name, "slot_unsafe");
 });
 
-Deno.test("slots: content under another digest, others' write permission, setuid and a strange owner are refused by name", async () => {
+Deno.test("slots: content under another digest, others' write permission, setuid and a strange owner are refused by name", async (t) => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digest = await put(slots, "one");
@@ -78,11 +78,16 @@ Deno.test("slots: content under another digest, others' write permission, setuid
     strictEqual(await verdict(), where.length > 12 ? "slot_unsafe" : "slots_unsafe", where);
     Deno.chmodSync(directory.at(where), 0o755);
   }
-  if (Deno.uid() !== 0) return;
-  Deno.chownSync(path, 12345, 12345);
-  strictEqual(await verdict(), "slot_unsafe");
-  Deno.chownSync(path, 0, 0);
-  strictEqual(await verdict(), undefined);
+  await t.step({
+    name: "a file of another user (needs root)",
+    ignore: Deno.uid() !== 0,
+    async fn() {
+      Deno.chownSync(path, 12345, 12345);
+      strictEqual(await verdict(), "slot_unsafe");
+      Deno.chownSync(path, 0, 0);
+      strictEqual(await verdict(), undefined);
+    },
+  });
 });
 
 Deno.test("slots: prepare refuses a directory that others may write to, and one that is a file", async () => {

@@ -108,7 +108,7 @@ Deno.test("admin holder: of two listeners on one path in a directory of others, 
   deepStrictEqual(inPrivate, { kind: "own", by: "descriptor" });
 });
 
-Deno.test("admin holder: a link to another user's socket is not the Envoy's, where others may change the directory", async () => {
+Deno.test("admin holder: a link to another user's socket is not the Envoy's, where others may change the directory", async (t) => {
   await using dir = tempDir();
   Deno.chmodSync(dir.path, 0o777);
   const at = { kind: "unix", path: dir.at("admin with a blank.sock") } as const;
@@ -126,12 +126,17 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
     led.kind === "other" ? led.detail : led.kind,
     /is a symbolic link, in a directory that is not its user's alone/,
   );
-  if (Deno.uid() !== 0) return;
-  Deno.removeSync(at.path);
-  Deno.renameSync(dir.at("evil"), at.path);
-  Deno.chownSync(at.path, 65_534, 65_534);
-  const theirs = await holder.look(at, Deno.pid);
-  match(theirs.kind === "other" ? theirs.detail : theirs.kind, /belongs to uid 65534/);
+  await t.step({
+    name: "a file of another user (needs root)",
+    ignore: Deno.uid() !== 0,
+    async fn() {
+      Deno.removeSync(at.path);
+      Deno.renameSync(dir.at("evil"), at.path);
+      Deno.chownSync(at.path, 65_534, 65_534);
+      const theirs = await holder.look(at, Deno.pid);
+      match(theirs.kind === "other" ? theirs.detail : theirs.kind, /belongs to uid 65534/);
+    },
+  });
 });
 
 Deno.test("admin holder: of a port's sockets the one counts that a connection gets to", async () => {
