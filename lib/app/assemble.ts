@@ -134,7 +134,10 @@ export function assemble(
         // None has an Envoy of this base id without its segment.
         const ended = (await segment.look()).kind === "absent" ? [] : await orphans.end();
         if (ended.length > 0) tell({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
-        return await segment.startObstacle(layout);
+        const obstacle = await segment.startObstacle(layout);
+        // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
+        const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";
+        return (isJoinMissed ? await segment.joinObstacle() : undefined) ?? obstacle;
       },
       joinObstacle: () => segment.joinObstacle(),
       handoffObstacle: () => segment.handoffObstacle(),
