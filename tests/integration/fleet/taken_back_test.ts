@@ -56,6 +56,9 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   await handoff(epochd, 2);
   const { why } = await epochd.waitForEvent("gate_closed");
   assert.match(String(why), /^bootstrap [0-9a-f]{12} was taken back on this node, expected .* DIGEST@MARK$/);
+  // The next verdict needs a baseline, and epoch 2's counters include its predecessor's until that has exited.
+  const { requests } = traffic.snapshot();
+  await until("epoch 2 has served alone", () => traffic.snapshot().requests > requests + 600);
   Deno.writeTextFileSync(admitted, "*@again");
   await handoff(epochd, 3);
   await handoff(epochd, 4);

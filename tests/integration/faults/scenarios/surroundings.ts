@@ -7,6 +7,7 @@ import { epochdCommand, startEpochd } from "../../../support/epochd.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
+import { heldEnvoy } from "../support/held_envoy.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
@@ -31,15 +32,17 @@ function signalBits(pid: number, name: "SigIgn" | "SigBlk"): bigint {
   return BigInt(`0x${new RegExp(`^${name}:\\s*(\\w+)`, "m").exec(status)?.[1]}`);
 }
 
+/** Kills epochd before its Envoy can request the parent-death signal, then starts another epochd. */
 async function killEarly(
   stage: Stage,
   extraArguments: readonly string[] = [],
 ): Promise<{ readonly orphaned: boolean }> {
-  const scene = stage.prepare({ extraArguments });
+  const envoy = heldEnvoy(stage, envoyPath(), { holdsEpoch0: true });
+  const scene = stage.prepare({ extraArguments, envoyPath: envoy.path });
   const spawned = await scene.event("epoch_spawned", undefined, 0);
   scene.epochd.signal("SIGKILL");
   await scene.epochd.exit;
-  // Where Envoy had asked for the signal it is gone in a moment.
+  envoy.letAllGo();
   const orphaned = await until("it is LIVE or gone", () => {
     if (!isAlive(Number(spawned.pid))) return { orphaned: false };
     return listens(scene.listenPort) && { orphaned: true };
@@ -141,15 +144,10 @@ export const scenarios: readonly Scenario[] = [{
     return "as with clean ones";
   },
 }, {
-  name: "epochd killed just after it started an Envoy, five times: the next one ends what is left, and serves",
+  name: "epochd killed just after it started an Envoy: the next one ends what is left, and serves",
   async run(stage) {
-    let orphans = 0;
-    // On a busy machine the kill may come too late five times.
-    for (let round = 0; round < 5 || (orphans === 0 && round < 30); round++) {
-      if ((await killEarly(stage)).orphaned) orphans++;
-    }
-    assert.ok(orphans > 0, "no kill came early enough to leave an orphan");
-    return `${orphans} orphans ended`;
+    assert.equal((await killEarly(stage)).orphaned, true);
+    return "the orphan was terminated";
   },
 }, {
   name: "the same with --cross-pod, where another pod may serve: the Envoy goes with its epochd, however early",

@@ -11,13 +11,15 @@ export interface HeldEnvoy {
   letAllGo(): void;
 }
 
-export function heldEnvoy(stage: Stage, envoyPath: string): HeldEnvoy {
+/** Epoch 0 starts immediately, unless `holdsEpoch0` is set. */
+export function heldEnvoy(stage: Stage, envoyPath: string, { holdsEpoch0 = false } = {}): HeldEnvoy {
   const directory = stage.use(tempDir());
   const [one, all] = [directory.at("one"), directory.at("all")];
   const wait = `until rm '${one}' 2>/dev/null || [ -e '${all}' ]; do sleep 0.02; done`;
+  const exempt = holdsEpoch0 ? "" : "*' --restart-epoch 0 '*) ;;\n";
   const path = directory.write(
     "envoy",
-    `#!/bin/sh\ncase " $* " in\n*' --restart-epoch 0 '*) ;;\n*' --restart-epoch '*) ${wait} ;;\nesac\nexec '${envoyPath}' "$@"\n`,
+    `#!/bin/sh\ncase " $* " in\n${exempt}*' --restart-epoch '*) ${wait} ;;\nesac\nexec '${envoyPath}' "$@"\n`,
   );
   Deno.chmodSync(path, 0o755);
   return {
