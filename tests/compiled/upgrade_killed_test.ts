@@ -99,7 +99,7 @@ const FAILURES_AFTER_LIVE = ["refused", "reset", "closed_early"];
 
 Deno.test("after the new supervisor is killed at LIVE, the old one accepts connections again", async () => {
   await using here = await upgradeScene();
-  const epochd = await here.start({ parentShutdownTimeMs: 60_000 });
+  const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
   const during = here.traffic();
   const command = here.upgrade(here.other);
   const { pid } = await epochd.waitForEvent("upgrade_began");

@@ -128,6 +128,25 @@ Deno.test("two upgrades at once + one goes through, the other is refused (busy) 
   await here.stop();
 });
 
+Deno.test("the new supervisor refuses another upgrade until the old one has exited", async () => {
+  await using here = await upgradeScene();
+  const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
+  const first = here.upgrade(here.other);
+  const { pid } = await epochd.waitForEvent("upgrade_taken_over");
+  // A stopped supervisor cannot exit, however long the second command takes.
+  epochd.signal("SIGSTOP");
+  try {
+    await until("the API socket leads to the new supervisor", async () => (await statusOf(epochd)).pid === pid);
+    const { code, stderr } = await here.upgrade(here.other, "--dry-run");
+    assert.equal(code, 1);
+    assert.match(stderr, /refused \(busy\): another upgrade is still draining the previous supervisor/);
+  } finally {
+    epochd.signal("SIGCONT");
+  }
+  await first;
+  await until("an upgrade is possible", async () => (await here.upgrade(here.other, "--dry-run")).code === 0);
+});
+
 Deno.test("SIGHUP again and again while the new one takes over + nothing failed, and the new one serves", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();

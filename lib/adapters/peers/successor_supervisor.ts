@@ -123,5 +123,6 @@ export async function surroundings(inPod: boolean): Promise<Surroundings> {
     inPod,
     ...(parentInit === undefined ? {} : { parentInit }),
     isUnheardMain: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
+    isPredecessorRunning: predecessor() !== undefined,
   };
 }

@@ -12,6 +12,8 @@ export interface Surroundings {
   readonly parentInit?: string;
   /** systemd started it as a main process, and gave no NOTIFY_SOCKET. */
   readonly isUnheardMain: boolean;
+  /** An upgrade started this supervisor, and the previous one has not exited yet. */
+  readonly isPredecessorRunning?: boolean;
 }
 
 /** They end with their child, and a container with them. */
@@ -20,7 +22,7 @@ const containerInits: ReadonlySet<string> = new Set(["tini", "docker-init", "dum
 export function upgradeObstacle(
   services: Readonly<Record<string, ServiceConfig>>,
   statuses: Readonly<Record<string, ServiceStatus>>,
-  { pid, inPod, parentInit, isUnheardMain }: Surroundings,
+  { pid, inPod, parentInit, isUnheardMain, isPredecessorRunning }: Surroundings,
 ): UpgradeRefusal | undefined {
   if (inPod || pid === 1 || (parentInit !== undefined && containerInits.has(parentInit))) {
     const where = inPod ? "in a Kubernetes pod" : pid === 1 ? "as PID 1" : `as the child of ${parentInit}`;
@@ -46,6 +48,10 @@ export function upgradeObstacle(
       const detail = `service ${name} has when_superseded: wait, so that this supervisor would stay: expected exit`;
       return { name: "stays_when_superseded", detail };
     }
+  }
+  // The earlier command installs its file only when the previous supervisor exits, so it could overwrite a later one's.
+  if (isPredecessorRunning) {
+    return { name: "busy", detail: "another upgrade is still draining the previous supervisor: wait for its end" };
   }
   for (const [name, { phase, epochs, note }] of Object.entries(statuses)) {
     if (phase === "replacing") {
