@@ -43,7 +43,7 @@ DENO_DOWNLOADS = "https://dl.deno.land/release/"
 # One entry for each download attempt: how long the server may be silent.
 TIMEOUTS_SECONDS = (5, 10, 20)
 QUICK_TIMEOUTS_SECONDS = (2,)
-# The archive has about 35 MB.
+# Well above the size of denort itself, which is about 90 MB uncompressed.
 MAX_DOWNLOAD_BYTES = 200 << 20
 
 ROOT = Path(__file__).resolve().parent.parent
