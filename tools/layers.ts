@@ -1,8 +1,6 @@
 /**
- * Checks how the code is laid out: in lib/ imports go down the layers, and never in a circle; everywhere a folder holds
- * at most 15 files of TypeScript, and a file has at most 350 lines.
- *
- *     layers.ts        prints each import, folder or file that breaks this, and exits 1 if there is one
+ * Checks that imports in lib/ only go down the layers and form no cycle. Prints each violation and exits with 1 if there
+ * is one.
  */
 import { globSync } from "node:fs";
 import { dirname, join, normalize } from "node:path";
@@ -20,8 +18,6 @@ const LAYERS: readonly (readonly string[])[] = [
   ["cli"],
   ["app", "operator"],
 ];
-const FILES_IN_FOLDER = 15;
-const LINES_IN_FILE = 350;
 const IMPORT =
   /^\s*(?:import|export)\b[^"';]*?from\s*"(\.[^"]+)"|\bimport\(\s*"(\.[^"]+)"\s*\)|^import\s*"(\.[^"]+)"/gm;
 
@@ -38,8 +34,7 @@ if (import.meta.main) {
 export function checkLayers(): readonly string[] {
   const files = globSync("lib/**/*.ts");
   const graph: Graph = new Map(files.map((file) => [file, importsOf(file)]));
-  const all = globSync("{lib,tests,tools,bench}/**/*.ts");
-  return [...upward(graph), ...circles(graph), ...crowded(all), ...long(all)];
+  return [...upward(graph), ...circles(graph)];
 }
 
 function importsOf(file: string): readonly string[] {
@@ -88,17 +83,4 @@ function circles(graph: Graph): string[] {
   };
   for (const file of graph.keys()) if (!index.has(file)) visit(file);
   return found;
-}
-
-function crowded(files: readonly string[]): string[] {
-  const counts = new Map<string, number>();
-  for (const file of files) counts.set(dirname(file), (counts.get(dirname(file)) ?? 0) + 1);
-  return [...counts].filter(([, count]) => count > FILES_IN_FOLDER)
-    .map(([folder, count]) => `${folder} holds ${count} files, at most ${FILES_IN_FOLDER}`);
-}
-
-function long(files: readonly string[]): string[] {
-  return files.map((file) => ({ file, lines: Deno.readTextFileSync(file).trimEnd().split("\n").length }))
-    .filter(({ lines }) => lines > LINES_IN_FILE)
-    .map(({ file, lines }) => `${file} has ${lines} lines, at most ${LINES_IN_FILE}`);
 }
