@@ -27,6 +27,13 @@ export interface Place {
   readonly progress: Progress;
   /** When the change of this pod began. */
   readonly sinceMs: number;
+  /** False if the pod got the target out of turn, as by a SIGHUP, so that only its own report speaks for it. */
+  readonly isChecked: boolean;
+}
+
+/** Whether the pod has the target and has passed the checks of a canary. */
+export function hasPassed({ kind, isChecked }: Place): boolean {
+  return kind === "arrived" && isChecked;
 }
 
 /** Undefined where every pod has what is asked for. Images that are under way wait for a new bootstrap: a takeover would bring it along. */
@@ -82,10 +89,10 @@ function placeOf(pod: Pod, course: Omit<Course, "places">, { spec, memory, pods,
   if (aspect === "template") return placeInTemplate(pod, goal, failures, nowMs);
   const heldUpUntilMs = aspect === "images" ? pods.map(({ moves }) => moves.bootstrap?.sinceMs ?? 0) : [];
   const sinceMs = Math.max(move?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
-  // What the pod came to by itself is on no trial: another one began nothing.
-  const trial = isKnown || move === undefined ? undefined : { holdMs: spec.holdMs };
+  const isChecked = move !== undefined;
+  const trial = isKnown || !isChecked ? undefined : { holdMs: spec.holdMs };
   const progress = progressOf(pod, aspect, goal, trial, permissions(course.permission, memory.proven.bootstrap));
-  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs });
+  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs, isChecked });
   if (failures.some((failure) => failure.pod === pod.name)) return at("failed");
   // A node that counted does not stop counting because its epochd is silent for a moment.
   if (move?.arrived === true && !contradicts(pod, aspect, goal)) return at("arrived");
@@ -95,7 +102,13 @@ function placeOf(pod: Pod, course: Omit<Course, "places">, { spec, memory, pods,
   if (progress.kind === "failed" && progress.reason === "SlotUnable" && !contradicts(pod, aspect, goal)) {
     return { ...at("behind"), progress: { kind: "wait", for: `a usable standby: ${progress.message}` } };
   }
-  return at(progress.kind === "there" ? "arrived" : "behind");
+  if (progress.kind !== "there") return at("behind");
+  // The fleet waits for a named canary, so one that got the change out of turn has its checks now.
+  const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
+  const isChange = !isKnown && targetOf(aspect, memory.proven) !== undefined;
+  return isNamedCanary && isChange && !isChecked
+    ? { ...at("behind"), progress: { kind: "act", action: { kind: "check" } } }
+    : at("arrived");
 }
 
 /** A new pod is under way until it is Ready. */
@@ -105,7 +118,7 @@ function placeInTemplate(pod: Pod, goal: Goal, failures: readonly Failure[], now
     : progressOf(pod, "template", goal, undefined, []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
   const sinceMs = isOld ? nowMs : pod.endsAtMs ?? pod.createdAtMs;
-  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs });
+  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs, isChecked: true });
   if (failures.some((failure) => failure.pod === pod.name)) return at("failed");
   if (progress.kind === "there") return at("arrived");
   return at(isOld ? "behind" : "under_way");

@@ -156,6 +156,8 @@ export type Action =
   | { readonly kind: "set_image"; readonly slot: Slot; readonly image: string }
   | { readonly kind: "activate"; readonly slot: Slot }
   | { readonly kind: "delete" }
+  /** The pod has the target already. Only its mark changes, which starts its checks. */
+  | { readonly kind: "check" }
   /** Nothing but the mark at the pod changes. */
   | { readonly kind: "arrive" }
   /** The mark is removed: what began at the pod is given up. */

@@ -1,16 +1,7 @@
 // Owns: the one next step of a fleet. Must not: remember anything: all it needs stands in the API server, so that any leader goes on.
 
-import { type Course, courseOf, goalOf, isEverywhere, isStopped, type Place, targetOf } from "./course.ts";
-import {
-  type Failure,
-  type Fleet,
-  type FleetSpec,
-  type Images,
-  type NodeCount,
-  type Pod,
-  SLOTS,
-  type Step,
-} from "./model.ts";
+import { type Course, courseOf, goalOf, hasPassed, isEverywhere, isStopped, type Place, targetOf } from "./course.ts";
+import { type Fleet, type FleetSpec, type Images, type NodeCount, type Pod, SLOTS, type Step } from "./model.ts";
 import { isFor, permissions } from "./permission.ts";
 import { isSilent, progressOf, servingSlot } from "./progress.ts";
 
@@ -72,7 +63,7 @@ function newFailure({ places, target }: Course, { spec, nowMs }: Fleet): Step | 
       return { kind: "fail", failure: { ...failure, reason, message } };
     }
     if (progress.kind !== "wait" || nowMs - sinceMs < spec.deadlineMs) continue;
-    const reason: Failure["reason"] = progress.for.startsWith("a verdict") ? "NoVerdict" : "DeadlineExceeded";
+    const reason = progress.atDeadline ?? "DeadlineExceeded";
     const what = isSilent(pod) ? "an answer of its epochd" : progress.for;
     return { kind: "fail", failure: { ...failure, reason, message: `waited in vain for ${what}` } };
   }
@@ -162,9 +153,9 @@ function candidates({ places, isKnown }: Course, { canary }: FleetSpec): readonl
 /** How many nodes may be under way. */
 export function atOnce({ places }: Course, { canary, wave }: FleetSpec): number {
   const all = places.length;
-  const arrived = places.filter(({ kind }) => kind === "arrived").length;
+  const passed = places.filter(hasPassed).length;
   const first = canary.kind === "named" ? canary.nodes.length : countOf(canary, all);
-  return arrived < first ? first - arrived : countOf(wave, all);
+  return passed < first ? first - passed : countOf(wave, all);
 }
 
 export function countOf({ kind, value }: NodeCount, all: number): number {

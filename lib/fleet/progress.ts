@@ -17,7 +17,8 @@ import { isFor, markIn } from "./permission.ts";
 export type Progress =
   | { readonly kind: "there" }
   | { readonly kind: "act"; readonly action: Action }
-  | { readonly kind: "wait"; readonly for: string }
+  /** `atDeadline` is the reason of the failure if the wait times out; default `DeadlineExceeded`. */
+  | { readonly kind: "wait"; readonly for: string; readonly atDeadline?: FailureReason }
   | { readonly kind: "failed"; readonly reason: FailureReason; readonly message: string };
 
 /** What a node has to show before it counts. Nothing, where the fleet had the same before. */
@@ -133,7 +134,7 @@ function judged({ verdict, liveForMs }: Extract<Reading, { kind: "serves" }>, tr
   if (verdict.kind === "bad") return { kind: "failed", reason: "VerdictBad", message: verdict.detail };
   if (verdict.kind === "pending") return { kind: "wait", for: "the verdict" };
   if (liveForMs < trial.holdMs) return { kind: "wait", for: "the hold to be over" };
-  if (verdict.kind === "none") return { kind: "wait", for: `a verdict: ${verdict.detail}` };
+  if (verdict.kind === "none") return { kind: "wait", for: `a verdict: ${verdict.detail}`, atDeadline: "NoVerdict" };
   return there;
 }
 

@@ -1,56 +1,101 @@
-// Owns: what `GET /v1/status` of one epochd tells, as far as a fleet goes. Must not: ask for it.
+/**
+ * Parses the response to `GET /v1/status` into what a fleet needs. The response comes from a pod that may be
+ * compromised, and parts of it end up in the EnvoyFleet's status, so every value is checked and limited.
+ *
+ * @module
+ */
 
-import type { Reading, Verdict } from "./model.ts";
+import * as z from "zod";
+import type { Reading, Refused, Verdict } from "./model.ts";
 
-/** What `GET /v1/status` tells of a container, as far as the fleet goes: the chart runs one service in each. */
+const CENTURY_MS = 100 * 365 * 86_400_000;
+const MAX_TEXT_LENGTH = 500;
+
+/** Free text is cut instead of refused, because it quotes Envoy's errors. */
+const text = z.string().transform((value) => value.slice(0, MAX_TEXT_LENGTH).toWellFormed().replace(/\p{Cc}/gu, " "));
+const word = z.string().regex(/^[ -~]{0,128}$/);
+
+const serviceSchema = z.object({
+  phase: word,
+  step: word.optional(),
+  note: text.optional(),
+  epochs: z.array(z.object({
+    role: word,
+    epoch: z.int32().min(0),
+    version: word.optional(),
+    bootstrapDigest: word,
+    liveForMs: z.number().min(0).max(CENTURY_MS).optional(),
+  })).max(100),
+  verdict: z.object({ outcome: word, why: text.optional(), back: z.object({ kind: word }).optional() }).optional(),
+  refused: z.array(z.object({
+    refusal: z.object({ name: word, detail: text }),
+    bootstrapDigest: word.optional(),
+    mark: word.optional(),
+    stands: z.boolean().optional(),
+  })).max(100).default([]),
+});
+
+const statusSchema = z.object({ services: z.record(word, z.unknown()) });
+
+type Service = z.infer<typeof serviceSchema>;
+
+/** The reading of the first service: the chart runs one in each container. An invalid status is `silent`. */
 export function readingOf(status: unknown): Reading {
-  const [reading] = readingsOf(status).values();
-  return reading ?? { kind: "silent", problem: "its status names no service" };
+  const [service] = servicesOf(status);
+  return service === undefined ? { kind: "silent", problem: "its status names no service" } : parseService(service[1]);
 }
 
-/** By the names of the services. */
+/** The readings of all services, by name. An invalid service is `silent`. */
 export function readingsOf(status: unknown): ReadonlyMap<string, Reading> {
-  // deno-lint-ignore no-explicit-any
-  return new Map(Object.entries((status as any)?.services ?? {}).map(([name, service]) => [name, ofService(service)]));
+  return new Map(servicesOf(status).map(([name, service]) => [name, parseService(service)]));
 }
 
-// deno-lint-ignore no-explicit-any
-function ofService(service: any): Reading {
-  // deno-lint-ignore no-explicit-any
-  const refusals = (service.refused ?? []).filter((one: any) => one.stands !== false).map((one: any) => ({
-    detail: String(one.refusal?.detail),
-    isVerdict: one.refusal?.name === "verdict_bad",
-    ...(one.bootstrapDigest === undefined ? {} : { bootstrap: one.bootstrapDigest }),
-    ...(one.mark === undefined ? {} : { mark: one.mark }),
-  }));
-  // deno-lint-ignore no-explicit-any
-  const newest = service.epochs?.find((one: any) => one.role === "newest");
-  if (service.phase === "standing_by") {
-    const able = service.step === "able" ? "yes" : service.step === "unable" ? "no" : "unknown";
-    const why = able === "no" ? [{ detail: String(service.note) }] : [];
-    return { kind: "stands_by", able, refusals: [...why, ...refusals] };
+function servicesOf(status: unknown): readonly (readonly [string, unknown])[] {
+  return Object.entries(statusSchema.safeParse(status).data?.services ?? {});
+}
+
+function parseService(value: unknown): Reading {
+  const parsed = serviceSchema.safeParse(value);
+  if (parsed.success) return toReading(parsed.data);
+  const { path, message } = parsed.error.issues[0]!;
+  return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
+}
+
+function toReading({ phase, step, note = "", epochs, verdict, refused }: Service): Reading {
+  const refusals = refused.filter(({ stands }) => stands !== false).map(toRefused);
+  if (phase === "standing_by") {
+    const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
+    return { kind: "stands_by", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };
   }
-  const isServing = service.phase === "serving" || service.phase === "replacing";
-  if (!isServing || newest?.liveForMs === undefined) return { kind: "busy", phase: String(service.phase), refusals };
+  const newest = epochs.find(({ role }) => role === "newest");
+  const isServing = phase === "serving" || phase === "replacing";
+  if (!isServing || newest?.liveForMs === undefined) return { kind: "busy", phase, refusals };
   return {
     kind: "serves",
     epoch: newest.epoch,
     ...(newest.version === undefined ? {} : { version: newest.version }),
-    drains: service.epochs.length > 1 || service.step === "predecessor_drains",
+    drains: epochs.length > 1 || step === "predecessor_drains",
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
-    verdict: verdictOf(service.verdict),
+    verdict: toVerdict(verdict),
     refusals,
   };
 }
 
-// deno-lint-ignore no-explicit-any
-function verdictOf(verdict: any): Verdict {
+function toRefused({ refusal, bootstrapDigest, mark }: Service["refused"][number]): Refused {
+  return {
+    detail: refusal.detail,
+    isVerdict: refusal.name === "verdict_bad",
+    ...(bootstrapDigest === undefined ? {} : { bootstrap: bootstrapDigest }),
+    ...(mark === undefined ? {} : { mark }),
+  };
+}
+
+function toVerdict(verdict: Service["verdict"]): Verdict {
   if (verdict === undefined) return { kind: "off" };
   if (verdict.outcome === "awaited") return { kind: "pending" };
   if (verdict.outcome === "good") return { kind: "good" };
-  const detail = String(verdict.why);
-  // What was bad has been replaced by what served before, which is on no trial.
+  // The bad epoch has been rolled back, and what serves now is not on probation.
   if (verdict.outcome === "bad" && verdict.back?.kind === "serves") return { kind: "good" };
-  return { kind: verdict.outcome === "bad" ? "bad" : "none", detail };
+  return { kind: verdict.outcome === "bad" ? "bad" : "none", detail: verdict.why ?? "" };
 }

@@ -1,7 +1,7 @@
 // Owns: the status of an EnvoyFleet: what the operator remembers there, and what people read. Must not: write it.
 
 import * as z from "zod";
-import { type Course, courseOf, isStopped } from "./course.ts";
+import { type Course, courseOf, hasPassed, isStopped } from "./course.ts";
 import type { Failure, Fleet, Memory, Pod, Reading, Step } from "./model.ts";
 import { servingSlot } from "./progress.ts";
 
@@ -140,7 +140,7 @@ function phaseOf(fleet: Fleet, course: Course | undefined): string {
   if (isStopped(course, fleet)) return course.failures.length > 0 ? "Stopped" : "Aborted";
   if (spec.undo) return "Undoing";
   if (spec.paused) return "Paused";
-  return course.places.some(({ kind }) => kind === "arrived") ? "Rolling" : "Canary";
+  return course.places.some(hasPassed) ? "Rolling" : "Canary";
 }
 
 function conditionsOf(fleet: Fleet, course: Course | undefined, next: Step, phase: string) {

@@ -1,6 +1,7 @@
 // Owns: what epochd says in each container of a fleet: asked by its API with a key, and remembered for a while. Must not: judge it.
 
 import type { V1Pod } from "@kubernetes/client-node";
+import { oneLine } from "../observe/words.ts";
 import { readRemote, type RemoteAddress } from "../api/client/remote.ts";
 import { messageOf } from "../base/errors.ts";
 import type { Reading, Slot } from "../fleet/model.ts";
@@ -33,7 +34,10 @@ export class Epochds {
   /** By uid of the pod. `isMoving`: its answer is wanted soon. */
   async read(pods: readonly V1Pod[], isMoving: (pod: V1Pod) => boolean): Promise<(pod: V1Pod) => Asked["readings"]> {
     const uids = new Set(pods.map(uidOf));
-    for (const uid of this.#asked.keys()) if (!uids.has(uid)) this.#asked.delete(uid);
+    // Any other pod may belong to another fleet, so it is forgotten only when its reading has expired.
+    for (const [uid, { atMs }] of this.#asked) {
+      if (!uids.has(uid) && Date.now() - atMs >= FRESH_MS.resting) this.#asked.delete(uid);
+    }
     const due = pods.filter((pod) => {
       const asked = this.#asked.get(uidOf(pod));
       if (asked === undefined) return true;
@@ -75,7 +79,9 @@ export class Epochds {
         key: access.key(),
       };
       const answer = await readRemote(address, "/v1/status", ANSWER_MS);
-      return answer.kind === "ok" ? readingOf(answer.value) : { kind: "silent", problem: answer.why };
+      return answer.kind === "ok"
+        ? readingOf(answer.value)
+        : { kind: "silent", problem: oneLine(answer.why.toWellFormed()) };
     } catch (error) {
       return { kind: "silent", problem: messageOf(error) };
     }

@@ -1,13 +1,21 @@
 // Owns: one look at one fleet: what there is, the next step, and carrying it out. Must not: decide (lib/fleet does), or remember.
 
 import type { V1Pod } from "@kubernetes/client-node";
+import { messageOf } from "../base/errors.ts";
 import { sha256 } from "../base/content.ts";
 import type { Failure, Fleet, Goal, Memory, Pod, Step } from "../fleet/model.ts";
 import { nextStep, taken } from "../fleet/next_step.ts";
 import { readSpec } from "../fleet/resource.ts";
 import { type FleetStatus, memoryOf, statusOf, unusableStatus } from "../fleet/status.ts";
 import type { Epochds } from "./epochds.ts";
-import { type FleetObject, type Kubernetes, refusalOf, statusCode, type WorkloadObject } from "./kubernetes.ts";
+import {
+  type FleetObject,
+  isApiServerError,
+  type Kubernetes,
+  refusalOf,
+  statusCode,
+  type WorkloadObject,
+} from "./kubernetes.ts";
 import type { Tell } from "./log.ts";
 import { bootstrapPlace, type ConfigMapPlace, hasSlots, imagesOf, patchOf, podOf, pullContainer } from "./objects.ts";
 
@@ -33,7 +41,8 @@ export class Fleets {
     try {
       return await this.#look(object);
     } catch (error) {
-      const refused = refusalOf(error);
+      // Reported for this fleet, so that the other fleets continue and the API server is not blamed.
+      const refused = isApiServerError(error) ? refusalOf(error) : `the operator failed: ${messageOf(error)}`;
       if (refused === undefined) throw error;
       return await this.#unusable(object, refused);
     }
@@ -43,7 +52,7 @@ export class Fleets {
     const read = readSpec(object.spec);
     if (read.kind === "refused") return await this.#unusable(object, read.problem);
     const workload = await this.kubernetes.workload(read.workload);
-    const objects = await this.kubernetes.pods(workload.selector);
+    const objects = workload.pods;
     const bootstrap = await this.#bootstrapOf(workload);
     const handedOn = bootstrap.forNewPods;
     const isMoving = ({ metadata }: V1Pod) =>

@@ -18,8 +18,11 @@ import {
   wrapHttpLibrary,
 } from "@kubernetes/client-node";
 import { Buffer } from "node:buffer";
+import { messageOf } from "../base/errors.ts";
+import { readLimited } from "../base/limited_read.ts";
 import { GROUP, KIND, PLURAL, VERSION, type Workload } from "../fleet/resource.ts";
 import type { FleetStatus } from "../fleet/status.ts";
+import { formatSelector, isControlledBy } from "./objects.ts";
 
 export interface FleetObject {
   readonly metadata: V1ObjectMeta;
@@ -28,8 +31,7 @@ export interface FleetObject {
 }
 
 export interface WorkloadObject {
-  /** As a query of the API. */
-  readonly selector: string;
+  readonly pods: readonly V1Pod[];
   readonly template: V1PodTemplateSpec;
   /** How many pods it is to have. */
   readonly podCount: number;
@@ -45,6 +47,16 @@ export interface PodEvent {
 }
 
 const ANSWER_MS = 15_000;
+/** The largest response lists the pods of a fleet, at about 15 kB each. */
+const MAX_BODY_BYTES = 134_217_728;
+
+/** A request to the API server got no complete response. */
+class RequestFailed extends Error {}
+
+/** Whether the error comes from the API server or the connection to it, and not from the operator's own code. */
+export function isApiServerError(error: unknown): boolean {
+  return error instanceof RequestFailed || statusCode(error) !== undefined;
+}
 
 export class Kubernetes {
   readonly #core: CoreV1Api;
@@ -79,21 +91,17 @@ export class Kubernetes {
 
   async workload({ kind, name }: Workload): Promise<WorkloadObject> {
     const { namespace } = this;
-    const { spec, status } = kind === "DaemonSet"
+    const { metadata, spec, status } = kind === "DaemonSet"
       ? await this.#apps.readNamespacedDaemonSet({ name, namespace })
       : await this.#apps.readNamespacedDeployment({ name, namespace });
-    const labels = Object.entries(spec!.selector.matchLabels ?? {});
+    const { items } = await this.#core.listNamespacedPod({ namespace, labelSelector: formatSelector(spec!.selector) });
     const strategy = "updateStrategy" in spec! ? spec.updateStrategy?.type : undefined;
     return {
-      selector: labels.map(([key, value]) => `${key}=${value}`).join(","),
+      pods: items.filter((pod) => isControlledBy(pod, kind, metadata!)),
       template: spec!.template,
       podCount: (status && "desiredNumberScheduled" in status ? status.desiredNumberScheduled : undefined) ?? 0,
       rollsByItself: strategy !== "OnDelete",
     };
-  }
-
-  async pods(labelSelector: string): Promise<readonly V1Pod[]> {
-    return (await this.#core.listNamespacedPod({ namespace: this.namespace, labelSelector })).items;
   }
 
   /** Undefined where the ConfigMap has no such key. */
@@ -202,18 +210,22 @@ function transport(config: KubeConfig) {
   return wrapHttpLibrary({
     async send(request) {
       const body = request.getBody();
-      const response = await fetch(request.getUrl(), {
-        method: request.getHttpMethod().toString(),
-        headers: request.getHeaders(),
-        ...(body === undefined ? {} : { body: body as BodyInit }),
-        signal: AbortSignal.timeout(ANSWER_MS),
-        client,
-      });
-      const bytes = Buffer.from(await response.arrayBuffer());
-      return new ResponseContext(response.status, Object.fromEntries(response.headers), {
-        text: () => Promise.resolve(bytes.toString()),
-        binary: () => Promise.resolve(bytes),
-      });
+      try {
+        const response = await fetch(request.getUrl(), {
+          method: request.getHttpMethod().toString(),
+          headers: request.getHeaders(),
+          ...(body === undefined ? {} : { body: body as BodyInit }),
+          signal: AbortSignal.timeout(ANSWER_MS),
+          client,
+        });
+        const text = await readLimited(response.body, MAX_BODY_BYTES);
+        return new ResponseContext(response.status, Object.fromEntries(response.headers), {
+          text: () => Promise.resolve(text),
+          binary: () => Promise.resolve(Buffer.from(text)),
+        });
+      } catch (error) {
+        throw new RequestFailed(messageOf(error));
+      }
     },
   });
 }

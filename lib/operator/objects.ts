@@ -1,6 +1,15 @@
 // Owns: what the operator reads from objects of Kubernetes, and the patches that it writes. Must not: talk to an API server.
 
-import type { V1Container, V1Pod, V1PodSpec, V1PodStatus, V1PodTemplateSpec, V1Volume } from "@kubernetes/client-node";
+import type {
+  V1Container,
+  V1LabelSelector,
+  V1ObjectMeta,
+  V1Pod,
+  V1PodSpec,
+  V1PodStatus,
+  V1PodTemplateSpec,
+  V1Volume,
+} from "@kubernetes/client-node";
 import {
   type Aspect,
   ASPECTS,
@@ -12,6 +21,7 @@ import {
   SLOTS,
   type Step,
 } from "../fleet/model.ts";
+import type { Workload } from "../fleet/resource.ts";
 import { sha256 } from "../base/content.ts";
 
 export const ADMITTED = "epochd.dev/admitted-bootstrap";
@@ -22,6 +32,38 @@ const PULL = "epochd-pull-";
 const REPLACED = "epochd.dev/replaced-container";
 
 export const containerOf = (slot: Slot): string => `envoy-${slot}`;
+
+/**
+ * Formats a workload's selector as the `labelSelector` of a list request.
+ *
+ * @throws For an operator that Kubernetes did not have when this was written. Ignoring it would select too many pods.
+ */
+export function formatSelector({ matchLabels = {}, matchExpressions = [] }: V1LabelSelector): string {
+  const expressions = matchExpressions.map(({ key, operator, values = [] }) => {
+    switch (operator) {
+      case "In":
+      case "NotIn":
+        return `${key} ${operator.toLowerCase()} (${values.join(",")})`;
+      case "Exists":
+        return key;
+      case "DoesNotExist":
+        return `!${key}`;
+      default:
+        throw new Error(`the workload's selector has the unknown operator ${operator}`);
+    }
+  });
+  return [...Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`), ...expressions].join(",");
+}
+
+/**
+ * Whether the workload controls the pod; selectors of different workloads can overlap. A Deployment does so through a
+ * ReplicaSet, which it names after itself and the pod's `pod-template-hash`.
+ */
+export function isControlledBy({ metadata }: V1Pod, kind: Workload["kind"], workload: V1ObjectMeta): boolean {
+  const owner = metadata?.ownerReferences?.find(({ controller }) => controller);
+  if (kind === "DaemonSet") return owner !== undefined && owner.uid === workload.uid;
+  return owner?.kind === "ReplicaSet" && owner.name === `${workload.name}-${metadata?.labels?.["pod-template-hash"]}`;
+}
 
 export function hasSlots({ containers }: V1PodSpec): boolean {
   return containers.some(({ name }) => name === containerOf("a")) &&

@@ -45,7 +45,7 @@ export class ApiServer implements AsyncDisposable {
       ...[`--service-account-key-file=${tokens.certPath}`, `--service-account-signing-key-file=${tokens.keyPath}`],
       ...["--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/16"],
       // No controller makes the service accounts that pods would have.
-      ...["--authorization-mode=RBAC", "--disable-admission-plugins=ServiceAccount"],
+      ...["--authorization-mode=RBAC", "--allow-privileged", "--disable-admission-plugins=ServiceAccount"],
     ]);
     const client = clientOf(directory, admin);
     const api = new ApiServer(directory, `https://127.0.0.1:${port}`, client, [server, etcd]);

@@ -1,5 +1,7 @@
 /** The operator on a real API server, by the chart's own rights: simulated nodes take changes, or don't. */
 import assert from "node:assert/strict";
+import { KubeConfig } from "@kubernetes/client-node";
+import { Kubernetes } from "../../lib/operator/kubernetes.ts";
 import { binariesObstacle } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
@@ -133,8 +135,10 @@ Deno.test({
       const pod = "/api/v1/namespaces/edge/pods/pod-node1";
       const patch = (body: unknown, path = pod) => api.dryRun(scene.account, "PATCH", path, body);
       const image = (name: string, image: string) => patch({ spec: { containers: [{ name, image }] } });
+      const { securityContext } = (await api.ask("GET", pod)).spec.containers[0];
       const pull = (more: object) => {
-        const container = { name: "epochd-pull-x", image: `${REPOSITORY}:x`, command: ["envoy", "--version"], ...more };
+        const command = ["envoy", "--version"];
+        const container = { name: "epochd-pull-x", image: `${REPOSITORY}:x`, command, securityContext, ...more };
         return patch({ spec: { ephemeralContainers: [container] } }, `${pod}/ephemeralcontainers`);
       };
       assert.equal(await patch({ metadata: { annotations: { "epochd.dev/x": "1" } } }), "allowed");
@@ -147,6 +151,20 @@ Deno.test({
       assert.match(await pull({ command: ["sh"] }), /do nothing else/);
       assert.match(await pull({ image: "attacker/envoy:1" }), /do nothing else/);
       assert.match(await pull({ volumeMounts: [{ name: "run", mountPath: "/x" }] }), /do nothing else/);
+      const privileged = { privileged: true, runAsUser: 0 };
+      for (const more of [{ securityContext: privileged }, { securityContext: null }, { stdin: true }]) {
+        assert.match(await pull(more), /do nothing else/, JSON.stringify(more));
+      }
+      assert.match(await pull({ terminationMessagePath: "/etc/passwd" }), /do nothing else/);
+      assert.match(await image("envoy-b", `${REPOSITORY}:5000/other`), /no other image/);
+      const { tolerations = [] } = (await api.ask("GET", pod)).spec;
+      for (
+        const spec of [{ activeDeadlineSeconds: 1 }, {
+          tolerations: [...tolerations, { key: "more", operator: "Exists" }],
+        }]
+      ) {
+        assert.match(await patch({ spec }), /no other part of the pod's spec/, JSON.stringify(spec));
+      }
       const containers = [{ name: "envoy-b", image: "other/thing:1" }];
       await api.ask("POST", "/api/v1/namespaces/edge/pods", { metadata: { name: "stranger" }, spec: { containers } });
       const stranger = "/api/v1/namespaces/edge/pods/stranger";
@@ -163,7 +181,48 @@ Deno.test({
         });
       assert.equal(await handOn("admitted", "four"), "allowed");
       assert.match(await handOn("admitted", "of an attacker"), /a copy of the bootstrap/);
+      const ownerReferences = [{ apiVersion: "v1", kind: "Pod", name: "gone", uid: "1" }];
+      for (const change of [{ immutable: true }, { metadata: { ownerReferences } }, { binaryData: { x: "eA==" } }]) {
+        const admitted = "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted";
+        assert.match(await patch(change, admitted), /nothing but data/, JSON.stringify(change));
+      }
       assert.match(await handOn("bootstrap", "four"), /forbidden/i);
+    });
+
+    await t.step("a pod with an impossible status is silent, and the others take a change", async () => {
+      const epochs = [{ role: "newest", epoch: 0, bootstrapDigest: digestOf("five"), liveForMs: 1e300 }];
+      nodes.forgedStatus = JSON.stringify({ services: { envoy: { phase: "serving", epochs } } });
+      const { members } = await scene.phase("Current", ({ members }) => members[0].state === "silent");
+      assert.match(members[0].problem, /its status is invalid: epochs\.0\.liveForMs/);
+      await scene.editBootstrap("five");
+      await until("the others have it", () => served().slice(1).every((digest) => digest === digestOf("five")));
+      nodes.forgedStatus = undefined;
+    });
+
+    await t.step("a workload with only matchExpressions gets its own pods and no others", async () => {
+      const matchExpressions = [{ key: "app", operator: "In", values: ["inner"] }];
+      const labels = { app: "inner" };
+      const spec = { containers: [{ name: "envoy", image: `${REPOSITORY}:x` }] };
+      const { apiVersion, kind, metadata: { name, uid } } = await api.ask(
+        "POST",
+        "/apis/apps/v1/namespaces/edge/daemonsets",
+        {
+          metadata: { name: "inner" },
+          spec: { selector: { matchExpressions }, template: { metadata: { labels }, spec } },
+        },
+      );
+      const ownerReferences = [{ apiVersion, kind, name, uid, controller: true }];
+      for (
+        const metadata of [
+          { name: "own", labels, ownerReferences },
+          { name: "relabelled", labels: { app: "debug" }, ownerReferences },
+          { name: "impostor", labels },
+        ]
+      ) await api.ask("POST", "/api/v1/namespaces/edge/pods", { metadata, spec });
+      const config = new KubeConfig();
+      config.loadFromFile(api.directory.at("admin.conf"));
+      const { pods } = await new Kubernetes(config, "edge").workload({ kind, name });
+      assert.deepEqual(pods.map(({ metadata }) => metadata!.name), ["own"]);
     });
 
     await t.step("an EnvoyFleet that makes no sense is refused, and says why", async () => {

@@ -25,6 +25,8 @@ export class SimulatedNodes implements AsyncDisposable {
   asked = 0;
   /** Nodes that were without a pod at once. */
   mostAway = 0;
+  /** Replaces the body of the status that the first node serves. */
+  forgedStatus: string | undefined;
   #ended = false;
 
   private constructor(private readonly api: ApiServer, readonly port: number, world: FleetWorld) {
@@ -60,7 +62,9 @@ export class SimulatedNodes implements AsyncDisposable {
 
   async #makePod(at: number, template: V1PodTemplateSpec): Promise<void> {
     const { name } = this.world.nodes[at]!;
-    const metadata = { name: `pod-${name}`, labels: template.metadata!.labels };
+    const { apiVersion, kind, metadata: owner } = await this.api.ask("GET", DAEMON_SET);
+    const ownerReferences = [{ apiVersion, kind, name: owner.name, uid: owner.uid, controller: true }];
+    const metadata = { name: `pod-${name}`, labels: template.metadata!.labels, ownerReferences };
     await this.api.ask("POST", PODS, { metadata, spec: { ...template.spec, nodeName: name } });
     const status = { phase: "Running", podIP: addressOf(at), conditions: [{ type: "Ready", status: "True" }] };
     await this.api.ask("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
@@ -174,7 +178,8 @@ export class SimulatedNodes implements AsyncDisposable {
       const request = new TextDecoder().decode(buffer.subarray(0, await connection.read(buffer) ?? 0));
       if (reading === undefined || reading.kind === "silent") return;
       const isKnown = request.includes(`authorization: Bearer ${KEY}\r\n`);
-      const body = isKnown ? JSON.stringify({ services: { envoy: statusOf(reading) } }) : "{}";
+      const forged = at === 0 ? this.forgedStatus : undefined;
+      const body = forged ?? (isKnown ? JSON.stringify({ services: { envoy: statusOf(reading) } }) : "{}");
       const head = `HTTP/1.1 ${isKnown ? 200 : 401} x\r\ncontent-length: ${body.length}\r\n\r\n`;
       await connection.write(new TextEncoder().encode(head + body));
     } finally {

@@ -320,3 +320,30 @@ Deno.test("a standby that can't take over, in a pod that no change has touched, 
   world.apply(step);
   assert.deepEqual(play(world), ["wait for a change"]);
 });
+
+/** The node takes the new bootstrap without approval, as after a SIGHUP, and reports that it has served for long. */
+function takeOutOfTurn(world: FleetWorld, at: number, liveForMs = 1_000_000): void {
+  Object.assign(world.nodes[at]!, { bootstrap: world.goal.bootstrap, liveAtMs: world.nowMs - liveForMs });
+}
+
+Deno.test("a node that has the change out of turn is no canary", () => {
+  const world = fleetOf(5, { two: "bad_traffic" });
+  world.goal = { ...OLD, bootstrap: "two" };
+  takeOutOfTurn(world, 4);
+  assert.deepEqual(play(world).filter((line) => line.includes("admit two")), ["pod-node1 admit two,one"]);
+});
+
+Deno.test("a named canary that has the change out of turn must still pass its checks", () => {
+  const world = fleetOf(4);
+  world.spec = { ...SPEC, canary: { kind: "named", nodes: ["node3"] } };
+  world.goal = { ...OLD, bootstrap: "two" };
+  takeOutOfTurn(world, 2, 0);
+  assert.deepEqual(play(world).slice(0, 6), [
+    "pod-node3 check",
+    "wait for the verdict (pod-node3)",
+    "wait for the hold to be over (pod-node3)",
+    "pod-node3 arrive",
+    "pod-node1 admit two,one",
+    "pod-node2 admit two,one",
+  ]);
+});

@@ -96,3 +96,31 @@ Deno.test("a fleet that the operator can't work on says why, once, and loses not
   assert.deepEqual(unusableStatus("it is away", 2, 60_000, status), status);
   assert.equal(unusableStatus("it is away", 2, 0, undefined).nodes, 0);
 });
+
+Deno.test("a status with an impossible value is a silent pod", () => {
+  const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
+  const epochs = (more: object) => ({ epochs: [{ ...epoch, ...more }] });
+  for (
+    const wrong of [
+      ...[1e300, -1, "5", null].map((liveForMs) => epochs({ liveForMs })),
+      ...[1e300, 0.5, -1, {}].map((epoch) => epochs({ epoch })),
+      ...[7, undefined, "d".repeat(200)].map((bootstrapDigest) => epochs({ bootstrapDigest })),
+      epochs({ version: "1".repeat(1e6) }),
+      { epochs: [null] },
+      { epochs: 3 },
+      { refused: [null] },
+      { verdict: null },
+      { phase: { toString: 1 } },
+    ]
+  ) {
+    const reading = readingOf({ services: { envoy: { phase: "serving", epochs: [epoch], ...wrong } } });
+    assert.match(reading.kind === "silent" ? reading.problem : reading.kind, /^its status is invalid: /);
+  }
+  for (const status of [null, 7, [], { services: { envoy: null } }]) assert.equal(readingOf(status).kind, "silent");
+});
+
+Deno.test("long text in a status is cut", () => {
+  const refused = [{ refusal: { name: "bootstrap_invalid", detail: "x".repeat(1e6) } }];
+  const reading = readingOf({ services: { envoy: { phase: "starting", epochs: [], refused } } });
+  assert.equal(reading.kind === "busy" && reading.refusals[0]!.detail.length, 500);
+});

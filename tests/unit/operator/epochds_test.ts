@@ -23,3 +23,15 @@ Deno.test("Epochds + a pod that was asked before it was Ready is asked again onc
   }
   assert.deepEqual(reads, ["the pod has no address yet", "the pod has no address yet", "asked 2", "asked 2"]);
 });
+
+Deno.test("reading one fleet keeps the cached readings of another", async () => {
+  let requests = 0;
+  const key = () => {
+    throw new Error(`request ${++requests}`);
+  };
+  const epochds = new Epochds({ port: 1, serverName: "epochd", authority: () => undefined, key });
+  for (const uid of ["a", "b", "a", "b"]) {
+    await epochds.read([{ ...pod(true, "127.0.0.1"), metadata: { uid } }], () => false);
+  }
+  assert.equal(requests, 2);
+});

@@ -1,7 +1,15 @@
 /** Objects of Kubernetes as the operator reads them, and the patches that it makes. */
 import assert from "node:assert/strict";
 import type { V1PodSpec } from "@kubernetes/client-node";
-import { bootstrapPlace, differences, patchOf, podOf, pullContainer } from "../../../lib/operator/objects.ts";
+import {
+  bootstrapPlace,
+  differences,
+  formatSelector,
+  isControlledBy,
+  patchOf,
+  podOf,
+  pullContainer,
+} from "../../../lib/operator/objects.ts";
 
 const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-admitted", "/x"];
 const slot = (name: string, image = "envoy:1") => ({
@@ -89,4 +97,31 @@ Deno.test("a pod differs where the template says something else, and not by imag
   wanted.containers[0]!.args = [...args, "--base-id", "3"];
   wanted.containers[2]!.image = "epochd:2";
   assert.deepEqual(differences(wanted, pod), ["containers[envoy-a].args", "containers[ready].image"]);
+});
+
+Deno.test("a selector includes its matchExpressions", () => {
+  const matchExpressions = [
+    { key: "a", operator: "In", values: ["1", "2"] },
+    { key: "b", operator: "NotIn", values: ["3"] },
+    { key: "c", operator: "Exists" },
+    { key: "d", operator: "DoesNotExist" },
+  ];
+  assert.equal(formatSelector({ matchLabels: { e: "4" }, matchExpressions }), "e=4,a in (1,2),b notin (3),c,!d");
+  assert.throws(() => formatSelector({ matchExpressions: [{ key: "a", operator: "Gt" }] }), /unknown operator Gt/);
+});
+
+Deno.test("a pod belongs to the workload that controls it", () => {
+  const ownedBy = (kind: string, name: string, uid: string, controller = true) => ({
+    metadata: {
+      labels: { "pod-template-hash": "5d8" },
+      ownerReferences: [{ apiVersion: "apps/v1", kind, name, uid, controller }],
+    },
+  });
+  const edge = { name: "edge", uid: "1" };
+  assert.ok(isControlledBy(ownedBy("DaemonSet", "edge", "1"), "DaemonSet", edge));
+  assert.ok(isControlledBy(ownedBy("ReplicaSet", "edge-5d8", "2"), "Deployment", edge));
+  assert.ok(!isControlledBy(ownedBy("DaemonSet", "edge", "2"), "DaemonSet", edge));
+  assert.ok(!isControlledBy(ownedBy("DaemonSet", "edge", "1", false), "DaemonSet", edge));
+  assert.ok(!isControlledBy(ownedBy("ReplicaSet", "edge-canary-5d8", "2"), "Deployment", edge));
+  assert.ok(!isControlledBy({}, "DaemonSet", edge));
 });

@@ -23,3 +23,16 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "epochd.slotRepository" -}}
 {{- (include "epochd.slotImage" . | fromYaml).repository -}}
 {{- end }}
+
+{{/* CEL: two objects are equal in all fields but the listed ones. Takes (list NEW OLD FIELDS). */}}
+{{- define "epochd.celEqualExcept" -}}
+{{- $new := printf "dyn(%s)" (index . 0) -}}
+{{- $old := printf "dyn(%s)" (index . 1) -}}
+{{- $except := toJson (index . 2) -}}
+({{ $new }}.all(key, key in {{ $except }} || (key in {{ $old }} && {{ $new }}[key] == {{ $old }}[key])) && {{ $old }}.all(key, key in {{ $except }} || key in {{ $new }}))
+{{- end }}
+
+{{/* CEL: an image is a tag or digest of a repository. "envoy:5000/x" is not one of "envoy". Takes (list IMAGE REPOSITORY). */}}
+{{- define "epochd.celIsImageOf" -}}
+({{ index . 0 }}.startsWith({{ index . 1 }}) && {{ index . 0 }}.substring(size({{ index . 1 }})).matches("^[:@][^/]+$"))
+{{- end }}

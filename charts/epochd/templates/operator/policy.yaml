@@ -4,7 +4,8 @@
 {{- range $slot := .Values.hotRestart.slots | ternary (list "a" "b") list }}
 {{- $_ := set $images (printf "envoy-%s" $slot) (include "epochd.slotRepository" (dict "root" $ "slot" $slot)) }}
 {{- end }}
-# RBAC can say that the operator may patch pods, not which and what: this does.
+# RBAC cannot limit which pods the operator patches, or which fields. These rules list the fields that may change and require all others
+# to stay equal, including those that a later Kubernetes makes mutable.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -44,30 +45,33 @@ spec:
         !variables.isUpdate ||
         (variables.after.all(key, key.startsWith("epochd.dev/") || (key in variables.before && variables.before[key] == variables.after[key])) &&
         variables.before.all(key, key.startsWith("epochd.dev/") || key in variables.after))
-    - message: expected labels, finalizers and owners to stay
+    - message: expected labels, finalizers and owners to stay, and all other metadata
       expression: >-
         !variables.isUpdate ||
-        (has(object.metadata.labels) && object.metadata.labels == oldObject.metadata.labels &&
-        has(object.metadata.finalizers) == has(oldObject.metadata.finalizers) &&
-        (!has(object.metadata.finalizers) || object.metadata.finalizers == oldObject.metadata.finalizers) &&
-        has(object.metadata.ownerReferences) == has(oldObject.metadata.ownerReferences) &&
-        (!has(object.metadata.ownerReferences) || object.metadata.ownerReferences == oldObject.metadata.ownerReferences))
+        {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "annotations" "generation" "managedFields")) }}
+    - message: expected no other part of the pod's spec to change than images and ephemeral containers
+      expression: >-
+        !variables.isUpdate ||
+        ({{ include "epochd.celEqualExcept" (list "object.spec" "oldObject.spec" (list "containers" "initContainers" "ephemeralContainers")) }} &&
+        object.spec.containers.all(one, oldObject.spec.containers.exists(old,
+        {{ include "epochd.celEqualExcept" (list "one" "old" (list "image")) }})))
     - message: expected no other image to change than that of a slot, and that to one of its repository
       expression: >-
         !variables.isUpdate ||
         (object.spec.containers.all(one, oldObject.spec.containers.exists(old, old.name == one.name && old.image == one.image) ||
-        (one.name in variables.slots &&
-        (one.image.startsWith(variables.slots[one.name] + ":") || one.image.startsWith(variables.slots[one.name] + "@")))) &&
-        (!has(object.spec.initContainers) || object.spec.initContainers.all(one,
-        oldObject.spec.initContainers.exists(old, old.name == one.name && old.image == one.image))))
-    - message: expected ephemeral containers that bring the image of a slot and do nothing else
+        (one.name in variables.slots && {{ include "epochd.celIsImageOf" (list "one.image" "variables.slots[one.name]") }})) &&
+        (!has(object.spec.initContainers) || object.spec.initContainers == oldObject.spec.initContainers))
+    - message: expected ephemeral containers that bring the image of a slot and do nothing else, with the securityContext of envoy-a
       expression: >-
         !variables.isUpdate || !has(object.spec.ephemeralContainers) ||
         object.spec.ephemeralContainers.all(one,
-        (has(oldObject.spec.ephemeralContainers) && oldObject.spec.ephemeralContainers.exists(old, old.name == one.name)) ||
-        (one.name.startsWith("epochd-pull-") && !has(one.volumeMounts) && !has(one.env) && !has(one.envFrom) && !has(one.targetContainerName) &&
-        has(one.command) && one.command == ["envoy", "--version"] && !has(one.args) &&
-        variables.slots.exists(slot, one.image.startsWith(variables.slots[slot] + ":") || one.image.startsWith(variables.slots[slot] + "@"))))
+        (has(oldObject.spec.ephemeralContainers) && oldObject.spec.ephemeralContainers.exists(old, old == one)) ||
+        (dyn(one).all(key, key in ["name", "image", "imagePullPolicy", "command", "securityContext", "resources", "terminationMessagePath", "terminationMessagePolicy"]) &&
+        one.name.startsWith("epochd-pull-") && has(one.command) && one.command == ["envoy", "--version"] &&
+        one.terminationMessagePath == "/dev/termination-log" &&
+        oldObject.spec.containers.exists(model, model.name == "envoy-a" && has(model.securityContext) == has(one.securityContext) &&
+        (!has(one.securityContext) || one.securityContext == model.securityContext)) &&
+        variables.slots.exists(slot, {{ include "epochd.celIsImageOf" (list "one.image" "variables.slots[slot]") }})))
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -100,8 +104,12 @@ spec:
   validations:
     - message: expected a copy of the bootstrap that the pods are to have
       expression: >-
-        has(object.data) && has(params.data) && !has(object.binaryData) &&
+        has(object.data) && has(params.data) &&
         object.data.all(key, key in params.data && object.data[key] == params.data[key])
+    - message: expected nothing but data to change
+      expression: >-
+        {{ include "epochd.celEqualExcept" (list "object" "oldObject" (list "data" "metadata")) }} &&
+        {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "managedFields")) }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

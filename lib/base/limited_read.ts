@@ -1,0 +1,25 @@
+import { Buffer } from "node:buffer";
+
+export class BodyTooLarge extends Error {
+  constructor(maxBytes: number) {
+    super(`the response is larger than ${maxBytes} bytes`);
+  }
+}
+
+/**
+ * Reads a response body as UTF-8. `fetch` decompresses as its body is read, so the limit applies to the decompressed
+ * size.
+ *
+ * @throws {BodyTooLarge} As soon as the body exceeds `maxBytes`. The rest is cancelled.
+ */
+export async function readLimited(body: AsyncIterable<Uint8Array> | null, maxBytes: number): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of body ?? []) {
+    bytes += chunk.length;
+    if (bytes > maxBytes) throw new BodyTooLarge(maxBytes);
+    // A copy, because some sources reuse their buffer.
+    chunks.push(chunk.slice());
+  }
+  return Buffer.concat(chunks).toString();
+}
