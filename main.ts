@@ -3,6 +3,7 @@
 import { cleanSignals } from "./lib/adapters/system/inherited_signals.ts";
 import { ownArguments } from "./lib/adapters/system/own_arguments.ts";
 import { main } from "./lib/app/main.ts";
+import { trustSystemCas } from "./lib/base/system_cas.ts";
 
 /** A blocked stderr must not hold up the end, and a synchronous write would wait for the log's asynchronous one. */
 const TELL_MS = 1_000;
@@ -29,6 +30,8 @@ if (problem !== undefined) {
   Deno.stderr.writeSync(new TextEncoder().encode(`error: ${problem}\n`));
   Deno.exit(2);
 }
+
+trustSystemCas();
 
 try {
   Deno.exit(await main(ownArguments()));

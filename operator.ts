@@ -1,7 +1,9 @@
 // Owns: the process of `epochd-operator`. Must not: know fleets.
 
+import { trustSystemCas } from "./lib/base/system_cas.ts";
 import { main } from "./lib/operator/main.ts";
 
+trustSystemCas();
 const stop = new AbortController();
 for (const signal of ["SIGTERM", "SIGINT"] as const) Deno.addSignalListener(signal, () => stop.abort());
 try {

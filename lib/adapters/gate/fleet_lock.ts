@@ -1,6 +1,7 @@
 // Owns: the places of a fleet by the FleetLock protocol, as airlock and Poseidon's fleetlock serve it. Must not: remember a place.
 // https://coreos.github.io/zincati/development/fleetlock/protocol
 
+import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
 import type { GateAnswer } from "../../core/gate/place.ts";
 import { reason } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
@@ -14,6 +15,7 @@ export interface FleetLockOptions {
 }
 
 const TIMEOUT_MS = 5_000;
+const MAX_BODY_BYTES = 65_536;
 const MAX_SAID = 300;
 
 type Reply = { readonly kind: "done" } | Exclude<GateAnswer, { readonly kind: "open" }>;
@@ -45,8 +47,16 @@ export class FleetLock implements GateBackend {
         redirect: "manual",
         signal: AbortSignal.timeout(timeoutMs),
       });
-      const text = await response.text();
-      return response.status === 200 ? { kind: "done" } : judge(target, response.status, said(text));
+      if (response.status === 200) {
+        await response.body?.cancel();
+        return { kind: "done" };
+      }
+      const text = await readLimited(response.body, MAX_BODY_BYTES).catch((error) => {
+        // The status alone is a refusal. As "away", it could let the handoff start without the lock.
+        if (error instanceof BodyTooLarge) return error.message;
+        throw error;
+      });
+      return judge(target, response.status, said(text));
     } catch (error) {
       const why = error instanceof DOMException && error.name === "TimeoutError"
         ? `no answer in ${timeoutMs} ms`

@@ -1,6 +1,7 @@
 // Owns: a kept connection to the admin of one Envoy, and no other. Must not: know what it is asked.
 // The admin's address is free for a moment in each handoff, and any user may take it.
 
+import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { KeptConnection } from "../http/kept_connection.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
@@ -26,9 +27,9 @@ export async function openAdmin(
   }
 }
 
-export async function readText(connection: KeptConnection, target: string, silenceMs: number): Promise<string> {
-  const decoder = new TextDecoder();
-  let text = "";
-  for await (const piece of connection.get(target, silenceMs)) text += decoder.decode(piece, { stream: true });
-  return text;
+/** As for every other request to the admin, except scrapes. */
+const MAX_BODY_BYTES = 8_388_608;
+
+export function readText(connection: KeptConnection, target: string, silenceMs: number): Promise<string> {
+  return readLimited(connection.get(target, silenceMs), MAX_BODY_BYTES);
 }

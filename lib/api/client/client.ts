@@ -1,5 +1,6 @@
 // Owns: what a supervisor can be asked, and its answers as values. Must not: print, or know sockets.
 
+import { readLimited } from "../../base/limited_read.ts";
 import type { Waiting } from "../../core/derived/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { WrittenConfig } from "../../config/fields/written.ts";
@@ -251,15 +252,21 @@ async function exchange<T>({ path: socket, reason }: Target, question: Question)
   return "why" in incoming ? absent(incoming) : await readAnswer(socket, incoming);
 }
 
+/** A supervisor sends the body together with the head. */
+const BODY_TIMEOUT_MS = 30_000;
+/** The largest response is the history: up to 512 kB for each service. */
+const MAX_BODY_BYTES = 33_554_432;
+
 async function readAnswer<T>(socket: string, incoming: Incoming): Promise<Answer<T>> {
-  let text = "";
+  const timer = setTimeout(() => incoming.close(), BODY_TIMEOUT_MS);
   try {
-    for await (const piece of incoming.pieces) text += piece;
-    const value: unknown = JSON.parse(text);
+    const value: unknown = JSON.parse(await readLimited(incoming.pieces, MAX_BODY_BYTES));
     if (incoming.status < 300) return { kind: "ok", value: value as T };
     return { kind: "problem", problem: value as ProblemDetails };
   } catch (error) {
     return { kind: "absent", why: `the answer of the supervisor at ${socket} broke off: ${messageOf(error)}` };
+  } finally {
+    clearTimeout(timer);
   }
 }
 
@@ -281,9 +288,9 @@ async function openEvents(
 }
 
 async function* recordsOf(incoming: Incoming): AsyncGenerator<RecordedFact> {
-  const read = eventReader();
+  const [read, decoder] = [eventReader(), new TextDecoder()];
   try {
-    for await (const piece of incoming.pieces) yield* read(piece);
+    for await (const piece of incoming.pieces) yield* read(decoder.decode(piece, { stream: true }));
   } catch {
     // The supervisor ended in the middle, or `close` was called: the end of the records says so.
   }

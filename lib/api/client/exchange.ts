@@ -19,7 +19,7 @@ export interface Question {
 export interface Incoming {
   readonly status: number;
   /** Ends with the connection. */
-  readonly pieces: AsyncIterable<string>;
+  readonly pieces: AsyncIterable<Uint8Array>;
   close(): void;
 }
 
@@ -121,13 +121,10 @@ async function readHead(connection: Deno.Conn): Promise<Incoming> {
   return { status: Number(status), pieces: piecesOf(connection, bytes.subarray(end)), close: () => close(connection) };
 }
 
-async function* piecesOf(connection: Deno.Conn, first: Uint8Array): AsyncGenerator<string> {
-  const decoder = new TextDecoder();
+async function* piecesOf(connection: Deno.Conn, first: Uint8Array): AsyncGenerator<Uint8Array> {
   try {
-    yield decoder.decode(first, { stream: true });
-    for (let more = await readSome(connection); more !== undefined; more = await readSome(connection)) {
-      yield decoder.decode(more, { stream: true });
-    }
+    yield first;
+    for (let more = await readSome(connection); more !== undefined; more = await readSome(connection)) yield more;
   } finally {
     close(connection);
   }

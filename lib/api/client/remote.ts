@@ -1,5 +1,6 @@
 // Owns: reading from a supervisor of another machine, over TLS, with a key or a client certificate. Must not: change anything there.
 
+import { readLimited } from "../../base/limited_read.ts";
 import { messageOf } from "../../base/errors.ts";
 import { askOver, close } from "./exchange.ts";
 
@@ -19,6 +20,9 @@ export type RemoteAnswer = { readonly kind: "ok"; readonly value: unknown } | {
   readonly kind: "absent";
   readonly why: string;
 };
+
+/** Enough for the status of several hundred services. Parsed JSON can take 30 times as much memory as its text. */
+const MAX_BODY_BYTES = 1_048_576;
 
 /** `boundMs` holds for all of it, the body included: a node that loses its power closes no connection. Never rejects. */
 export async function readRemote(address: RemoteAddress, target: string, boundMs: number): Promise<RemoteAnswer> {
@@ -42,8 +46,7 @@ async function read(
   const headers = address.key === undefined ? {} : { authorization: `Bearer ${address.key}` };
   const incoming = await askOver(connection, name, { method: "GET", target, headers });
   if ("why" in incoming) return absent(incoming.why);
-  let text = "";
-  for await (const piece of incoming.pieces) text += piece;
+  const text = await readLimited(incoming.pieces, MAX_BODY_BYTES);
   if (incoming.status !== 200) return absent(`${name} answers ${incoming.status}: ${detailOf(text)}`);
   return { kind: "ok", value: JSON.parse(text) };
 }
@@ -69,7 +72,7 @@ async function connect({ host, port, serverName, authority, certificate }: Remot
 
 function detailOf(text: string): string {
   try {
-    return String(JSON.parse(text).detail);
+    return String(JSON.parse(text).detail).slice(0, 200);
   } catch {
     return text.slice(0, 200);
   }

@@ -1,0 +1,71 @@
+/**
+ * Every HTTP client stops reading a response that does not end.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { gzipSync } from "node:zlib";
+import { KubeConfig } from "@kubernetes/client-node";
+import { FleetLock } from "../../../lib/adapters/gate/fleet_lock.ts";
+import { connectTo } from "../../../lib/api/client/client.ts";
+import { readRemote } from "../../../lib/api/client/remote.ts";
+import { isApiServerError, Kubernetes } from "../../../lib/operator/kubernetes.ts";
+import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
+import { tempDir } from "../../support/tempdir.ts";
+
+const LOCAL = { hostname: "127.0.0.1", port: 0, onListen() {} };
+const CHUNK = new Uint8Array(65_536).fill(32);
+
+function endless(): Response {
+  return new Response(new ReadableStream({ pull: (controller) => controller.enqueue(CHUNK) }));
+}
+
+Deno.test("the FleetLock client goes by the status of a response that is too large once it is decompressed", async () => {
+  let status = 200;
+  const bomb = new Uint8Array(gzipSync(new Uint8Array(20_000_000)));
+  const headers = { "content-encoding": "gzip" };
+  await using server = Deno.serve(LOCAL, () => new Response(bomb, { status, headers }));
+  const url = `http://127.0.0.1:${server.addr.port}`;
+  const lock = new FleetLock({ url, group: "edge", id: "a", timeoutMs: 60_000 });
+  assert.deepEqual(await lock.ask(), { kind: "open" });
+  status = 500;
+  const why = `${url}/v1/pre-reboot answers 500: the response is larger than 65536 bytes`;
+  assert.deepEqual(await lock.ask(), { kind: "closed", why });
+});
+
+Deno.test("commands stop reading an endless response or event from the API socket", async () => {
+  await using dir = tempDir();
+  await using _server = Deno.serve({ path: dir.at("api.sock"), onListen() {} }, () => endless());
+  const client = connectTo(dir.at("api.sock"));
+  assert.match(JSON.stringify(await client.status()), /"absent".*the response is larger than/);
+  const events = await client.events();
+  assert.ok(events.kind === "ok");
+  assert.deepEqual(await Array.fromAsync(events.value.records), []);
+});
+
+Deno.test("the operator stops reading an endless status of a pod", { ignore: !hasOpenssl }, async () => {
+  await using dir = tempDir();
+  const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
+  const { certPath, keyPath } = makeCertificate(dir, "pod", { alternatives: "DNS:pod" });
+  const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
+  await using server = Deno.serve({ ...LOCAL, ...tls }, () => endless());
+  const address = { host: "127.0.0.1", port: server.addr.port, serverName: "pod", authority };
+  assert.match(JSON.stringify(await readRemote(address, "/v1/status", 60_000)), /"absent".*is larger than 1048576/);
+});
+
+Deno.test(
+  "the operator stops reading an endless response of the API server",
+  { sanitizeResources: false },
+  async () => {
+    await using server = Deno.serve(LOCAL, () => endless());
+    const config = new KubeConfig();
+    const cluster = { name: "test", server: `http://127.0.0.1:${server.addr.port}`, skipTLSVerify: false };
+    config.loadFromClusterAndUser(cluster, { name: "test" });
+    config.applySecurityAuthentication = () => Promise.resolve();
+    await assert.rejects(
+      new Kubernetes(config, "edge").fleets(),
+      (error) => isApiServerError(error) && /is larger than/.test(String(error)),
+    );
+  },
+);
