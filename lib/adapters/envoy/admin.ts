@@ -1,6 +1,7 @@
 // Owns: what Envoy's admin is asked and what its answers mean. Must not: keep connections, judge an epoch, or take the answer of a socket
 // that is not this Envoy's.
 
+import { watchMainThread } from "../processes/main_thread.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityAnswer, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
@@ -17,6 +18,12 @@ import { COUNTERS, hasSubscriptions, LISTENERS, subscriptionsIn, TIMES } from ".
 export interface EnvoyAdminOptions {
   /** Default: what no Envoy takes that does not hang, also without a CPU for seconds. */
   readonly timeoutMs?: number;
+  /**
+   * How long a request waits beyond `timeoutMs` while Envoy's main thread is busy; default one minute. That thread
+   * serves the admin, and one scrape of 5,000 clusters occupies it for seconds (1.40.0). The limit catches an endless
+   * loop.
+   */
+  readonly busyTimeoutMs?: number;
   /** /server_info of 1.40.0 has 125 kB, most of it the list of extensions. */
   readonly maxBytes?: number;
   readonly holder?: AdminHolder;
@@ -26,6 +33,7 @@ export interface EnvoyAdminOptions {
 
 export class EnvoyAdmin implements Admin {
   readonly #timeoutMs: number;
+  readonly #busyTimeoutMs: number;
   readonly #maxBytes: number;
   readonly #holder: AdminHolder;
   readonly #pids: () => Iterable<number>;
@@ -34,6 +42,7 @@ export class EnvoyAdmin implements Admin {
 
   constructor(options: EnvoyAdminOptions = {}) {
     this.#timeoutMs = options.timeoutMs ?? 10_000;
+    this.#busyTimeoutMs = options.busyTimeoutMs ?? 60_000;
     this.#maxBytes = options.maxBytes ?? 8_388_608;
     this.#holder = options.holder ?? new AdminHolder();
     this.#pids = options.pids ?? (() => []);
@@ -173,7 +182,16 @@ export class EnvoyAdmin implements Admin {
     };
     const before = await foreign();
     if (before !== undefined) return before;
-    const reply = await ask(admin, { method, target, upTo, timeoutMs: this.#timeoutMs, maxBytes: this.#maxBytes });
+    const isBusy = pid === undefined ? () => false : watchMainThread(pid);
+    const deadlineMs = performance.now() + this.#busyTimeoutMs;
+    const reply = await ask(admin, {
+      method,
+      target,
+      upTo,
+      timeoutMs: this.#timeoutMs,
+      shouldKeepWaiting: () => performance.now() < deadlineMs && isBusy(),
+      maxBytes: this.#maxBytes,
+    });
     return reply.kind === "none" ? reply : await foreign() ?? reply;
   }
 }

@@ -18,6 +18,8 @@ export interface Question {
   readonly target: string;
   /** For everything together: connect, send, receive. */
   readonly timeoutMs: number;
+  /** Called each time `timeoutMs` has elapsed. If it returns true, the request gets that long again. */
+  readonly shouldKeepWaiting?: (() => boolean) | undefined;
   readonly maxBytes: number;
   /** The body of the reply may end anywhere behind this text. A long string each second is work for the garbage collector. */
   readonly upTo?: string | undefined;
@@ -35,14 +37,18 @@ export async function ask(address: AdminAddress, question: Question): Promise<Re
   const said = `${question.method} ${question.target} of ${addressText(address)}`;
   const exchange = new Exchange(address, question);
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const dueAtMs = performance.now() + question.timeoutMs;
   const late = new Promise<Reply>((resolve) => {
-    timer = setTimeout(() => {
-      exchange.close();
-      const isOwnFault = performance.now() - dueAtMs > LATE_MS;
-      const detail = isOwnFault ? "this process was stopped, or too busy" : `no answer within ${question.timeoutMs} ms`;
-      resolve({ kind: "none", why: isOwnFault ? "unasked" : "timeout", detail: `${said}: ${detail}` });
-    }, question.timeoutMs);
+    const startTimer = (waitedMs: number) => {
+      const dueAtMs = performance.now() + question.timeoutMs;
+      timer = setTimeout(() => {
+        if (question.shouldKeepWaiting?.()) return startTimer(waitedMs + question.timeoutMs);
+        exchange.close();
+        const isOwnFault = performance.now() - dueAtMs > LATE_MS;
+        const detail = isOwnFault ? "this process was stopped, or too busy" : `no answer within ${waitedMs} ms`;
+        resolve({ kind: "none", why: isOwnFault ? "unasked" : "timeout", detail: `${said}: ${detail}` });
+      }, question.timeoutMs);
+    };
+    startTimer(question.timeoutMs);
   });
   try {
     return await Promise.race([exchange.run().catch((error) => failed(said, error, exchange.received)), late]);

@@ -8,6 +8,8 @@ export interface ProcState {
   readonly parentPid: number;
   /** Clock ticks since boot: with the pid it names a process for ever. */
   readonly startTicks: number;
+  /** CPU time in user and kernel mode, in clock ticks of 10 ms. */
+  readonly cpuTicks: number;
 }
 
 /** /proc/PID/stat; the name stands in parentheses and may hold blanks and parentheses itself. */
@@ -18,7 +20,8 @@ export function parseProcStat(text: string): ProcState | undefined {
   const [state, parentPid] = rest;
   const [pid, ticks] = [Number(text.slice(0, open)), Number(rest[19])];
   if (state === undefined || !Number.isInteger(pid) || !Number.isInteger(ticks)) return undefined;
-  return { pid, name: text.slice(open + 1, close), state, parentPid: Number(parentPid), startTicks: ticks };
+  const cpuTicks = Number(rest[11]) + Number(rest[12]);
+  return { pid, name: text.slice(open + 1, close), state, parentPid: Number(parentPid), startTicks: ticks, cpuTicks };
 }
 
 export async function readProcStat(pid: number, procDir = "/proc"): Promise<ProcState | undefined> {

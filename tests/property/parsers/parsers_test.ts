@@ -63,7 +63,7 @@ const statText = stat.map((one) =>
 
 property("/proc/PID/stat + whatever a process calls itself, its own numbers are read", stat, { runs: 300 }, (one) => {
   const text = `${one.pid} (${one.name}) ${one.state} ${one.parentPid} ${"7 ".repeat(17)}${one.startTicks} 0 0\n`;
-  assert.deepEqual(parseProcStat(text), { ...one });
+  assert.deepEqual(parseProcStat(text), { ...one, cpuTicks: 14 });
 });
 
 property("/proc/PID/stat + damaged, whole numbers or none", damaged(statText), { runs: 500 }, (text) => {

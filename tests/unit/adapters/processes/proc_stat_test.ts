@@ -11,6 +11,7 @@ Deno.test("parseProcStat: a name with blanks and parentheses", () => {
     state: "S",
     parentPid: 1,
     startTicks: 987654,
+    cpuTicks: 11,
   });
   strictEqual(parseProcStat(`42 () Z ${tail}`)?.state, "Z");
   strictEqual(parseProcStat(`42 (x) ) R) T ${tail}`)?.state, "T");
