@@ -6,6 +6,7 @@ import { unsigned } from "../adapters/peers/epochd_signature.ts";
 import { startSuccessor, surroundings } from "../adapters/peers/successor_supervisor.ts";
 import { ownSocket, socketPlace } from "../config/api_socket_path.ts";
 import { isInPod } from "../config/fields/service_config.ts";
+import { runningExecutable } from "../install/succession.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
@@ -81,13 +82,4 @@ async function checkAhead(
     }
   }
   return undefined;
-}
-
-function runningExecutable(): string {
-  if (!Deno.build.standalone) return "";
-  try {
-    return Deno.readLinkSync("/proc/self/exe");
-  } catch {
-    return Deno.execPath();
-  }
 }

@@ -36,6 +36,23 @@ export function readTextNow(path: string, maxBytes = MAX_BYTES): string {
   return Deno.readTextFileSync(path);
 }
 
+/**
+ * Reads a regular file of at most `maxBytes`. Use it instead of `Deno.readFile`, which waits forever on a FIFO and
+ * never finishes on /dev/zero.
+ *
+ * @throws Deno's errors, or an Error for anything but a regular file within the limit.
+ */
+export async function readBytes(path: string, maxBytes = MAX_BYTES): Promise<Uint8Array<ArrayBuffer>> {
+  const wrong = notReadable(await Deno.stat(path), maxBytes);
+  if (wrong !== undefined) throw new Error(wrong);
+  return await Deno.readFile(path);
+}
+
+/** {@link readBytes}, decoded as UTF-8. A byte order mark is kept, as by `Deno.readTextFile`. */
+export async function readText(path: string, maxBytes = MAX_BYTES): Promise<string> {
+  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(await readBytes(path, maxBytes));
+}
+
 /** Before it is opened. */
 export function notReadable({ isFile, isDirectory, size }: Deno.FileInfo, maxBytes = MAX_BYTES): string | undefined {
   if (isDirectory) return "is a directory, expected a file";

@@ -1,6 +1,7 @@
 // Owns: what the doctor looks at: one service's settings, where the machine's files are, and the supervisor that runs it, if one does.
 // Must not: look.
 
+import { readTextNow } from "../base/content.ts";
 import type { ServiceConfig } from "../config/fields/service_config.ts";
 import type { AdminAddress, Identity } from "../core/model/epoch.ts";
 import type { EpochStatus, ServiceStatus } from "../core/derived/status.ts";
@@ -32,7 +33,7 @@ export interface CheckedService {
 
 export function readText(path: string): string | undefined {
   try {
-    return Deno.readTextFileSync(path);
+    return readTextNow(path);
   } catch {
     return undefined;
   }

@@ -1,6 +1,7 @@
 // Owns: a whole file as a stream: its digest, and its copy on disk. Must not: know which files epochd consists of.
 
 import { createHash } from "node:crypto";
+import { writeNewFile } from "../base/new_file.ts";
 
 const CHUNK_BYTES = 1_048_576;
 
@@ -9,10 +10,7 @@ export async function digestOf(path: string): Promise<string | undefined> {
   try {
     using file = await Deno.open(path);
     const hash = createHash("sha256");
-    const buffer = new Uint8Array(CHUNK_BYTES);
-    for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {
-      hash.update(buffer.subarray(0, count));
-    }
+    for await (const chunk of readChunks(file)) hash.update(chunk);
     return hash.digest("hex");
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return undefined;
@@ -20,15 +18,16 @@ export async function digestOf(path: string): Promise<string | undefined> {
   }
 }
 
-/** A new file with the bytes of another, on disk when this returns. */
+/** Copies a file to a path that must not exist, and syncs the copy to disk. */
 export async function copyToNew(from: string, to: string, mode: number): Promise<void> {
   using source = await Deno.open(from);
-  using target = await Deno.open(to, { write: true, createNew: true, mode });
+  await writeNewFile(to, readChunks(source), { mode });
+}
+
+/** Each chunk is valid until the next one is read. */
+async function* readChunks(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
   const buffer = new Uint8Array(CHUNK_BYTES);
-  for (let count = await source.read(buffer); count !== null; count = await source.read(buffer)) {
-    for (let sent = 0; sent < count;) sent += await target.write(buffer.subarray(sent, count));
+  for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {
+    yield buffer.subarray(0, count);
   }
-  // The mode of open() is subject to the umask.
-  await Deno.chmod(to, mode);
-  await target.sync();
 }

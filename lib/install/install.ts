@@ -2,6 +2,7 @@
 // Must not: write to the terminal, or change anything but that directory.
 
 import { dirname, join } from "node:path";
+import { readText } from "../base/content.ts";
 import { copyToNew, digestOf } from "./file_copy.ts";
 import {
   type InstalledName as Name,
@@ -58,7 +59,7 @@ interface Wanted {
 /** A copy that was cut short on its way here must not go further. */
 async function checkSource(sourceDir: string): Promise<readonly Wanted[]> {
   const path = join(sourceDir, manifestName);
-  const text = await attempt(`read ${path}`, () => Deno.readTextFile(path));
+  const text = await attempt(`read ${path}`, () => readText(path));
   const manifest: Manifest | string = parseManifest(text);
   if (typeof manifest === "string") throw new Failure(`read ${path}: ${manifest}`);
   for (const name of programFiles) {

@@ -2,6 +2,7 @@
 // Must not: run or check either. At every moment, killed wherever it may be, a startable file is at the installed path.
 
 import { basename, dirname, join } from "node:path";
+import { readText } from "../base/content.ts";
 import { copyToNew, digestOf } from "./file_copy.ts";
 import { formatManifest, manifestName, parseManifest } from "./manifest.ts";
 import { reason } from "../base/errors.ts";
@@ -17,6 +18,16 @@ export function installedPath(running: string): string {
   const path = running.replace(/ \(deleted\)$/, "");
   const [above, name] = [dirname(path), basename(path)];
   return STAGED.test(above) && basename(above).startsWith(`${name}.next-`) ? join(dirname(above), name) : path;
+}
+
+/** The path of this process's executable according to the kernel, or "" when epochd runs from source. */
+export function runningExecutable(): string {
+  if (!Deno.build.standalone) return "";
+  try {
+    return Deno.readLinkSync("/proc/self/exe");
+  } catch {
+    return Deno.execPath();
+  }
 }
 
 export function previousPath(installed: string): string {
@@ -42,8 +53,7 @@ export async function stage(file: string, installed: string): Promise<{ readonly
   const path = join(directory, basename(installed));
   try {
     await removeLeft(installed);
-    await Deno.mkdir(directory, { mode: 0o755 });
-    await Deno.chmod(directory, 0o755);
+    makePublicDirectory(directory);
     for (const name of BESIDE) {
       if (await exists(join(dirname(installed), name))) await Deno.symlink(`../${name}`, join(directory, name));
     }
@@ -54,6 +64,16 @@ export async function stage(file: string, installed: string): Promise<{ readonly
   } catch (error) {
     await discard(path);
     return `copy ${file} to ${path}: ${reason(error)}`;
+  }
+}
+
+/** Creates a directory with mode 0755 whatever the umask is, without a chmod that could follow a link. */
+function makePublicDirectory(path: string): void {
+  const umask = Deno.umask(0);
+  try {
+    Deno.mkdirSync(path, { mode: 0o755 });
+  } finally {
+    Deno.umask(umask);
   }
 }
 
@@ -106,7 +126,7 @@ async function keep(installed: string, kept: string): Promise<void> {
 async function retellManifest(installed: string): Promise<void> {
   const path = join(dirname(installed), manifestName);
   if (basename(installed) !== "epochd") return;
-  const manifest = parseManifest(await Deno.readTextFile(path).catch(() => ""));
+  const manifest = parseManifest(await readText(path).catch(() => ""));
   const digest = await digestOf(installed);
   if (typeof manifest === "string" || digest === undefined) return;
   const temporary = `${path}.next-${Deno.pid}`;

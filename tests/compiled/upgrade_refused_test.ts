@@ -128,9 +128,9 @@ Deno.test({
     // The mount goes with its namespace; the supervisor, outside it, is found by its socket.
     const script = [
       'dir=$(dirname "$1")',
-      'mount -t tmpfs -o size=8m small "$dir"',
-      'cp "$3/libgcc_s.so.1" "$dir"',
-      '"$2" upgrade --to "$2" --api-socket "$4"',
+      'mount -t tmpfs -o size=$(($(stat -c %s "$2") + 8000000)) small "$dir"',
+      'cp "$2" "$3/libgcc_s.so.1" "$dir"',
+      '"$1" upgrade --to "$2" --api-socket "$4"',
       'echo "code $?"',
       'ls -A "$dir"',
     ].join("\n");
@@ -149,7 +149,7 @@ Deno.test({
     }).output();
     const decoder = new TextDecoder();
     assert.match(decoder.decode(stderr), /refused \(install_failed\): copy .*: no space left on device/);
-    assert.match(decoder.decode(stdout), /\ncode 1\nlibgcc_s\.so\.1\n$/);
+    assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nlibgcc_s\.so\.1\n$/);
     assert.deepEqual(here.supervisors(), [epochd.pid]);
   },
 });

@@ -127,6 +127,9 @@ const FUNCTIONS = {
   waitpid: { parameters: ["i32", "buffer", "i32"], result: "i32" },
   // This process
   execv: { parameters: ["buffer", "buffer"], result: "i32" },
+  setgroups: { parameters: ["usize", "buffer"], result: "i32" },
+  setgid: { parameters: ["u32"], result: "i32" },
+  setuid: { parameters: ["u32"], result: "i32" },
   signal: { parameters: ["i32", "pointer"], result: "pointer" },
   pthread_sigmask: { parameters: ["i32", "buffer", "pointer"], result: "i32" },
   clock_gettime: { parameters: ["i32", "buffer"], result: "i32" },

@@ -1,6 +1,7 @@
 // Owns: `epochd doctor`: of the running supervisor's services, or of what the flags of `run` describe. Must not: change anything.
 
 import type { Command } from "commander";
+import { dropPrivilegesTo, findSocketOwner } from "../../adapters/system/socket_owner.ts";
 import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { connectTo } from "../../api/client/client.ts";
 import { parseAdminAddress } from "../../config/fields/admin_address.ts";
@@ -85,6 +86,7 @@ async function settings(command: Command, flags: Flags, terminal: Terminal): Pro
     const { loaded } = await loadByFlags(values, Deno.env.toObject());
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
+  const socketOwner = findSocketOwner(socketOf(flags));
   const client = connectTo(socketOf(flags));
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
@@ -93,6 +95,13 @@ async function settings(command: Command, flags: Flags, terminal: Terminal): Pro
     return code;
   }
   if (config.kind !== "ok") return reportFailure(config, terminal, flags.json === true);
+  // These settings name what the checks read, write and execute.
+  const untrusted = dropPrivilegesTo(socketOwner, status.value.pid);
+  if (untrusted !== undefined) {
+    const detail = `${untrusted}: run doctor as the supervisor's user, or give it the flags of \`epochd run\``;
+    const problem = { type: "urn:epochd:problem:socket_untrusted", title: "socket untrusted", status: 403, detail };
+    return reportFailure({ kind: "problem", problem }, terminal, flags.json === true);
+  }
   const checked = checkSections(config.value as unknown as Sections, {
     flags: [],
     searchPath: Deno.env.get("PATH") ?? "",

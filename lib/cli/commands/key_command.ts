@@ -3,7 +3,7 @@
 
 import type { Command } from "commander";
 import { createKey, formatEntry, isKeyId, type KeyEntry, parseKeys } from "../../api/auth/keys.ts";
-import { sha256 } from "../../base/content.ts";
+import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../config/fields/client_role.ts";
 import { nearest } from "../../base/nearest.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
@@ -123,7 +123,7 @@ async function rewrite(file: string, { text }: Read, next: string): Promise<stri
 
 async function readKeys(file: string): Promise<Read | { readonly problem: string; readonly isMissing: boolean }> {
   try {
-    const text = await Deno.readTextFile(file);
+    const text = await readText(file);
     const parsed = parseKeys(text);
     if (parsed.kind === "refused") return { problem: `read ${file}: ${parsed.problem}`, isMissing: false };
     return { text, entries: parsed.entries };

@@ -4,7 +4,15 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { checkEpochd } from "../../adapters/peers/epochd_file.ts";
-import { discard, installedPath, isSameFile, previousPath, putInPlace, stage } from "../../install/succession.ts";
+import {
+  discard,
+  installedPath,
+  isSameFile,
+  previousPath,
+  putInPlace,
+  runningExecutable,
+  stage,
+} from "../../install/succession.ts";
 import { oneLine } from "../../observe/words.ts";
 import { version as ownVersion } from "../../base/version.ts";
 import { apiSocketOption, socketOf } from "../api_socket_option.ts";
@@ -60,8 +68,18 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   if (status.kind !== "ok") return reportFailure(status, terminal, json);
   const { pid, version, executable = "" } = status.value;
 
-  const installed = flags.install && executable !== "" ? installedPath(executable) : undefined;
-  const isThere = installed === undefined || await isSameFile(file, installed);
+  // The supervisor's user controls the socket, and this command often runs as root. So the reported path can only
+  // prevent a write: the one file that is ever replaced is this command's own executable.
+  const reported = installedPath(String(executable));
+  const installed = installedPath(runningExecutable());
+  const isThere = !flags.install || reported === "" || await isSameFile(file, reported);
+  if (!isThere && !await isSameFile(reported, installed)) {
+    return refuse(
+      "install_failed",
+      `this command replaces only its own executable (${installed || "it runs from source"}), but the supervisor ` +
+        `reports ${reported}: run the installed epochd, or add --no-install`,
+    );
+  }
   if (flags.dryRun === true) {
     const answer = await client.upgrade(file, { dryRun: true });
     if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
@@ -156,6 +174,7 @@ Examples:
   epochd upgrade --to /usr/local/bin/epochd.previous    back to the one before
   epochd upgrade --to ./epochd --dry-run
 
+The installed file is this command's own executable, so run the installed epochd and not FILE.
 The supervisor that runs starts FILE with its own arguments; every service is handed over epoch by epoch, as between two pods, so
 each needs cross_pod. If the new one fails, the old one serves on. This is epochd ${ownVersion}.
 

@@ -81,6 +81,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
   try {
     const info = await Deno.stat(path);
     if (info.isDirectory) return { problem: "is a directory, expected a file" };
+    if (!info.isFile) return { problem: "is not a regular file" };
     if (info.size > LARGEST_CONFIG_BYTES) return { problem: `is larger than ${LARGEST_CONFIG_BYTES} bytes` };
     return await Deno.readTextFile(path);
   } catch (error) {

@@ -1,6 +1,7 @@
 // Owns: the last configurations that were accepted, on disk: who, when, why, and what they said. Must not: decide what is accepted.
 
 import { join } from "node:path";
+import { readText } from "../../base/content.ts";
 import type { Sections } from "../load.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import { reason } from "../../base/errors.ts";
@@ -62,7 +63,7 @@ export class ConfigHistory {
   async #read(): Promise<readonly HistoryEntry[]> {
     if (this.#entries !== undefined) return this.#entries;
     try {
-      const value: unknown = JSON.parse(await Deno.readTextFile(this.#path));
+      const value: unknown = JSON.parse(await readText(this.#path));
       this.#entries = Array.isArray(value) ? value.filter(isEntry).slice(0, KEPT_ENTRIES) : [];
     } catch {
       // None yet, or one that a power failure left: history is worth no refusal to run.

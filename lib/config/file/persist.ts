@@ -2,8 +2,9 @@
 // Must not: know what the text says.
 
 import { dirname } from "node:path";
-import { sha256 } from "../../base/content.ts";
+import { readText, sha256 } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
+import { writeNewFile } from "../../base/new_file.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
 export type Persisted =
@@ -39,16 +40,12 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
   const temporary = `${target}.epochd-${Deno.pid}.tmp`;
   try {
     await Deno.remove(temporary).catch(() => {});
-    {
-      using file = await Deno.open(temporary, { write: true, createNew: true, mode: 0o600 });
-      const bytes = new TextEncoder().encode(text);
-      for (let done = 0; done < bytes.length;) done += await file.write(bytes.subarray(done));
-      await keepOwner(temporary, info);
-      await Deno.chmod(temporary, (info.mode ?? 0o644) & 0o7777);
-      await file.sync();
-    }
+    await writeNewFile(temporary, [new TextEncoder().encode(text)], {
+      mode: (info.mode ?? 0o644) & 0o7777,
+      owner: { uid: info.uid!, gid: info.gid! },
+    });
     // Checked last: another process can still write between this and the rename, within microseconds.
-    if (sha256(await Deno.readTextFile(target)) !== expectedDigest) {
+    if (sha256(await readText(target)) !== expectedDigest) {
       await Deno.remove(temporary);
       return changed();
     }
@@ -60,11 +57,6 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
   // The content is synced, and the rename is atomic: a file system that can't do more has done enough.
   await syncDirectory(dirname(target)).catch(() => {});
   return { kind: "written", digest: sha256(text) };
-}
-
-async function keepOwner(temporary: string, { uid, gid }: Deno.FileInfo): Promise<void> {
-  const own = await Deno.stat(temporary);
-  if (own.uid !== uid || own.gid !== gid) await Deno.chown(temporary, uid, gid);
 }
 
 function octal(mode: number | null): string {

@@ -1,0 +1,68 @@
+/**
+ * Lets a command act on what an API socket reports with no more privileges than the user who controls that socket.
+ *
+ * @module
+ */
+
+import { dirname } from "node:path";
+import { reason } from "../../base/errors.ts";
+import { distrust, thisTrust } from "../files/trusted_path.ts";
+import { errno, libc } from "./libc.ts";
+
+export type SocketOwner =
+  /** Only this user or root can listen at the path. */
+  | { readonly kind: "trusted" }
+  /** Only this other user or root can. */
+  | { readonly kind: "other"; readonly uid: number }
+  | { readonly kind: "unknown"; readonly why: string };
+
+const NOBODY_GID = 65_534;
+/** The rest of root's environment may hold secrets, and the other user's programs would inherit it. */
+const KEPT_VARIABLES = ["PATH", "TERM", "NO_COLOR", "KUBERNETES_SERVICE_HOST"];
+
+/** Finds out who decides which process listens at `socket`. Call it before connecting. */
+export function findSocketOwner(socket: string): SocketOwner {
+  try {
+    const realDirectory = dirname(Deno.realPathSync(socket));
+    const whyNotOnly = (uid: number | null) => {
+      const trust = { ...thisTrust(), uid };
+      return distrust(dirname(socket), trust) ?? distrust(realDirectory, trust);
+    };
+    if (whyNotOnly(Deno.uid()) === undefined) return { kind: "trusted" };
+    const uid = Deno.statSync(realDirectory).uid!;
+    const why = whyNotOnly(uid);
+    return why === undefined ? { kind: "other", uid } : { kind: "unknown", why };
+  } catch (error) {
+    return { kind: "unknown", why: `${socket}: ${reason(error)}` };
+  }
+}
+
+/**
+ * Irreversibly switches this process to the socket's owner, unless the owner is trusted.
+ *
+ * @param supervisorPid As the socket reports it. Its groups are used only if that process runs as the owner.
+ * @returns Why this process must not write or execute what the socket names, or undefined if it may.
+ */
+export function dropPrivilegesTo(owner: SocketOwner, supervisorPid: number): string | undefined {
+  if (owner.kind === "trusted") return undefined;
+  if (owner.kind === "unknown") return `other users could replace the API socket (${owner.why})`;
+  const { uid } = owner;
+  const [gid = NOBODY_GID, ...groups] = readGroups(supervisorPid, uid);
+  const { setgroups, setgid, setuid } = libc();
+  if (setgroups(BigInt(groups.length), new Uint32Array(groups)) !== 0 || setgid(gid) !== 0 || setuid(uid) !== 0) {
+    return `the API socket belongs to uid ${uid}, and this process cannot switch to that user (errno ${errno()})`;
+  }
+  for (const name of Object.keys(Deno.env.toObject())) if (!KEPT_VARIABLES.includes(name)) Deno.env.delete(name);
+  return undefined;
+}
+
+/** The real and the supplementary groups of a process, or none unless all of its user ids are `uid`. */
+function readGroups(pid: number, uid: number): readonly number[] {
+  try {
+    const status = Deno.readTextFileSync(`/proc/${Number(pid)}/status`);
+    const ids = (field: string) => new RegExp(`^${field}:(.*)`, "m").exec(status)![1]!.match(/\d+/g)?.map(Number) ?? [];
+    return ids("Uid").every((id) => id === uid) ? [ids("Gid")[0]!, ...ids("Groups")] : [];
+  } catch {
+    return [];
+  }
+}

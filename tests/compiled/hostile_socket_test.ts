@@ -1,0 +1,95 @@
+/**
+ * Commands that root runs against an API socket which epochd's user controls.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { compile, distDir } from "../../tools/compile.ts";
+import { compileC, zig } from "../../tools/native/probe.ts";
+import { runEpochd } from "../support/epochd.ts";
+import { OTHER_UID } from "../support/system/other_user.ts";
+import { rootSkipReason } from "../support/system/privileges.ts";
+import { type TempDir, tempDir } from "../support/tempdir.ts";
+
+await compile();
+
+function serveSocket(dir: TempDir, respond: (pathname: string) => unknown) {
+  Deno.mkdirSync(dir.at("run"), { mode: 0o700 });
+  const path = dir.at("run/api.sock");
+  const server = Deno.serve({ path, onListen() {} }, ({ url }) => Response.json(respond(new URL(url).pathname)));
+  return { path, [Symbol.asyncDispose]: () => server.shutdown() };
+}
+
+Deno.test("upgrade does not replace the file that the socket reports as the supervisor's executable", async () => {
+  await using dir = tempDir();
+  Deno.mkdirSync(dir.at("etc"));
+  const victim = dir.write("etc/shadow", "secret");
+  Deno.chmodSync(victim, 0o600);
+  let pid = 100;
+  await using socket = serveSocket(dir, (pathname) => {
+    if (pathname === "/v1/upgrade") pid++;
+    return { pid, version: "1", executable: victim, services: {} };
+  });
+  const upgrade = (...args: string[]) =>
+    runEpochd(["upgrade", "--to", join(distDir, "epochd"), "--api-socket", socket.path, ...args], "dist");
+  const { code, stderr } = await upgrade();
+  assert.equal(code, 1);
+  assert.match(stderr, /install_failed\): this command replaces only its own executable/);
+  assert.equal((await upgrade("--no-install")).code, 0);
+  assert.deepEqual([Deno.readTextFileSync(victim), Deno.statSync(victim).mode! & 0o777], ["secret", 0o600]);
+  assert.deepEqual(Array.from(Deno.readDirSync(dir.at("etc")), ({ name }) => name), ["shadow"]);
+});
+
+/** Runs doctor against settings whose "Envoy" creates a file, and returns its stderr and that file's owner. */
+async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
+  Deno.chmodSync(dir.path, 0o755);
+  Deno.mkdirSync(dir.at("out"));
+  Deno.chmodSync(dir.at("out"), 0o1777);
+  // Preflight runs only ELF files.
+  const source = dir.write(
+    "envoy.c",
+    `#include <stdio.h>\nint main(void) { return fopen("${dir.at("out/ran")}", "w") == 0; }\n`,
+  );
+  await compileC(zig, ["cc", "-target", `${Deno.build.arch}-linux-musl`], source, dir.at("envoy"));
+  // For a UDP listener, doctor also runs the executable to get its version.
+  const address = (protocol: string) => ({ socket_address: { address: "127.0.0.1", port_value: 1, protocol } });
+  const bootstrap = dir.write(
+    "envoy.json",
+    JSON.stringify({
+      admin: { address: address("TCP") },
+      static_resources: { listeners: [{ address: address("UDP") }] },
+    }),
+  );
+  for (const path of [bootstrap, dir.at("envoy")]) Deno.chmodSync(path, 0o755);
+  const envoy = { envoy_path: dir.at("envoy"), envoy_config: bootstrap, state_dir: dir.at("state") };
+  await using socket = serveSocket(
+    dir,
+    (pathname) => pathname === "/v1/config" ? { services: { envoy } } : { pid: Deno.pid, version: "1", services: {} },
+  );
+  prepare(dir.at("run"));
+  const { stderr } = await runEpochd(["doctor", "--api-socket", socket.path], "dist");
+  const ran = await Deno.stat(dir.at("out/ran")).catch(() => undefined);
+  return { stderr, ranAs: ran && [ran.uid, ran.gid] };
+}
+
+Deno.test("doctor runs the executable that its own user's socket names", async () => {
+  await using dir = tempDir();
+  assert.deepEqual((await runDoctor(dir, () => {})).ranAs, [Deno.uid(), Deno.gid()]);
+});
+
+Deno.test("doctor as root runs the executable that another user's socket names as that user", {
+  ignore: rootSkipReason !== undefined,
+}, async () => {
+  await using dir = tempDir();
+  const { ranAs } = await runDoctor(dir, (socketDir) => Deno.chownSync(socketDir, OTHER_UID, 0));
+  assert.deepEqual(ranAs, [OTHER_UID, OTHER_UID]);
+});
+
+Deno.test("doctor runs nothing that a socket in a world-writable directory names", async () => {
+  await using dir = tempDir();
+  const { stderr, ranAs } = await runDoctor(dir, (socketDir) => Deno.chmodSync(socketDir, 0o777));
+  assert.equal(ranAs, undefined);
+  assert.match(stderr, /socket_untrusted\): other users could replace the API socket/);
+});
