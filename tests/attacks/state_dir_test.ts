@@ -1,9 +1,13 @@
 // Owns: attacks on the state directory, where what Envoy loads and runs from lies. Real Envoys; other users where the tests run as root.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { lchownSync } from "node:fs";
+import { within } from "../support/until.ts";
+import { startAsEnvoy } from "../support/envoy/as_envoy.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
-import { tempDir } from "../support/tempdir.ts";
+import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { assertUnhurt, handoff, scene } from "../integration/scene.ts";
 
 Deno.test("a state directory of another user, or below one, is refused by root and left as it is", {
@@ -39,4 +43,74 @@ Deno.test("a preloaded library that was replaced is not what the next Envoy load
   const { pid } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
   assert.match(Deno.readTextFileSync(`/proc/${pid}/maps`), /libepochd-preload\.so\n/);
   assertUnhurt(await traffic.stop());
+});
+
+/** Another user's link in a directory like /tmp, which leads to a private directory of root's. */
+function foreignLinkIn(dir: TempDir): { readonly link: string; readonly target: string } {
+  const [link, target] = [dir.at("link"), dir.at("target")];
+  Deno.chmodSync(dir.path, 0o1777);
+  Deno.mkdirSync(target, { mode: 0o700 });
+  Deno.symlinkSync(target, link);
+  lchownSync(link, OTHER_UID, OTHER_UID);
+  return { link, target };
+}
+
+Deno.test("another user's symbolic link is refused in the path of the state directory, the API socket and the log", {
+  ignore: Deno.uid() !== 0,
+}, async () => {
+  await using dir = tempDir();
+  const { link, target } = foreignLinkIn(dir);
+  Deno.mkdirSync(`${target}/logs`);
+  Deno.symlinkSync(link, dir.at("own-link"));
+  for (
+    const flags of [
+      { "--state-dir": link },
+      { "--state-dir": dir.at("own-link") },
+      { "--api-socket": `${link}/api.sock` },
+      { "--log-file": `${link}/logs/epochd.log` },
+    ]
+  ) {
+    const all = { "--state-dir": dir.at("state"), "--api-socket": dir.at("run/api.sock"), ...flags };
+    const { code, stderr } = await runEpochd([
+      ...["run", "--envoy-path", envoyPath(), "--envoy-config", dir.write("envoy.yaml", "{}"), "--base-id", "auto"],
+      ...Object.entries(all).flat() as string[],
+    ]);
+    assert.equal(code, 2, stderr);
+    assert.match(stderr, new RegExp(`${link} belongs to uid ${OTHER_UID}`));
+  }
+  assert.deepEqual(Array.from(Deno.readDirSync(target), ({ name }) => name), ["logs"]);
+  assert.deepEqual([...Deno.readDirSync(`${target}/logs`)], []);
+});
+
+Deno.test("the drop-in writes nothing through another user's link", { ignore: Deno.uid() !== 0 }, async () => {
+  await using dir = tempDir();
+  const { link, target } = foreignLinkIn(dir);
+  const modifiedAt = new Date(0);
+  Deno.utimeSync(target, modifiedAt, modifiedAt);
+  await using dropIn = startAsEnvoy({
+    program: "epochd",
+    args: ["--config-yaml", "{}", "--use-dynamic-base-id", "--base-id-path", `${target}/id`],
+    environment: { EPOCHD_STATE_DIR: link },
+  });
+  assert.equal((await within("its exit", dropIn.exit)).code, 1);
+  assert.match(dropIn.log.lines.join("\n"), new RegExp(`${link} belongs to uid ${OTHER_UID}`));
+  assert.deepEqual(Deno.statSync(target).mtime, modifiedAt);
+});
+
+Deno.test("FIFOs in place of the state files hold up neither a start nor a handoff", async () => {
+  await using here = scene();
+  const stateDir = here.directory.at("run/state");
+  Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
+  const names = [
+    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "refused.json"],
+    ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json", "last-message-0"],
+  ];
+  execFileSync("mkfifo", names, { cwd: stateDir });
+  const admitted = here.directory.write("admitted", "*");
+  const epochd = await here.start({ extraArguments: ["--cross-pod", "--gate-admitted", admitted] });
+  epochd.signal("SIGHUP");
+  await handoff(epochd, 1, "done");
+  assert.match(String((await epochd.waitForEvent("ledger_failed")).problem), /is not a regular file/);
+  assert.equal((await epochd.command("history")).code, 0);
+  assert.equal(JSON.parse(Deno.readTextFileSync(`${stateDir}/owner.json`)).epoch, 1);
 });

@@ -1,10 +1,13 @@
 // Owns: `epochd envoy` beside the real Envoy, by one table of command lines, and what a launcher gets of it beyond that: handoffs.
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { existsSync, globSync } from "node:fs";
 import { parse, stringify } from "yaml";
+import { fetchOnce } from "../support/traffic/http_client.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type AsEnvoy, startAsEnvoy } from "../support/envoy/as_envoy.ts";
-import { freeBaseId } from "../support/envoy/base_ids.ts";
-import { runEpochd } from "../support/epochd.ts";
+import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
 import { assertUnhurt, logRequests, scene } from "./scene.ts";
@@ -131,6 +134,57 @@ Deno.test("--disable-hot-restart alone: Envoy in the place of epochd, which says
   assert.match(Deno.readTextFileSync(`/proc/${launched.pid}/comm`), /^envoy/);
   assert.match(launched.log.lines.join("\n"), /^epochd: --disable-hot-restart: .*EPOCHD_BASE_ID=auto/);
   assert.equal(await endOf(launched), 0);
+});
+
+Deno.test("a second drop-in that is refused changes nothing for the first", async () => {
+  await using here = scene();
+  const [baseId, stateDir] = [freeBaseId(), here.directory.at("state")];
+  const launch = (generation: string) =>
+    startAsEnvoy({
+      program: "epochd",
+      args: [
+        ...["--config-yaml", Deno.readTextFileSync(here.edit({ generation })), "--base-id", String(baseId)],
+        ...["--base-id-path", here.directory.at(`id-${generation}`), "--parent-shutdown-time-s", "2"],
+      ],
+      environment: { EPOCHD_STATE_DIR: stateDir },
+    });
+  const listBootstraps = () => globSync(["config-yaml*", "bootstrap/*"], { cwd: stateDir }).sort();
+  Deno.mkdirSync(stateDir, { mode: 0o700 });
+  const backdate = (path: string) => Deno.utimeSync(path, 0, 0);
+  backdate(here.directory.write("state/config-yaml-killed.yaml", "left by a drop-in that was killed"));
+  try {
+    await using first = launch("a");
+    await first.log.waitFor("epoch_live");
+    const before = listBootstraps();
+    assert.equal(before.length, 2, before.join());
+    for (const name of before) backdate(`${stateDir}/${name}`);
+    await using second = launch("b");
+    assert.equal((await within("the second one's exit", second.exit)).code, 1);
+    assert.match(second.log.lines.join("\n"), /base_id_held/);
+    assert.deepEqual(listBootstraps(), before);
+    assert.equal(existsSync(here.directory.at("id-b")), false);
+    first.signal("SIGHUP");
+    await first.log.waitFor("handoff_done");
+    assert.equal((await fetchOnce(here.listener, { path: "/direct" })).headers.get("x-generation"), "a");
+    assert.equal(await endOf(first), 0);
+    assert.deepEqual(globSync("config-yaml*", { cwd: stateDir }), []);
+  } finally {
+    removeSegment(baseId);
+  }
+});
+
+Deno.test("the drop-in does not run an envoy from the working directory, whatever PATH is", async () => {
+  await using dir = tempDir();
+  Deno.chmodSync(dir.write("envoy", "#!/bin/sh\necho planted\n"), 0o755);
+  const [program, ...first] = epochdCommand();
+  const { DENO_DIR = "" } = Deno.env.toObject();
+  for (const path of [{}, { PATH: "" }, { PATH: ":/nowhere" }, { PATH: "." }]) {
+    const options = { cwd: dir.path, clearEnv: true, env: { DENO_DIR, ...path } };
+    const { stdout, stderr } = await new Deno.Command(program, { args: [...first, "envoy", "--version"], ...options })
+      .output();
+    // Or the version of an Envoy that is installed on this machine.
+    assert.match(new TextDecoder().decode(Buffer.concat([stdout, stderr])), /^error: .* is not in PATH|version: /);
+  }
 });
 
 async function endOf(launched: AsEnvoy): Promise<number> {

@@ -1,5 +1,6 @@
 // Owns: which files a bootstrap makes Envoy read, and when Envoy reads one of them again by itself. Must not: watch them.
 
+import { readTextNow } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 import { readBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
@@ -85,7 +86,7 @@ function parse(text: string): Tree | undefined {
 
 function read(path: string): string {
   try {
-    return Deno.readTextFileSync(path);
+    return readTextNow(path);
   } catch {
     // Preflight says what is wrong with it.
     return "";

@@ -35,7 +35,7 @@ export class EnvoyChecks {
   }
 
   /** What `--hot-restart-version` prints, for example `11.104`. */
-  async hotRestartVersion(plan: Plan, signal: AbortSignal): Promise<Printed> {
+  async hotRestartVersion(plan: Pick<Plan, "binaryPath" | "binaryDigest">, signal: AbortSignal): Promise<Printed> {
     return (await this.#versions.get(plan.binaryDigest, signal, (ended) => this.#askVersion(plan.binaryPath, ended)))
       .value;
   }

@@ -10,6 +10,7 @@ import { dirname, join } from "node:path";
 import { inlineFiles } from "../bootstrap/file_resources.ts";
 import { type Bootstrap, filesIn, parseBootstrap } from "./bootstrap.ts";
 import { readContent, sha256, statKey } from "../../base/content.ts";
+import { reason } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { argsIdentity, type EpochFlags } from "./argv.ts";
 import { flagValue } from "../../config/rules/envoy_args.ts";
@@ -85,6 +86,15 @@ export class EnvoyPreflight implements Preflight {
     if (foreign !== undefined) return no(foreign);
     const read = this.#readBootstrap(bootstrap);
     if (read.kind === "no") return no(read.refusal);
+    // Before anything is written: the state directory may belong to the supervisor that holds the base id.
+    if (request.depth === "first") {
+      const layout = async () => {
+        const printed = await this.options.checks.hotRestartVersion({ ...looked, binaryPath: envoyPath }, signal);
+        return printed.kind === "printed" ? printed.version : undefined;
+      };
+      const obstacle = await this.options.obstacle?.(layout);
+      if (obstacle !== undefined) return refused(obstacle);
+    }
     const snapshot = await snapshots.take(bootstrap.digest, bootstrapPath, bootstrap.bytes);
     // A full disk says nothing about this content: not remembered against it.
     if (snapshot.kind === "failed") return refused(refusal("snapshot_failed", snapshot.problem));
@@ -113,15 +123,7 @@ export class EnvoyPreflight implements Preflight {
         return this.#passed(plan, files, "runs_elsewhere");
       }
     }
-    if (request.depth === "first") {
-      const layout = async () => {
-        const printed = await this.options.checks.hotRestartVersion(plan, signal);
-        return printed.kind === "printed" ? printed.version : undefined;
-      };
-      const obstacle = await this.options.obstacle?.(layout);
-      if (obstacle !== undefined) return refused(obstacle);
-      return this.#passed(plan, files);
-    }
+    if (request.depth === "first") return this.#passed(plan, files);
     const isProven = request.provenKeys.includes(plan.key) && (this.#passedWith.get(plan.key) ?? "") === files;
     const outcome = isProven
       ? this.#passed(plan, files, "live_before")
@@ -131,7 +133,8 @@ export class EnvoyPreflight implements Preflight {
       (request.force === true ? undefined : await this.#resourceObstacle(plan, bootstrap.bytes, signal)) ??
         await this.options.addressObstacle?.(addressesToBind(read.value.addresses, plan, request), envoyPath);
     if (signal.aborted) return refused(refusal("stopping", "preflight was ended before its result"));
-    return obstacle === undefined ? outcome : no(obstacle);
+    if (obstacle === undefined) return outcome;
+    return obstacle.name === "snapshot_failed" ? refused(obstacle) : no(obstacle);
   }
 
   /**
@@ -150,16 +153,20 @@ export class EnvoyPreflight implements Preflight {
     }
     const text = JSON.stringify(inlined.bootstrap);
     const files = await statsOf([...new Set(filesIn(inlined.bootstrap))]);
-    const directory = await Deno.makeTempDir({ dir: dirname(dirname(plan.bootstrapPath)), prefix: "resources-" });
+    const bootstrapPath = join(dirname(plan.bootstrapPath), `resources-${crypto.randomUUID()}.tmp`);
     try {
-      const bootstrapPath = join(directory, "bootstrap.json");
-      await Deno.writeTextFile(bootstrapPath, text, { mode: 0o600 });
+      try {
+        // Envoy reads a file with any other extension than its own few as JSON.
+        await Deno.writeTextFile(bootstrapPath, text, { mode: 0o600 });
+      } catch (error) {
+        return refusal("snapshot_failed", `write ${bootstrapPath}: ${reason(error)}`);
+      }
       const asked = { ...plan, bootstrapPath, bootstrapDigest: sha256(text) };
       const { refusal: found } = await this.options.checks.validate(asked, this.options.flags(), files, signal);
       if (found?.name !== "bootstrap_invalid") return undefined;
       return refusal("resource_invalid", `validate ${inlined.files.join(", ")}: ${found.detail}`);
     } finally {
-      await Deno.remove(directory, { recursive: true }).catch(() => {});
+      await Deno.remove(bootstrapPath).catch(() => {});
     }
   }
 

@@ -1,6 +1,7 @@
 // Owns: Envoy's shared segment and what shows that a generation lives. Must not: decide when to repair.
 
 import { dirname } from "node:path";
+import { readBytes } from "../../base/content.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RepairOutcome, Vitals } from "../../core/model/event.ts";
@@ -72,7 +73,7 @@ export class SharedMemory implements Segment {
       if (!info.isFile) return { kind: "unreadable", why: "not a regular file" };
       // Another user's can't be read, and needn't be.
       if (!known.ours) return known;
-      const bytes = await Deno.readFile(this.path);
+      const bytes = await readBytes(this.path);
       if (bytes.length < 16) return known;
       const view = new DataView(bytes.buffer);
       const header = { sizeBytes: Number(view.getBigUint64(0, true)), layout: Number(view.getBigUint64(8, true)) };

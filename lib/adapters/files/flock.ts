@@ -66,6 +66,7 @@ export class FileLock {
   }
 
   async #open(): Promise<Deno.FsFile> {
+    // Read and write: opening a FIFO for only one of them would block.
     return await Deno.open(this.path, { read: true, write: true, create: true, mode: 0o600 });
   }
 

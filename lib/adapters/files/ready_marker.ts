@@ -1,5 +1,6 @@
 // Owns: the file that tells kubelet's probe that traffic is served. Must not: decide when that is so.
 
+import { readText } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
 import { ageMs, type ProcState, readProcStat } from "../processes/proc_stat.ts";
 import { reason } from "../../base/errors.ts";
@@ -55,7 +56,7 @@ export class FileReadyMarker implements ReadyMarker {
   remove(): Promise<string | undefined> {
     return this.#inTurn(async () => {
       this.#refuseForeign();
-      if (await Deno.readTextFile(this.path) === this.#written) await Deno.remove(this.path);
+      if (await readText(this.path) === this.#written) await Deno.remove(this.path);
     }, "remove");
   }
 
@@ -105,7 +106,7 @@ export class FileReadyMarker implements ReadyMarker {
 
   /** Another epochd that runs now and ran when this marker was written, a moment ago. */
   async #livingWriter(): Promise<number | undefined> {
-    const marker = parseMarker(await Deno.readTextFile(this.path).catch(() => ""));
+    const marker = parseMarker(await readText(this.path).catch(() => ""));
     if (marker === undefined || marker.pid === this.#pid) return undefined;
     const sinceMs = this.#wallMs() - marker.unixMs;
     if (Math.abs(sinceMs) >= FRESH_MS) return undefined;
@@ -120,7 +121,7 @@ export class FileReadyMarker implements ReadyMarker {
 /** Runs the program that this process runs, as `run`: another one has the pid by chance, as from another PID namespace. */
 async function isSupervisor({ pid, name }: ProcState): Promise<boolean> {
   if ((await readProcStat(Deno.pid))?.name !== name) return false;
-  const args = await Deno.readTextFile(`/proc/${pid}/cmdline`).catch(() => "");
+  const args = await readText(`/proc/${pid}/cmdline`).catch(() => "");
   return args.split("\0").includes("run");
 }
 

@@ -3,7 +3,7 @@
 import { dirname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
-import { distrust, distrustAbove, octal, thisTrust } from "./trusted_path.ts";
+import { distrustAbove, octal, thisTrust } from "./trusted_path.ts";
 
 /** Resolves to the problem, or undefined when the directory can be used. What runs as epochd and as Envoy lies in it. */
 export async function prepareStateDir(path: string, trust = thisTrust()): Promise<string | undefined> {
@@ -18,6 +18,9 @@ export async function prepareStateDir(path: string, trust = thisTrust()): Promis
     if (error instanceof Deno.errors.AlreadyExists) return problem("is not a directory");
     return problem(reason(error));
   }
+  // Again: another user may have created a missing part first.
+  const replaced = distrustAbove(path, trust);
+  if (replaced !== undefined) return problem(replaced);
   try {
     const info = await Deno.stat(path);
     if (!info.isDirectory) return problem("is not a directory");
@@ -34,9 +37,6 @@ export async function prepareStateDir(path: string, trust = thisTrust()): Promis
       const expected = trust.inPod ? `0700, or a directory below it such as ${join(path, "state")}` : "0700";
       return problem(`has mode ${octal(mode)}, others may write to it: expected ${expected}`);
     }
-    // What a link leads to, and what was changed meanwhile.
-    const left = distrust(await Deno.realPath(path), trust);
-    if (left !== undefined) return problem(left);
     const probe = temporaryFor(join(path, ".write"));
     await Deno.writeTextFile(probe, "");
     await Deno.remove(probe);

@@ -1,7 +1,7 @@
 // Owns: whether another user could replace what lies at a path: by its owner, and by each directory on the way to it.
 // Must not: read content, or change anything.
 
-import { dirname, join, resolve } from "node:path";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { reason } from "../../base/errors.ts";
 
 /** As the kernel: more links on one way are a loop. */
@@ -24,24 +24,33 @@ export function thisTrust(): Trust {
  * is missing. `isLink`: what to do where the last part is a symbolic link.
  */
 export function distrust(path: string, trust: Trust, isLink: "followed" | "refused" = "followed"): string | undefined {
-  return walk(resolve(path), trust, { isLink, hasEnd: true });
-}
-
-/** The same of the directories above it alone, whatever lies there. */
-export function distrustAbove(path: string, trust: Trust): string | undefined {
-  return walk(dirname(resolve(path)), trust, { isLink: "followed", hasEnd: false });
+  return walk(path, trust, { isLink, hasEnd: true });
 }
 
 /**
- * Of a file that is written to, by owners alone, since the group of /var/log may write there (Ubuntu): as root, another user's link in its place
- * would lead to any file of the machine.
+ * Like {@link distrust}, but without judging the file or directory that the path finally leads to. Every symbolic link
+ * on the way counts, including one in the last position, because its owner can point it elsewhere later.
  */
-export function foreignLink(path: string, trust = thisTrust()): string | undefined {
-  for (const part of [dirname(path), path]) {
+export function distrustAbove(path: string, trust: Trust): string | undefined {
+  return walk(path, trust, { isLink: "followed", hasEnd: false });
+}
+
+/**
+ * Checks the path of a log file by owners alone, because the group of /var/log may write there (Ubuntu). Another user's
+ * link anywhere in the path would let root append to any file on the machine.
+ */
+export function foreignLink(path: string, trust = thisTrust(), linksLeft = MAX_LINKS): string | undefined {
+  const names = splitPath(resolve(path));
+  for (const at of names.keys()) {
+    const part = join("/", ...names.slice(0, at + 1));
     try {
       const info = Deno.lstatSync(part);
-      const problem = info.isFile ? undefined : ownerProblem(info, trust);
+      const isJudged = info.isSymlink || (!info.isFile && at >= names.length - 2);
+      const problem = isJudged ? ownerProblem(info, trust) : undefined;
       if (problem !== undefined) return `${part} ${problem}`;
+      if (!info.isSymlink) continue;
+      if (linksLeft === 0) return `${part}: too many levels of symbolic links`;
+      return foreignLink(resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)), trust, linksLeft - 1);
     } catch (error) {
       if (!(error instanceof Deno.errors.NotFound)) return `${part}: ${reason(error)}`;
     }
@@ -55,22 +64,25 @@ function walk(
   trust: Trust,
   { isLink, hasEnd }: { readonly isLink: "followed" | "refused"; readonly hasEnd: boolean },
 ): string | undefined {
-  let parts = splitPath(path);
+  // Not normalized: after a symbolic link, ".." leads to the parent of the link's target.
+  let parts = splitPath(isAbsolute(path) ? path : `${resolve()}/${path}`);
   let at = "/";
   let device = -1;
   for (let links = 0; parts.length > 0;) {
     const [part = "", ...rest] = parts;
     const here = join(at, part);
-    const isLast = hasEnd && rest.length === 0;
+    const isLast = rest.length === 0;
     try {
       const info = Deno.lstatSync(here);
+      if (isLast && !hasEnd && !info.isSymlink) return undefined;
       const foreign = ownerProblem(info, trust);
       if (foreign !== undefined) return `${here} ${foreign}`;
       if (info.isSymlink) {
         if ((isLast && isLink === "refused") || ++links > MAX_LINKS) {
           return `${here} is a symbolic link, expected a directory`;
         }
-        parts = [...splitPath(resolve(at, Deno.readLinkSync(here))), ...rest];
+        const target = Deno.readLinkSync(here);
+        parts = [...splitPath(isAbsolute(target) ? target : `${at}/${target}`), ...rest];
         at = "/";
         device = -1;
         continue;
@@ -111,5 +123,5 @@ function rootUid(): number | null {
 }
 
 function splitPath(path: string): string[] {
-  return path.split("/").filter((name) => name !== "");
+  return path.split("/").filter((name) => name !== "" && name !== ".");
 }

@@ -3,6 +3,7 @@
 
 import { join } from "node:path";
 import * as z from "zod/mini";
+import { readBytes } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
@@ -29,7 +30,7 @@ export class SumsFile {
   /** Undefined where there is none, or one that can't be used. */
   async read(): Promise<KeptSums | undefined> {
     try {
-      const bytes = await Deno.readFile(this.#path);
+      const bytes = await readBytes(this.#path);
       const end = bytes.indexOf(10);
       const { epoch, admin } = headSchema.parse(JSON.parse(new TextDecoder().decode(bytes.subarray(0, end))));
       const sums = Sums.decode(bytes.subarray(end + 1));

@@ -2,11 +2,13 @@
 // Its signature stands beside it, as FILE.minisig.
 
 import { createHash } from "node:crypto";
+import { notReadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { parseSignature, signatureProblem } from "../../base/minisign.ts";
 import { signatureOf } from "../../install/succession.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { distrustAbove, thisTrust } from "../files/trusted_path.ts";
+import { writableByOthers } from "../files/owner_writable_file.ts";
+import { distrustAbove, ownerProblem, thisTrust } from "../files/trusted_path.ts";
 import { readKeys } from "../slots/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
@@ -18,11 +20,11 @@ export async function unsigned(path: string, publicKeys: readonly string[]): Pro
   if (known.kind === "unusable") return refuseUpgrade("signature_invalid", known.problem);
   const beside = signatureOf(path);
   try {
-    const replaceable = distrustAbove(path, thisTrust());
+    const replaceable = distrustAbove(path, thisTrust()) ?? await whyWritableByOthers(path);
     if (replaceable !== undefined) {
       return refuseUpgrade("signature_invalid", `another user could replace ${path} after the check: ${replaceable}`);
     }
-    const text = await Deno.readTextFile(beside).catch((error) => {
+    const text = await readText(beside).catch((error) => {
       if (error instanceof Deno.errors.NotFound) return undefined;
       throw error;
     });
@@ -39,6 +41,11 @@ export async function unsigned(path: string, publicKeys: readonly string[]): Pro
   } catch (error) {
     return refuseUpgrade("signature_invalid", `${path} can't be verified: ${reason(error)}`);
   }
+}
+
+async function whyWritableByOthers(path: string): Promise<string | undefined> {
+  const info = await Deno.stat(path);
+  return notReadable(info, Infinity) ?? ownerProblem(info, thisTrust()) ?? writableByOthers(info);
 }
 
 async function contentOf(path: string): Promise<Parameters<typeof signatureProblem>[2]> {

@@ -2,6 +2,7 @@
 // Must not: judge whether a beat is fresh; the core does.
 
 import { join } from "node:path";
+import { readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
@@ -29,7 +30,7 @@ export class Heartbeat {
   /** Undefined for none, and for a torn or foreign text: no beat is safer than a wrong one. */
   async read(): Promise<Beat | undefined> {
     try {
-      return parseBeat(await Deno.readTextFile(this.#path));
+      return parseBeat(await readText(this.#path));
     } catch {
       return undefined;
     }

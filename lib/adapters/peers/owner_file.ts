@@ -3,6 +3,7 @@
 
 import { join } from "node:path";
 import * as z from "zod/mini";
+import { readText } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner } from "../../core/model/peer_observation.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
@@ -77,7 +78,7 @@ export class OwnerFile {
 
   async read(): Promise<Owner | undefined> {
     try {
-      return parseOwner(await Deno.readTextFile(this.#path));
+      return parseOwner(await readText(this.#path));
     } catch {
       return undefined;
     }

@@ -2,6 +2,7 @@
 // Must not: write them (epochd-launch does, before there is an Envoy), or trust a pid without its start time.
 
 import { join } from "node:path";
+import { readTextNow } from "../../base/content.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Launches } from "../../core/model/orphan.ts";
 import { readProcStatSync } from "./proc_stat.ts";
@@ -87,7 +88,7 @@ export class LaunchRecords {
 
   readOne(epoch: number): LaunchRecord | undefined {
     try {
-      const record = parseLaunchRecord(Deno.readTextFileSync(this.pathOf(epoch)));
+      const record = parseLaunchRecord(readTextNow(this.pathOf(epoch)));
       return record?.place === this.options.place ? record : undefined;
     } catch {
       return undefined;

@@ -2,6 +2,7 @@
 // Must not: write them (the library that Envoy is started with does), or fail a start or an exit for the want of one.
 
 import { join } from "node:path";
+import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
 import { maskerOf, statedReason } from "./stated_reason.ts";
@@ -22,7 +23,7 @@ export class LastMessages {
   /** The reason of an epoch that has ended; undefined where it stated none, or ended without a word (SIGKILL, a crash). */
   async take(epoch: number, plan: Plan): Promise<string | undefined> {
     const path = this.#pathOf(epoch);
-    const message = await Deno.readTextFile(path).catch(() => "");
+    const message = await readText(path).catch(() => "");
     remove(path);
     const reason = message.startsWith("[") ? ABORT.exec(message)?.[1] : message;
     if (reason === undefined || reason.trim() === "") return undefined;

@@ -1,5 +1,6 @@
 // Owns: the reason that an Envoy states as it ends, as refusals show it: one line without the bootstrap's content. Must not: run an Envoy.
 
+import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import { flagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
@@ -9,7 +10,7 @@ import { masker } from "./mask.ts";
 export async function maskerOf(plan: Plan, flags: EpochFlags): Promise<(said: string) => string> {
   const configYaml = flagValue(flags.userArgs, "--config-yaml");
   try {
-    return masker([await Deno.readTextFile(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
+    return masker([await readText(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
   } catch {
     return () => "";
   }

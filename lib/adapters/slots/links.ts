@@ -2,6 +2,7 @@
 // in between, the record says how to get back. Must not: decide when, or look into a slot.
 
 import { join } from "node:path";
+import { readText } from "../../base/content.ts";
 import type { SlotLinkTargets, SlotTrial } from "../../runtime/binaries/slots_port.ts";
 import { isDigest } from "./slot_files.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
@@ -89,7 +90,7 @@ export class SlotLinks {
 
   async readRecord(): Promise<SlotTrial | undefined> {
     try {
-      return parseTrial(await Deno.readTextFile(this.#recordPath));
+      return parseTrial(await readText(this.#recordPath));
     } catch {
       return undefined;
     }

@@ -12,7 +12,7 @@ import type {
   Slots,
   SlotTrial,
 } from "../../runtime/binaries/slots_port.ts";
-import { statKey } from "../../base/content.ts";
+import { readText, statKey } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";
 import { readKeys } from "./minisign_keys.ts";
@@ -219,7 +219,7 @@ export class BinarySlots implements Slots {
     for (const digest of await this.#digests()) {
       const entry = await this.#files.file(digest);
       if (entry.kind === "refused") continue;
-      const version = await Deno.readTextFile(this.#files.versionOf(digest)).catch(() => "");
+      const version = await readText(this.#files.versionOf(digest)).catch(() => "");
       const signed = (await this.#files.file(digest, this.#files.signatureOf(digest))).kind === "there";
       const binary = this.#files.binaryOf(digest);
       slots.push({
@@ -322,7 +322,7 @@ export class BinarySlots implements Slots {
     if (entry.kind === "there" && entry.info.size > MOST_SIGNATURE_BYTES) {
       return refusal("signature_invalid", `${signature} has ${entry.info.size} bytes: expected a minisign signature`);
     }
-    const text = entry.kind === "there" ? await Deno.readTextFile(signature) : undefined;
+    const text = entry.kind === "there" ? await readText(signature) : undefined;
     const whole = () => Deno.readFile(path);
     return await checkSignature(text, keys, { blake2b512: blake2b.digest(), sizeBytes, whole }, path);
   }

@@ -3,6 +3,7 @@
 // The way over loopback is there because a connection of Deno.listenTls can't be ended before its client has shaken hands (2.6.10, 2.9.8), and
 // because such a listener can't take another certificate.
 
+import { readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../config/fields/listen_address.ts";
@@ -41,7 +42,7 @@ export function listenWithKeys(
   const isFull = () => to.isFull() || relays.size + connecting.size >= to.bounds.relays;
   const renew = async (): Promise<void> => {
     try {
-      const [cert, key] = await Promise.all([Deno.readTextFile(files.certPath), readOwnerWritableText(files.keyPath)]);
+      const [cert, key] = await Promise.all([readText(files.certPath), readOwnerWritableText(files.keyPath)]);
       if (closed) return;
       const fresh = Deno.listenTls({ hostname: LOOPBACK, port: 0, cert, key });
       inner?.close();

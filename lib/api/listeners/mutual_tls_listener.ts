@@ -4,6 +4,7 @@
 import type net from "node:net";
 import tls from "node:tls";
 import { createPrivateKey, X509Certificate } from "node:crypto";
+import { readText } from "../../base/content.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../config/fields/listen_address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
@@ -95,7 +96,7 @@ async function makeServer(files: Required<TlsFiles>, to: MutualTake, authority: 
 
 async function readContext(paths: Required<TlsFiles>) {
   const [cert, key, ca] = await Promise.all([
-    Deno.readTextFile(paths.certPath),
+    readText(paths.certPath),
     readOwnerWritableText(paths.keyPath),
     readOwnerWritableText(paths.clientCaPath),
   ]);

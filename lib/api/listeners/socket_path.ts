@@ -14,6 +14,9 @@ export function prepareDirectory(place: SocketPlace): string | undefined {
   if (above !== undefined) return above;
   try {
     Deno.mkdirSync(place.directory, { recursive: true, mode: 0o700 });
+    // Again: another user may have created a missing part first.
+    const replaced = distrustAbove(place.directory, thisTrust());
+    if (replaced !== undefined) return replaced;
     const { uid, mode, isDirectory } = Deno.statSync(place.directory);
     if (!isDirectory) return `${place.directory} is not a directory`;
     if (uid !== Deno.uid()) {

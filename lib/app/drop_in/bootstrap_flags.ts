@@ -1,28 +1,69 @@
 // Owns: where epochd finds the bootstrap that Envoy's command line gives, in a file, in itself, or in both. Must not: merge the two: Envoy does.
 
 import { join } from "node:path";
+import { FileLock } from "../../adapters/files/flock.ts";
+import { readText } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
 import { withAdmin } from "./admin.ts";
 import type { Supervised } from "./command_line.ts";
 
-/** `path`: the bootstrap's file, if there is one; `args`: what else goes to Envoy. Throws where the state directory can't be written. */
+/** Registers something to do when the drop-in exits. */
+export type OnExit = (cleanUp: () => Promise<void>) => void;
+
+const INLINE_PREFIX = "config-yaml-";
+/** A younger file may belong to a process that has not locked it yet. */
+const LOCKED_WITHIN_MS = 60_000;
+
+/**
+ * Returns the flags of `epochd run` that describe the launcher's bootstrap.
+ *
+ * @param path The bootstrap file, if the launcher names one.
+ * @param args The other arguments for Envoy.
+ * @param stateDir Must have passed `prepareStateDir`.
+ * @throws If a bootstrap from `--config-yaml` cannot be written to the state directory.
+ */
 export async function bootstrapFlags(
   { configYaml }: Supervised,
   path: string | undefined,
   args: readonly string[],
   stateDir: string,
+  onExit: OnExit,
 ): Promise<FlagValues> {
   const socket = join(stateDir, "admin.sock");
   if (path !== undefined) {
     // One that can't be read is refused in a moment.
-    const text = await Deno.readTextFile(absolutePath(path)).catch(() => "");
+    const text = await readText(absolutePath(path)).catch(() => "");
     const yaml = withAdmin({ file: { path, text }, configYaml }, socket) ?? configYaml;
     return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
   }
   if (configYaml === undefined) return { "envoy-arg": args };
-  const own = join(stateDir, "config-yaml.yaml");
-  await Deno.mkdir(stateDir, { recursive: true, mode: 0o700 });
-  await Deno.writeTextFile(own, withAdmin({ configYaml }, socket) ?? configYaml, { mode: 0o600 });
-  return { "envoy-config": own, "envoy-arg": args };
+  const text = withAdmin({ configYaml }, socket) ?? configYaml;
+  return { "envoy-config": await writeInlineBootstrap(stateDir, text, onExit), "envoy-arg": args };
+}
+
+/**
+ * Writes the bootstrap to a file of this process alone. Another drop-in may use the same state directory, and a shared
+ * name would make it hot restart into this bootstrap. The lock marks the file as in use.
+ */
+async function writeInlineBootstrap(stateDir: string, text: string, onExit: OnExit): Promise<string> {
+  await removeAbandonedBootstraps(stateDir);
+  const path = join(stateDir, `${INLINE_PREFIX}${crypto.randomUUID().slice(0, 8)}.yaml`);
+  const lock = new FileLock(path);
+  onExit(() => Deno.remove(path).finally(() => lock.release()));
+  await Deno.writeTextFile(path, text, { createNew: true, mode: 0o600 });
+  await lock.take(LOCKED_WITHIN_MS);
+  return path;
+}
+
+/** Removes the files of drop-ins that were killed. They may contain secrets. */
+async function removeAbandonedBootstraps(stateDir: string): Promise<void> {
+  for await (const { name } of Deno.readDir(stateDir)) {
+    if (!name.startsWith(INLINE_PREFIX)) continue;
+    const lock = new FileLock(join(stateDir, name));
+    const writtenAtMs = (await Deno.lstat(lock.path).catch(() => undefined))?.mtime?.getTime() ?? Infinity;
+    if (Date.now() - writtenAtMs < LOCKED_WITHIN_MS) continue;
+    if (await lock.take(0).catch(() => false)) await Deno.remove(lock.path).catch(() => {});
+    lock.release();
+  }
 }

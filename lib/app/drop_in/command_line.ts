@@ -21,8 +21,6 @@ export interface Supervised {
   /** What epochd's settings are where neither a file nor a variable says it. */
   readonly defaults: FlagValues;
   readonly configYaml?: string | undefined;
-  /** Where the launcher reads the base id. */
-  readonly baseIdPath?: string | undefined;
 }
 
 /** The flag of epochd that has the same meaning and the same value. */
@@ -104,7 +102,6 @@ function supervised(given: ReadonlyMap<string, string | undefined>, passed: read
     // A launcher that has its own way to drain waits for the end alone, and kills what does not end soon.
     defaults: { "on-stop": "end", "api-optional": true, "log-level": logLevel(given.get("--log-level")) },
     configYaml: given.get("--config-yaml"),
-    baseIdPath: given.get("--base-id-path"),
   };
 }
 

@@ -1,21 +1,56 @@
-// Owns: the state directory and the API socket of an epochd whose launcher names none. Must not: know what lies there.
+/**
+ * The state directory and API socket of a drop-in whose launcher names none.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
+import { reason } from "../../base/errors.ts";
 
 export interface DefaultPaths {
   readonly stateDir: string;
   readonly apiSocket: string;
+  /** Why the usual places are not used. */
+  readonly warning?: string;
+  /** A directory with a random name that holds both paths. The caller removes it at exit. */
+  readonly temporaryDir?: string;
 }
 
-/** Below /run/epochd where this user may write there. Each base id has its own: a launcher may start several Envoys. */
-export async function findDefaultPaths(baseId: string): Promise<DefaultPaths> {
+/**
+ * Creates a state directory in the first usable place: /run/epochd, $TMPDIR/epochd-UID, or a new directory in $TMPDIR.
+ * The last one is needed because any user can take the name epochd-UID first. Each base id gets its own names, since a
+ * launcher may start several Envoys. If no place is usable, returns the first: settings may name other paths.
+ */
+export async function findDefaultPaths(
+  baseId: string,
+  { runDir = "/run/epochd", tempDir = Deno.env.get("TMPDIR") || "/tmp" } = {},
+): Promise<DefaultPaths> {
   const suffix = baseId === "0" ? "" : `-${baseId}`;
-  const paths = ["/run/epochd", join(Deno.env.get("TMPDIR") ?? "/tmp", `epochd-${Deno.uid()}`)].map((directory) => ({
+  const pathsIn = (directory: string) => ({
     stateDir: join(directory, `state${suffix}`),
     apiSocket: join(directory, `api${suffix}.sock`),
-  }));
-  for (const each of paths) if (await prepareStateDir(each.stateDir) === undefined) return each;
-  // `run` says what is wrong with it.
-  return paths[0]!;
+  });
+  const name = `epochd-${Deno.uid()}`;
+  const problems: string[] = [];
+  for (const paths of [runDir, join(tempDir, name)].map(pathsIn)) {
+    const problem = await prepareStateDir(paths.stateDir);
+    if (problem === undefined) return paths;
+    problems.push(problem);
+  }
+  try {
+    const directory = await Deno.makeTempDir({ dir: tempDir, prefix: `${name}-` });
+    const problem = await prepareStateDir(pathsIn(directory).stateDir);
+    if (problem === undefined) {
+      return {
+        ...pathsIn(directory),
+        temporaryDir: directory,
+        warning: `using ${directory}: cannot ${problems.at(-1)}`,
+      };
+    }
+    await Deno.remove(directory, { recursive: true });
+  } catch (error) {
+    problems.push(`create a directory in ${tempDir}: ${reason(error)}`);
+  }
+  return { ...pathsIn(runDir), warning: `no default directory is usable: cannot ${problems.join("; cannot ")}` };
 }

@@ -1,8 +1,10 @@
 // Owns: `epochd envoy`: from Envoy's command line to a supervised Envoy, or to Envoy itself. Must not: supervise.
 
+import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { predecessor } from "../../adapters/peers/successor_supervisor.ts";
 import { exec } from "../../adapters/system/exec.ts";
 import { reason } from "../../base/errors.ts";
+import { absolutePath } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";
 import { chooseBaseId, loadChosen } from "../../cli/run_options.ts";
 import { type FlagValues, variableOf } from "../../config/fields/flags.ts";
@@ -10,9 +12,9 @@ import { findExecutable } from "../../config/rules/paths.ts";
 import { type Problem, problemLine, shown } from "../../config/rules/problem.ts";
 import { oneLine } from "../../observe/words.ts";
 import { runLoaded } from "../run_command.ts";
-import { bootstrapFlags } from "./bootstrap_flags.ts";
+import { bootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type Supervised, translate } from "./command_line.ts";
-import { findDefaultPaths } from "./default_paths.ts";
+import { type DefaultPaths, findDefaultPaths } from "./default_paths.ts";
 
 /** As Envoy ends where it does not start. */
 const FAILED = 1;
@@ -38,8 +40,13 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
   const translated = translate(args, variable("base-id") !== undefined);
   if (translated.kind === "refused") return refuse(translated.problem);
   if (translated.kind === "supervised") {
-    const outcome = await supervise(translated, envoyPath, terminal);
-    return typeof outcome === "number" ? outcome : refuse(outcome);
+    const cleanUps: (() => Promise<void>)[] = [];
+    try {
+      const outcome = await supervise(translated, envoyPath, terminal, (cleanUp) => cleanUps.unshift(cleanUp));
+      return typeof outcome === "number" ? outcome : refuse(outcome);
+    } finally {
+      for (const cleanUp of cleanUps) await cleanUp().catch(() => {});
+    }
   }
   if (envoyPath === undefined) return refuseEnvoy("is not in PATH");
   if (translated.why !== undefined) terminal.err(`epochd: ${translated.why}\n`);
@@ -56,6 +63,7 @@ async function supervise(
   asked: Supervised,
   envoyPath: string | undefined,
   terminal: Terminal,
+  onExit: OnExit,
 ): Promise<number | Problem> {
   // A user sets variables knowing of epochd; the launcher's command line is as it is.
   const flags: Supervised["flags"] = Object.fromEntries(
@@ -69,15 +77,25 @@ async function supervise(
   const chosen = await chooseBaseId(flags, variables);
   const baseId = String(chosen ?? flags["base-id"] ?? variable("base-id") ?? 0);
   const [given, socket] = [variable("state-dir"), variable("api-socket")];
-  // Looked for only where one is missing: looking makes a directory.
-  const paths = given !== undefined && socket !== undefined
+  // Only if one is missing, because the search creates a directory.
+  const paths: DefaultPaths = given !== undefined && socket !== undefined
     ? { stateDir: given, apiSocket: socket }
     : await findDefaultPaths(baseId);
-  const stateDir = given ?? paths.stateDir;
+  const { warning, temporaryDir } = paths;
+  if (warning !== undefined) terminal.err(`epochd: ${oneLine(warning)}\n`);
+  if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
+  const stateDir = given === undefined ? paths.stateDir : absolutePath(given);
+  // No later run has this base id.
+  if (chosen !== undefined && given === undefined && warning === undefined) {
+    onExit(() => Deno.remove(stateDir, { recursive: true }));
+  }
+  const isInline = config === undefined && asked.configYaml !== undefined;
+  const untrusted = isInline ? await prepareStateDir(stateDir) : undefined;
+  if (untrusted !== undefined) return { where: variableOf("state-dir"), expected: `cannot ${untrusted}` };
   const more = (variable("envoy-arg") ?? "").split("\n").filter((line) => line !== "");
   let bootstrap: FlagValues;
   try {
-    bootstrap = await bootstrapFlags(asked, config, [...asked.passed, ...more], stateDir);
+    bootstrap = await bootstrapFlags(asked, config, [...asked.passed, ...more], stateDir, onExit);
   } catch (error) {
     return { where: variableOf("state-dir"), value: shown(stateDir), expected: reason(error) };
   }
@@ -90,17 +108,5 @@ async function supervise(
       "api-socket": paths.apiSocket,
     },
   });
-  if (asked.baseIdPath !== undefined && asGiven.loaded.kind === "loaded") {
-    try {
-      await Deno.writeTextFile(asked.baseIdPath, baseId);
-    } catch (error) {
-      return { where: "--base-id-path", value: shown(asked.baseIdPath), expected: reason(error) };
-    }
-  }
-  const code = await runLoaded(asGiven, terminal);
-  // No later run has this base id.
-  if (chosen !== undefined && given === undefined) {
-    await Deno.remove(stateDir, { recursive: true }).catch(() => {});
-  }
-  return code === 0 ? 0 : FAILED;
+  return await runLoaded(asGiven, terminal) === 0 ? 0 : FAILED;
 }

@@ -2,6 +2,7 @@
 // as the supervisors of a list of hosts show it. Must not: change a node; the operator does.
 
 import { type Command, Option } from "commander";
+import { findExecutable } from "../../config/rules/paths.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { Member, NamedStatus } from "../../fleet/status.ts";
 import { exitCode } from "../exit_code.ts";
@@ -101,12 +102,13 @@ function place({ context, namespace }: Where): readonly string[] {
 }
 
 async function kubectl(args: readonly string[]): Promise<{ readonly text: string } | { readonly problem: string }> {
+  const path = findExecutable("kubectl", Deno.env.get("PATH") ?? "");
+  if (path === undefined) return { problem: "kubectl is not installed: expected it in PATH" };
   try {
-    const { success, stdout, stderr } = await new Deno.Command("kubectl", { args: [...args], stdin: "null" }).output();
+    const { success, stdout, stderr } = await new Deno.Command(path, { args: [...args], stdin: "null" }).output();
     const text = new TextDecoder().decode(success ? stdout : stderr);
     return success ? { text } : { problem: `kubectl: ${text.trim()}` };
   } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return { problem: "kubectl is not installed: expected it in PATH" };
     return { problem: `kubectl: ${messageOf(error)}` };
   }
 }

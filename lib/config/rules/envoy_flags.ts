@@ -28,6 +28,7 @@ const SWITCHES = [
 
 const VALUES = [
   "--admin-address-path",
+  "--base-id-path",
   "--component-log-level",
   "--config-yaml",
   "--disable-extensions",
@@ -52,7 +53,6 @@ const RESERVED: Readonly<Record<string, readonly [takesValue: boolean, reserved:
   "--parent-shutdown-time-s": [true, use("--parent-shutdown-time")],
   "--restart-epoch": [true, never("epochd numbers the epochs")],
   "--mode": [true, never("epochd runs Envoy to serve, and validates by itself")],
-  "--base-id-path": [true, use("--base-id")],
   "--use-dynamic-base-id": [false, use("--base-id")],
   "--disable-hot-restart": [false, never("without hot restart there is nothing for epochd to do")],
   "--skip-hot-restart-on-no-parent": [false, never("epochd sets it where it is right")],

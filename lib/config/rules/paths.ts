@@ -3,10 +3,19 @@
 import { type Problem, shown } from "./problem.ts";
 import { reason } from "../../base/errors.ts";
 
-/** A name without a slash is looked up in PATH, as a shell does; undefined where it is nowhere. epochd itself may stand there as `envoy`. */
+/** Searched when PATH is unset or empty. */
+const DEFAULT_SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/**
+ * Looks up a name without a slash in `searchPath` (the value of PATH), skipping epochd itself, which may be installed as
+ * `envoy`. Empty and relative entries are ignored, because they would run a file from the working directory.
+ *
+ * @returns The path, the name itself if it has a slash, or undefined if there is no such executable.
+ */
 export function findExecutable(name: string, searchPath: string): string | undefined {
   if (name.includes("/")) return name;
-  return searchPath.split(":").map((directory) => `${directory === "" ? "." : directory}/${name}`).find((candidate) => {
+  const directories = (searchPath || DEFAULT_SEARCH_PATH).split(":").filter((entry) => entry.startsWith("/"));
+  return directories.map((directory) => `${directory}/${name}`).find((candidate) => {
     const info = statOf(candidate);
     return typeof info === "object" && info.isFile && isExecutable(info) && !isItself(info);
   });

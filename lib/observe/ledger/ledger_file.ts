@@ -2,6 +2,7 @@
 // lines.
 
 import { join } from "node:path";
+import { readText } from "../../base/content.ts";
 import type { LedgerEntry } from "./ledger.ts";
 import { reason } from "../../base/errors.ts";
 
@@ -33,13 +34,14 @@ export class LedgerFile {
 
   /** Newest first, at most `limit`; lines that a crash cut off are passed over. */
   async read(limit: number): Promise<readonly LedgerEntry[]> {
-    const texts = await Promise.all([this.#older, this.#path].map((path) => Deno.readTextFile(path).catch(() => "")));
+    const texts = await Promise.all([this.#older, this.#path].map((path) => readText(path).catch(() => "")));
     return texts.flatMap((text) => text.split("\n")).flatMap(parseLine).slice(-limit).reverse();
   }
 
   async #write(entry: LedgerEntry): Promise<void> {
     try {
-      const size = await Deno.stat(this.#path).then((info) => info.size, () => 0);
+      const { size, isFile } = await Deno.stat(this.#path).catch(() => ({ size: 0, isFile: true }));
+      if (!isFile) throw new Error("is not a regular file");
       if (size >= (this.options.maxBytes ?? DEFAULT_MAX_BYTES)) await Deno.rename(this.#path, this.#older);
       // What a crash cut off must not take this line along.
       const gap = size > 0 && !await endsWithLine(this.#path) ? "\n" : "";

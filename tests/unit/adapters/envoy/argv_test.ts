@@ -127,7 +127,6 @@ Deno.test("checkEnvoyArgs: refuses every flag that would end hot restart", () =>
       ...[
         "--restart-epoch",
         "--mode",
-        "--base-id-path",
         "--use-dynamic-base-id",
         "--disable-hot-restart",
         "--socket-path",

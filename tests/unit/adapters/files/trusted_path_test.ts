@@ -85,3 +85,13 @@ Deno.test("prepareStateDir: in a pod what fsGroup opened is closed again, and th
   Deno.chmodSync(state, 0o2770);
   match(await prepareStateDir(state, trust) ?? "", /has mode 2770, others may write to it: expected 0700$/);
 });
+
+Deno.test("distrust resolves .. in a link's target after the links before it, as the kernel does", async () => {
+  await using dir = tempDir();
+  directory(dir.at("open"), 0o777);
+  directory(dir.at("open/own"), 0o700);
+  directory(dir.at("state"), 0o700);
+  Deno.symlinkSync("open/own", dir.at("inner"));
+  Deno.symlinkSync("inner/../state", dir.at("link"));
+  match(distrust(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
+});
