@@ -1,6 +1,7 @@
 // Owns: the services of one supervisor with their adapters and watches, and how they take new settings while they run.
 // Must not: decide which settings are taken.
 
+import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrapes.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { type Named, watchSlotFile } from "../adapters/peers/slot_file.ts";
@@ -11,7 +12,7 @@ import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
-import type { ConnectionCount, EnvoyScrape } from "../observe/observed.ts";
+import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/observed.ts";
 import type { RunningServices } from "../runtime/configuration/running_services.ts";
 import { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
 import type { Service } from "../runtime/service/service.ts";
@@ -27,9 +28,11 @@ interface Wired {
   readonly service: Service;
   readonly assembled: Assembled;
   readonly watches: Watches;
+  readonly scrapes: SharedScrapes;
 }
 
 const HASH_AFTER_MS = 1_000;
+const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch serves" };
 
 export class Services implements RunningServices {
   readonly #wired = new Map<string, Wired>();
@@ -71,7 +74,10 @@ export class Services implements RunningServices {
       service.submit({ kind: "gate_found", record: begun.record });
     }
     const watches = new Watches(config, service, assembled, (fact) => this.log.supervisor(fact));
-    const wired: Wired = { config, service, assembled, watches };
+    const queryEnvoy: QueryEnvoy = async (query) =>
+      service.newest === undefined ? NO_EPOCH : await assembled.envoyMetrics.scrape(service.newest, query);
+    const scrapes = new SharedScrapes(queryEnvoy, this.supervisor.options.clock);
+    const wired: Wired = { config, service, assembled, watches, scrapes };
     this.#wired.set(name, wired);
     if (config.slotFile !== undefined) {
       const { first, close } = watchSlotFile(config.slotFile, (named) => this.#nameSlot(name, service, named));
@@ -115,6 +121,7 @@ export class Services implements RunningServices {
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.entered(service.newest);
+        this.#wired.get(name)?.scrapes.onEpochLive();
         staleCount.follow(service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
@@ -189,11 +196,8 @@ export class Services implements RunningServices {
     return newest === undefined ? undefined : await wired?.assembled.countConnections(newest, wired.service.hasParent);
   }
 
-  async envoyMetrics(name: string, gone: AbortSignal): Promise<EnvoyScrape> {
-    const wired = this.#wired.get(name);
-    const newest = wired?.service.newest;
-    if (wired === undefined || newest === undefined) return { problem: "no epoch serves" };
-    return await wired.assembled.envoyMetrics.scrape(newest, gone);
+  async envoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
+    return await this.#wired.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
   }
 
   stateDirOf(name: string): string | undefined {

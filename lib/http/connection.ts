@@ -225,6 +225,8 @@ async function send(connection: Connection, response: Response, writeMs: number)
   const reader = response.body.getReader();
   try {
     for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+      // An empty chunk would end the body.
+      if (piece.value.length === 0) continue;
       const bytes = isChunked ? chunkOf(piece.value) : piece.value;
       await within(writeMs, connection, () => writeAll(connection, bytes));
     }

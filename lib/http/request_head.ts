@@ -1,5 +1,7 @@
 // Owns: reading the head of an HTTP/1.1 request from bytes. Must not: read or write a connection.
 
+import { Buffer } from "node:buffer";
+
 export interface RequestHead {
   readonly method: string;
   /** Path and query as every decision takes them: dot segments resolved, escapes decoded where nothing asks for them. */
@@ -20,7 +22,6 @@ export interface BadRequest {
   readonly detail: string;
 }
 
-const decoder = new TextDecoder("latin1");
 /** No fragment and no backslash: neither may stand in a target (RFC 3986), and URL would cut or turn it. */
 const requestLine = /^([A-Z]{1,16}) (\/[\x21\x22\x24-\x5b\x5d-\x7e]*) HTTP\/(\d)\.(\d)$/;
 /** Blanks round the value are left to Headers: to look for them here took a minute for 4,000 of them. */
@@ -39,7 +40,8 @@ export function parseHead(
   mostBodyBytes: number,
   isStreamed: IsStreamed = () => false,
 ): RequestHead | BadRequest {
-  const [first, ...lines] = decoder.decode(bytes).replace(/\r\n\r\n$/, "").split("\r\n");
+  // One character for each byte. TextDecoder("latin1") is windows-1252, which maps 0x80 to 0x9f beyond U+00FF.
+  const [first, ...lines] = Buffer.from(bytes).toString("latin1").replace(/\r\n\r\n$/, "").split("\r\n");
   const [, method, given, major, minor] = requestLine.exec(first!) ?? [];
   if (method === undefined || given === undefined) return { status: 400, detail: "this is no HTTP request line" };
   if (major !== "1" || (minor !== "0" && minor !== "1")) return { status: 505, detail: "expected HTTP/1.1" };

@@ -8,7 +8,7 @@ import { LedgerKeeper } from "./ledger/ledger_keeper.ts";
 import type { OtelSettings } from "./tracing/otel_settings.ts";
 import type { OtlpExporter } from "./tracing/otlp.ts";
 import type { Metrics } from "./metrics/metrics.ts";
-import type { ApiRequest, ConnectionCount, EnvoyScrape, Observed } from "./observed.ts";
+import type { ApiRequest, ConnectionCount, EnvoyScrape, Observed, ScrapeRequest } from "./observed.ts";
 
 /** What is watched; runtime's Control has it. */
 export interface ObservedServices {
@@ -23,7 +23,7 @@ export interface ObservatoryOptions {
   readonly stateDirOf: (service: string) => string | undefined;
   /** Asks Envoy, bounded. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
-  readonly envoyMetrics: (service: string, gone: AbortSignal) => Promise<EnvoyScrape>;
+  readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
   /** Of the ledger; of the traces. */
   readonly problem: (problem: string) => void;
   readonly traceProblem?: (problem: string) => void;
@@ -81,8 +81,8 @@ export class Observatory implements Observed {
     return Object.keys(this.options.control.status().services);
   }
 
-  envoyMetrics(service: string, gone: AbortSignal): Promise<EnvoyScrape> {
-    return this.options.envoyMetrics(service, gone);
+  envoyMetrics(service: string, request: ScrapeRequest): Promise<EnvoyScrape> {
+    return this.options.envoyMetrics(service, request);
   }
 
   countRequest(request: ApiRequest): void {

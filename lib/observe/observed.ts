@@ -17,15 +17,30 @@ export interface ConnectionCount {
   readonly draining?: number;
 }
 
-/** Envoy's own metrics, as its admin writes them. */
-export type EnvoyScrape = { readonly text: ReadableStream<Uint8Array> } | { readonly problem: string };
+/** The parameters of Envoy's /stats/prometheus that epochd passes on. */
+export interface ScrapeQuery {
+  readonly usedOnly: boolean;
+  /** An RE2 expression for Envoy's own names of statistics; empty for all. */
+  readonly filter: string;
+}
+
+export interface ScrapeRequest extends ScrapeQuery {
+  readonly isAuthenticated: boolean;
+  /** Aborted when the client has left or has its response. */
+  readonly gone: AbortSignal;
+}
+
+export type EnvoyScrape =
+  /** The complete text. Many clients share it, so it is kept compressed: 63 MB of 5,000 clusters take 2.5 MB. */
+  | { readonly kind: "scraped"; readonly gzipChunks: readonly Uint8Array<ArrayBuffer>[] }
+  | { readonly kind: "invalid_filter" | "unavailable"; readonly problem: string };
 
 export interface Observed {
   /** The text of a scrape. */
   metrics(): Promise<{ readonly text: string; readonly type: string }>;
   readonly services: readonly string[];
-  /** Counters and histograms go on across epochs. `gone`: the client has left, or is answered. */
-  envoyMetrics(service: string, gone: AbortSignal): Promise<EnvoyScrape>;
+  /** Envoy's own metrics, with counters and histograms that continue across epochs. */
+  envoyMetrics(service: string, request: ScrapeRequest): Promise<EnvoyScrape>;
   countRequest(request: ApiRequest): void;
   /** Newest first; what is under way comes first. */
   handoffs(limit: number): Promise<readonly LedgerEntry[]>;

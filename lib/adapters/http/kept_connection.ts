@@ -1,5 +1,6 @@
 // Owns: an HTTP/1.1 connection that is kept for the next question, and answers that are read as they come. Must not: connect again.
 
+import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { readBodyPieces } from "./http_body.ts";
 import { connect, isChunked, parseReplyHead, writeRequest } from "./http_question.ts";
@@ -7,6 +8,15 @@ import { returnBuffer, takeBuffer } from "./read_buffers.ts";
 
 /** The head of an answer is shorter. */
 const PIECE_BYTES = 65_536;
+
+const MAX_ERROR_BYTES = 65_536;
+
+/** A response with another status than 200. It has been read to its end, so the connection stays usable. */
+export class HttpStatusError extends Error {
+  constructor(target: string, readonly status: number, readonly body: string) {
+    super(`GET ${target}: status ${status}`);
+  }
+}
 
 export class KeptConnection {
   #isOpen = true;
@@ -46,13 +56,15 @@ export class KeptConnection {
         filled += count;
         head = parseReplyHead(bytes.subarray(0, filled));
       }
-      if (head.status !== 200) throw new Error(`GET ${target}: status ${head.status}`);
       const shape = { bodyBytes: Number(head.headers.get("content-length") ?? 0), isChunked: isChunked(head) };
-      yield* readBodyPieces(shape, bytes.subarray(head.end, filled), async () => {
+      const body = readBodyPieces(shape, bytes.subarray(head.end, filled), async () => {
         const count = await this.#read(bytes, silenceMs);
         return count === 0 ? undefined : bytes.subarray(0, count);
       });
+      const errorText = head.status === 200 ? undefined : await readLimited(body, MAX_ERROR_BYTES);
+      yield* body;
       isKept = head.headers.get("connection")?.toLowerCase() !== "close";
+      if (errorText !== undefined) throw new HttpStatusError(target, head.status, errorText);
     } finally {
       returnBuffer(buffer);
       if (!isKept) this.close();

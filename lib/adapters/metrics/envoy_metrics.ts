@@ -9,19 +9,19 @@ import { reason } from "../../base/errors.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
 import { ContinuedScrape, firstScrape, lastScrape } from "../../observe/metrics/continued_scrape.ts";
 import type { Exposition } from "../../observe/metrics/exposition.ts";
-import type { EnvoyScrape } from "../../observe/observed.ts";
+import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
-import type { KeptConnection } from "../http/kept_connection.ts";
+import { HttpStatusError, type KeptConnection } from "../http/kept_connection.ts";
 import { openAdmin, readText } from "./own_admin.ts";
 import type { KeptSums, SumsFile } from "./sums_file.ts";
 
 const TARGET = "/stats/prometheus";
-/** Of 50,000 series Envoy's main thread makes the text for about 0.1 s, and may be busy. */
-const SILENCE_MS = 5_000;
-/** A scrape that is under way when a successor is LIVE gets this long: its client may be slow. */
-const HURRY_MS = 1_000;
+/** Envoy builds the whole text before it sends any: 1 to 3 s for 5,000 clusters. This is Prometheus' default timeout. */
+const SILENCE_MS = 10_000;
+/** About 100,000 clusters. */
+const MAX_GZIP_BYTES = 67_108_864;
 
 /** The epoch whose metrics are asked for. Its sums live as long as it: a counter that lost them would fall to what it has counted so far. */
 interface Counted extends KeptSums {
@@ -42,29 +42,28 @@ export class EnvoyMetrics {
   #counted: Counted | undefined;
   /** One at a time: what is seen of a counter must not be older than what was seen before. */
   #turn: Promise<unknown> = Promise.resolve();
-  #hurry = new AbortController();
 
   constructor(private readonly options: EnvoyMetricsOptions) {}
 
-  /** The text breaks off where Envoy's answer does. `gone`: the client has left, or is answered. */
-  scrape(newest: Epoch, gone: AbortSignal): Promise<EnvoyScrape> {
-    return new Promise((resolve) => {
-      const answered = this.#inTurn(async () => {
+  /** Reads the whole text at Envoy's pace, so that no client can hold the connection. Never rejects. */
+  async scrape(newest: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
+    try {
+      const gzipChunks = await this.#inTurn(async () => {
         const counted = this.#counted ??= await this.#begin(newest);
         if (!counted.connection.isOpen) await this.#connectAgain(counted, newest);
-        await this.#answer(counted, gone, (text) => resolve({ text }));
+        return await compress(readContinued(counted, query));
       });
-      answered.catch((error) => resolve({ problem: reason(error) }));
-    });
+      return { kind: "scraped", gzipChunks };
+    } catch (error) {
+      return error instanceof HttpStatusError && error.status === 400
+        ? { kind: "invalid_filter", problem: error.body.trim() }
+        : { kind: "unavailable", problem: reason(error) };
+    }
   }
 
   /** This epoch is LIVE. */
   entered(epoch: Epoch): void {
-    const hurry = this.#hurry;
-    const timer = setTimeout(() => hurry.abort(), HURRY_MS);
     void this.#inTurn(async () => {
-      clearTimeout(timer);
-      this.#hurry = new AbortController();
       const before = this.#counted;
       this.#counted = undefined;
       if (before === undefined) return await this.options.file.remove();
@@ -96,7 +95,6 @@ export class EnvoyMetrics {
   }
 
   close(): void {
-    this.#hurry.abort();
     if (this.#counted !== undefined) close(this.#counted);
   }
 
@@ -143,49 +141,40 @@ export class EnvoyMetrics {
     return await this.#follow(successor, sums, connection);
   }
 
-  async #answer(
-    { sums, connection }: Counted,
-    gone: AbortSignal,
-    begun: (text: ReadableStream<Uint8Array>) => void,
-  ): Promise<void> {
-    let controller: TransformStreamDefaultController<Uint8Array>;
-    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>({
-      start: (own) => void (controller = own),
-    });
-    const writer = writable.getWriter();
-    const unwanted = AbortSignal.any([gone, this.#hurry.signal]);
-    if (unwanted.aborted) throw new Error("a successor takes over, ask again");
-    // Not writer.abort(): it waits for the pending write, which never finishes if nobody reads the response.
-    const leave = () => controller.error(unwanted.reason);
-    unwanted.addEventListener("abort", leave);
-    const scrape = new ContinuedScrape(sums);
-    try {
-      // To the end, even where the client has gone: else the connection would be lost.
-      for await (const piece of connection.get(TARGET, SILENCE_MS)) {
-        begun(readable);
-        const bytes = scrape.take(piece);
-        if (!unwanted.aborted) await writer.write(bytes).catch(() => {});
-      }
-      if (!scrape.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
-      await writer.close().catch(() => {});
-    } catch (error) {
-      controller!.error(error);
-      throw error;
-    } finally {
-      unwanted.removeEventListener("abort", leave);
-    }
-  }
-
   async #keep(counted: Counted): Promise<void> {
     const problem = await this.options.file.write(counted);
     if (problem !== undefined) this.options.problem(problem);
   }
 
-  #inTurn(action: () => Promise<void>): Promise<void> {
+  #inTurn<T>(action: () => Promise<T>): Promise<T> {
     const done = this.#turn.then(action);
     this.#turn = done.catch(() => {});
     return done;
   }
+}
+
+/** Envoy's text with the counts of earlier epochs added. */
+async function* readContinued(
+  { sums, connection }: Counted,
+  { usedOnly, filter }: ScrapeQuery,
+): AsyncGenerator<Uint8Array<ArrayBuffer>> {
+  const parameters = [...(usedOnly ? ["usedonly"] : []), ...(filter ? [`filter=${encodeURIComponent(filter)}`] : [])];
+  const isPartial = parameters.length > 0;
+  const scrape = new ContinuedScrape(sums, { isPartial });
+  const target = isPartial ? `${TARGET}?${parameters.join("&")}` : TARGET;
+  for await (const piece of connection.get(target, SILENCE_MS)) yield scrape.take(piece);
+  if (!scrape.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
+}
+
+async function compress(text: AsyncIterable<Uint8Array<ArrayBuffer>>): Promise<readonly Uint8Array<ArrayBuffer>[]> {
+  const chunks: Uint8Array<ArrayBuffer>[] = [];
+  let bytes = 0;
+  for await (const chunk of ReadableStream.from(text).pipeThrough(new CompressionStream("gzip"))) {
+    bytes += chunk.length;
+    if (bytes > MAX_GZIP_BYTES) throw new Error(`the metrics take more than ${MAX_GZIP_BYTES} bytes when compressed`);
+    chunks.push(chunk);
+  }
+  return chunks;
 }
 
 function close({ connection, forLast }: Counted): void {

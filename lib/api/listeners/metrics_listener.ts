@@ -2,6 +2,7 @@
 // or change anything. It asks for no login: any client that reaches the address may read.
 
 import { isLoopback, type ListenAddress } from "../../config/fields/listen_address.ts";
+import type { Connection, Handler } from "../../http/connection.ts";
 import { Gate, type GateLimits } from "../../http/connection_limit.ts";
 import { portBounds } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
@@ -16,6 +17,8 @@ const path = "/metrics";
 const envoyPath = /^\/v1\/services\/([^/]+)\/envoy\/metrics$/;
 const methods = ["GET", "HEAD"];
 
+type ScrapeEnvoy = (service: string, request: Request, gone: AbortSignal) => Promise<Response>;
+
 export function listenForMetrics(
   address: ListenAddress,
   observed: Observed,
@@ -25,12 +28,34 @@ export function listenForMetrics(
   // A gate of its own, and no body: a scraper sends none.
   const { isStreamed: _, ...bounds } = limits;
   const gate = new Gate({ ...bounds, bodyBytes: 0 });
+  const scraping = new Set<Connection>();
+  const serve = (connection: Connection, from: string) => {
+    // A scrape of Envoy can take seconds. A quarter of the connections stays free for epochd's own metrics.
+    const scrapeEnvoy: ScrapeEnvoy = async (service, request, gone) => {
+      if (scraping.size >= limits.connections * 3 / 4) {
+        const detail = `${scraping.size} scrapes of Envoy are in progress, try again`;
+        return problemResponse({ status: 503, name: "too_many_requests", detail });
+      }
+      scraping.add(connection);
+      return await envoyMetricsResponse(observed, service, request, { isAuthenticated: false, gone });
+    };
+    // Not by `gone`: a client that has closed only its sending side keeps the connection.
+    const close = () => {
+      scraping.delete(connection);
+      connection.close();
+    };
+    const handler: Handler = (request, gone) => answer(request, observed, scrapeEnvoy, address, gone);
+    gate.serve(
+      { read: (buffer) => connection.read(buffer), write: (bytes) => connection.write(bytes), close },
+      handler,
+      from,
+    );
+  };
   const listening = listenOnTcp(address, tell, {
     events: { listening: "metrics_listening", waits: "metrics_waits" },
     bounds: portBounds(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
-    take: (connection, from) =>
-      gate.serve(connection, (request, gone) => answer(request, observed, address, gone), from),
+    take: serve,
   });
   return {
     close() {
@@ -43,6 +68,7 @@ export function listenForMetrics(
 async function answer(
   request: Request,
   observed: Observed,
+  scrapeEnvoy: ScrapeEnvoy,
   address: ListenAddress,
   gone: AbortSignal,
 ): Promise<Response> {
@@ -61,8 +87,6 @@ async function answer(
     response.headers.set("allow", methods.join(", "));
     return response;
   }
-  const response = service === undefined
-    ? await metricsResponse(observed)
-    : await envoyMetricsResponse(observed, service, gone);
+  const response = service === undefined ? await metricsResponse(observed) : await scrapeEnvoy(service, request, gone);
   return request.method === "HEAD" ? new Response(null, response) : response;
 }

@@ -99,6 +99,19 @@ export const reason: Parameter = {
   expected: "1 to 200 characters in one line",
 };
 
+export const scrapeParameters: Readonly<Record<string, Parameter>> = {
+  usedonly: {
+    description: "only the statistics that the serving epoch has updated",
+    pattern: "^(true|1)?$",
+    expected: "no value, true or 1",
+  },
+  filter: {
+    description: "only the statistics whose name in Envoy matches",
+    pattern: "^[ -~]{0,1000}$",
+    expected: "an RE2 expression of at most 1000 ASCII characters",
+  },
+};
+
 export const badParameter = problem("a parameter, a header or the body is wrong");
 export const unknownService = problem("there is no such service");
 export const refusedByState = problem(

@@ -7,7 +7,7 @@ import { messageOf } from "../../base/errors.ts";
 /** Every parameter of the operation, with its default; empty where it has none. */
 export type Query = Readonly<Record<string, string>>;
 
-export function readQuery(operation: Operation, request: Request): Query | Response {
+export function readQuery(operation: Pick<Operation, "query">, request: Request): Query | Response {
   const known = operation.query ?? {};
   const given = new Map<string, string>();
   for (const [name, value] of new URL(request.url).searchParams) {

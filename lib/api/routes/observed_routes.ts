@@ -1,9 +1,10 @@
 // Owns: what the API answers out of what was seen: metrics, and the page that shows it. Must not: load them before they are asked for.
 
 import type { ApiContext, Handle } from "./context.ts";
-import type { Observed } from "../../observe/observed.ts";
+import type { Observed, ScrapeRequest } from "../../observe/observed.ts";
 import { problemResponse } from "../../http/problem_json.ts";
-import { withEtag } from "../operations/parameters.ts";
+import { scrapeParameters } from "../operations/operation_parts.ts";
+import { bad, readQuery, withEtag } from "../operations/parameters.ts";
 import { unknownService } from "./service_routes.ts";
 
 export async function metricsResponse(observed: Observed): Promise<Response> {
@@ -11,26 +12,80 @@ export async function metricsResponse(observed: Observed): Promise<Response> {
   return new Response(text, { headers: { "content-type": type, "cache-control": "no-store" } });
 }
 
+/** Each response keeps its scrape in memory, so a client that reads slowly is cut off after this time. */
+const SEND_TIMEOUT_MS = 60_000;
+
+/** Responds to a scrape of Envoy's metrics, for the API and for the metrics listener. */
 export async function envoyMetricsResponse(
   observed: Observed,
   service: string,
-  gone: AbortSignal,
+  request: Request,
+  client: Pick<ScrapeRequest, "isAuthenticated" | "gone">,
 ): Promise<Response> {
   const { services } = observed;
   if (!services.includes(service)) return unknownService(service, services);
-  const scrape = await observed.envoyMetrics(service, gone);
-  if ("problem" in scrape) {
-    const detail = `ask Envoy for its metrics: ${scrape.problem}`;
-    return problemResponse({ status: 503, name: "envoy_silent", detail, service });
+  const query = readQuery({ query: scrapeParameters }, request);
+  if (query instanceof Response) return query;
+  const filter = query.filter!;
+  if (!isCheapFilter(filter)) {
+    return bad(
+      `filter=${filter}: expected at most ${MAX_FILTER_OPERATORS} operators and wildcards, and none of {n}, \\p and \\Q`,
+    );
   }
-  const headers = { "content-type": "text/plain; version=0.0.4; charset=utf-8", "cache-control": "no-store" };
-  return new Response(scrape.text, { headers: { ...headers, "transfer-encoding": "chunked" } });
+  const usedOnly = new URL(request.url).searchParams.has("usedonly");
+  const scrape = await observed.envoyMetrics(service, { usedOnly, filter, ...client });
+  switch (scrape.kind) {
+    case "invalid_filter":
+      return bad(`filter=${filter}: expected an RE2 expression, Envoy reports: ${scrape.problem}`);
+    case "unavailable": {
+      const detail = `ask Envoy for its metrics: ${scrape.problem}`;
+      return problemResponse({ status: 503, name: "envoy_silent", detail, service });
+    }
+    case "scraped": {
+      const gzip = ReadableStream.from(withDeadline(scrape.gzipChunks, performance.now() + SEND_TIMEOUT_MS));
+      const isCompressed = acceptsGzip(request);
+      const headers = {
+        "content-type": "text/plain; version=0.0.4; charset=utf-8",
+        "cache-control": "no-store",
+        "transfer-encoding": "chunked",
+        vary: "accept-encoding",
+        ...(isCompressed && { "content-encoding": "gzip" }),
+      };
+      return new Response(isCompressed ? gzip : gzip.pipeThrough(new DecompressionStream("gzip")), { headers });
+    }
+  }
+}
+
+const MAX_FILTER_OPERATORS = 40;
+
+/**
+ * Envoy matches a filter against every name on its main thread, and cannot be interrupted. The time grows with the
+ * expression's operators: `(.?){999}` three times takes 7 s with 20 clusters, and 200 `()` can take a minute with 5,000
+ * (1.40.0). Literal text costs almost nothing.
+ */
+function isCheapFilter(filter: string): boolean {
+  const withoutEscapedPunctuation = filter.replaceAll(/\\[^A-Za-z0-9]/g, "_");
+  const operators = withoutEscapedPunctuation.match(/[.[(?*+|^$\\]/g) ?? [];
+  return operators.length <= MAX_FILTER_OPERATORS && !/\{|\\[pPQ]/.test(withoutEscapedPunctuation);
+}
+
+function* withDeadline<T>(chunks: readonly T[], deadlineMs: number): Generator<T> {
+  for (const chunk of chunks) {
+    if (performance.now() > deadlineMs) throw new Error("the client reads too slowly");
+    yield chunk;
+  }
+}
+
+function acceptsGzip(request: Request): boolean {
+  const codings = (request.headers.get("accept-encoding") ?? "").toLowerCase().replaceAll(" ", "").split(",");
+  return codings.some((coding) => /^gzip(;|$)/.test(coding) && !/;q=0(\.0*)?$/.test(coding));
 }
 
 export function observedHandlers({ observed }: ApiContext): Readonly<Record<string, Handle>> {
   return {
     metrics: () => metricsResponse(observed),
-    envoyMetrics: ({ name, gone }) => envoyMetricsResponse(observed, name, gone),
+    envoyMetrics: ({ name, request, gone }) =>
+      envoyMetricsResponse(observed, name, request, { isAuthenticated: true, gone }),
     page: async ({ request }) => {
       const { statusPage } = await import("../page/page.ts");
       const { html, headers, etag } = await statusPage();

@@ -6,6 +6,22 @@ const ENTRY_BYTES = 24;
 /** Of a series whose sum has what the epoch of now has counted in it. */
 const ENDED = Number.NaN;
 
+/** A 64-bit hash of a series. */
+export interface SeriesKey {
+  readonly high: number;
+  readonly low: number;
+}
+
+/** The key of the series whose name and labels are `bytes` from `start` to `end`. */
+export function seriesKey(bytes: Uint8Array, start: number, end: number): SeriesKey {
+  return { high: highHash(bytes, start, end), low: lowHash(bytes, start, end) };
+}
+
+/** The key of a later series with the same name and labels. Occurrence 0 is the series itself. */
+export function duplicateKey({ high, low }: SeriesKey, occurrence: number): SeriesKey {
+  return { high: (high + occurrence) >>> 0, low };
+}
+
 export class Sums {
   /** Two for each place; of an empty one the second is 0. */
   #keys = new Uint32Array(2 * LEAST_PLACES);
@@ -17,9 +33,9 @@ export class Sums {
     return this.#size;
   }
 
-  /** The place of the series whose name and labels are `bytes` from `start` to `end`; -1 where it has none. */
-  find(bytes: Uint8Array, start: number, end: number): number {
-    const place = this.#placeOf(highHash(bytes, start, end), lowHash(bytes, start, end));
+  /** The place of a series, or -1 if it has none. */
+  find({ high, low }: SeriesKey): number {
+    const place = this.#placeOf(high, low);
     return this.#isEmpty(place) ? -1 : place;
   }
 
@@ -38,10 +54,10 @@ export class Sums {
   }
 
   /** The epoch of now ends, and this series has come to `sum`, what earlier epochs have counted included. */
-  end(bytes: Uint8Array, start: number, end: number, sum: number): void {
-    const place = this.find(bytes, start, end);
+  end(key: SeriesKey, sum: number): void {
+    const place = this.find(key);
     if (place >= 0) this.putAt(place, sum, ENDED);
-    else if (sum !== 0) this.#add(highHash(bytes, start, end), lowHash(bytes, start, end), sum, ENDED);
+    else this.#add(key.high, key.low, sum, ENDED);
   }
 
   /**

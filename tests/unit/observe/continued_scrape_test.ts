@@ -1,7 +1,7 @@
 // What the model of tests/property/counters_test.ts does not have: texts as Envoy may write them, and many of them.
 import assert from "node:assert/strict";
 import { ContinuedScrape, firstScrape, lastScrape } from "../../../lib/observe/metrics/continued_scrape.ts";
-import { Sums } from "../../../lib/observe/metrics/sums.ts";
+import { seriesKey, Sums } from "../../../lib/observe/metrics/sums.ts";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
@@ -49,18 +49,41 @@ Deno.test("a histogram that begins anew does so with all of its buckets", () => 
 });
 
 Deno.test("50,000 series each have a sum of their own, and come back from their bytes", () => {
-  const name = (at: number) => encode(`envoy_cluster_upstream_rq_total{envoy_cluster_name="service-${at}"} `);
+  const key = (at: number) => {
+    const name = encode(`envoy_cluster_upstream_rq_total{envoy_cluster_name="service-${at}"} `);
+    return seriesKey(name, 0, name.length);
+  };
   const sums = new Sums();
-  for (let at = 0; at < 50_000; at++) sums.end(name(at), 0, name(at).length, at + 1);
+  for (let at = 0; at < 50_000; at++) sums.end(key(at), at + 1);
   sums.beginNext();
   const read = Sums.decode(sums.encode());
   for (const from of [sums, read!]) {
     assert.equal(from.size, 50_000);
     for (let at = 0; at < 50_000; at++) {
-      const place = from.find(name(at), 0, name(at).length);
+      const place = from.find(key(at));
       if (from.sumAt(place) !== at + 1) assert.fail(`series ${at} has ${from.sumAt(place)}`);
     }
   }
-  assert.equal(sums.find(name(50_000), 0, name(50_000).length), -1);
+  assert.equal(sums.find(key(50_000)), -1);
   assert.equal(Sums.decode(sums.encode().subarray(1)), undefined);
+});
+
+/** As Envoy prints the clusters x.v-1 and x.v_1. */
+const duplicates = (...values: number[]) => values.map((value) => `# TYPE c counter\nc{x="x"} ${value}\n`).join("");
+
+Deno.test("series with the same name and labels each continue from their own count", () => {
+  assert.equal(shown(duplicates(100, 7), duplicates(0, 0), duplicates(5, 1)), duplicates(105, 8));
+  assert.equal(shown(duplicates(0, 7, 0), duplicates(0, 0, 0), duplicates(5, 1, 2)), duplicates(5, 8, 2));
+  assert.equal(shown(duplicates(100), duplicates(0), duplicates(5, 1)), duplicates(105, 1));
+});
+
+Deno.test("a partial scrape that shows one of two duplicates leaves the sums of both alone", () => {
+  const sums = new Sums();
+  lastScrape(sums).take(encode(duplicates(100, 7)));
+  sums.beginNext();
+  const show = (text: string, isPartial: boolean) =>
+    new TextDecoder().decode(new ContinuedScrape(sums, { isPartial }).take(encode(text)));
+  assert.equal(show(duplicates(5, 1), false), duplicates(105, 8));
+  assert.equal(show(duplicates(1), true), duplicates(1));
+  assert.equal(show(duplicates(5, 1), false), duplicates(105, 8));
 });

@@ -21,7 +21,7 @@ function watching(
     droppedLogLines: () => 0,
     stateDirOf: () => directory,
     connectionCount,
-    envoyMetrics: () => Promise.resolve({ problem: "not asked" }),
+    envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not asked" }),
     problem: (problem) => assert.fail(problem),
   });
 }

@@ -24,21 +24,57 @@ Deno.test("GET /metrics answers in Prometheus' type, uncached", async () => {
   assert.equal(body, "epochd_ready 1\n");
 });
 
-Deno.test("GET .../envoy/metrics passes Envoy's text on as it comes; one that breaks off is not taken for whole", async () => {
+const SCRAPE = "/v1/services/edge/envoy/metrics";
+
+Deno.test("Envoy's metrics are compressed only for a client that accepts gzip", async () => {
   await using api = await serve();
-  const ask = () => sendRaw(api.path, "GET /v1/services/edge/envoy/metrics HTTP/1.1\r\nhost: localhost\r\n\r\n");
-  api.observed.envoyPieces = ["envoy_x 1\n", "envoy_y 2\n"];
-  const whole = await ask();
-  assert.match(whole, /^HTTP\/1.1 200/);
-  assert.match(whole, /^content-type: text\/plain; version=0\.0\.4/m);
-  assert.ok(whole.endsWith("\r\n\r\na\r\nenvoy_x 1\n\r\na\r\nenvoy_y 2\n\r\n0\r\n\r\n"), whole);
-  api.observed.envoyBreaksOff = true;
-  assert.ok((await ask()).endsWith("\r\na\r\nenvoy_y 2\n\r\n"));
-  api.observed.envoyPieces = undefined;
-  const silent = await request(api.path, "GET", "/v1/services/edge/envoy/metrics");
+  const scrape = (coding: string) =>
+    sendRaw(api.path, `GET ${SCRAPE} HTTP/1.1\r\nhost: localhost\r\naccept-encoding: ${coding}\r\n\r\n`);
+  for (const coding of ["gzip", "br, GZIP;q=0.5"]) assert.match(await scrape(coding), /^content-encoding: gzip/m);
+  for (const coding of ["identity", "gzip;q=0", "x-gzipped"]) {
+    const response = await scrape(coding);
+    assert.match(response, /^content-type: text\/plain; version=0\.0\.4/m);
+    assert.ok(response.endsWith("\r\n\r\na\r\nenvoy_x 1\n\r\n0\r\n\r\n"), response);
+  }
+});
+
+Deno.test("a scrape passes usedonly and filter on, and refuses other parameters", async () => {
+  await using api = await serve();
+  for (const query of ["", "?usedonly", "?usedonly=&filter=%5Ea%26b"]) await request(api.path, "GET", SCRAPE + query);
+  for (const query of ["?usedonly=false", "?hidden=only", "?filter=a%0d%0a"]) {
+    assert.equal((await request(api.path, "GET", SCRAPE + query)).status, 400, query);
+  }
+  assert.deepEqual(api.observed.scrapeRequests.map(({ usedOnly, filter }) => [usedOnly, filter]), [
+    [false, ""],
+    [true, ""],
+    [true, "^a&b"],
+  ]);
+});
+
+Deno.test("a filter that would keep Envoy busy is refused", async () => {
+  await using api = await serve();
+  const statusOf = async (filter: string) =>
+    (await request(api.path, "GET", `${SCRAPE}?filter=${encodeURIComponent(filter)}`)).status;
+  for (const filter of ["(.?){999}", "()".repeat(41), "a?".repeat(41), "\\pL", "\\\\a{9}", "\\B".repeat(41)]) {
+    assert.equal(await statusOf(filter), 400, filter);
+  }
+  for (const filter of ["^(cluster|http)\\..*_(total|[45]xx)$", "a\\.".repeat(100), "\\{a\\}"]) {
+    assert.equal(await statusOf(filter), 200, filter);
+  }
+});
+
+Deno.test("a scrape that fails is a 503, and one of an unknown service a 404", async () => {
+  await using api = await serve();
+  api.observed.envoyScrape = { kind: "unavailable", problem: "connection refused" };
+  const silent = await request(api.path, "GET", SCRAPE);
   assert.equal(silent.status, 503);
   assert.match(silent.body, /"detail":"ask Envoy for its metrics: connection refused"/);
   assert.equal((await request(api.path, "GET", "/v1/services/nobody/envoy/metrics")).status, 404);
+});
+
+Deno.test("a header with bytes from 0x80 to 0x9f is accepted", async () => {
+  await using api = await serve();
+  assert.equal((await request(api.path, "GET", "/v1/status", "user-agent: ß Ä €\r\n")).status, 200);
 });
 
 Deno.test("every request counts once, by the pattern of its route and its status, whatever the client sends", async () => {

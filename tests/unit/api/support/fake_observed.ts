@@ -1,7 +1,14 @@
 // Owns: what was seen, by hand: says what the test says, and remembers what it was told. Must not: decide anything.
 
+import { gzipSync } from "node:zlib";
 import type { LedgerEntry } from "../../../../lib/observe/ledger/ledger.ts";
-import type { ApiRequest, ConnectionCount, EnvoyScrape, Observed } from "../../../../lib/observe/observed.ts";
+import type {
+  ApiRequest,
+  ConnectionCount,
+  EnvoyScrape,
+  Observed,
+  ScrapeRequest,
+} from "../../../../lib/observe/observed.ts";
 
 export class FakeObserved implements Observed {
   readonly requests: ApiRequest[] = [];
@@ -14,24 +21,12 @@ export class FakeObserved implements Observed {
   }
 
   readonly services = ["edge"];
-  /** Of Envoy's answer; undefined where it has none. */
-  envoyPieces: readonly string[] | undefined = ["envoy_x 1\n"];
-  /** After the last piece, in place of its end. */
-  envoyBreaksOff = false;
+  envoyScrape: EnvoyScrape = { kind: "scraped", gzipChunks: [new Uint8Array(gzipSync("envoy_x 1\n"))] };
+  readonly scrapeRequests: ScrapeRequest[] = [];
 
-  envoyMetrics(): Promise<EnvoyScrape> {
-    const { envoyPieces, envoyBreaksOff } = this;
-    if (envoyPieces === undefined) return Promise.resolve({ problem: "connection refused" });
-    const pieces = [...envoyPieces].map((piece) => new TextEncoder().encode(piece));
-    const text = new ReadableStream<Uint8Array>({
-      pull(controller) {
-        const piece = pieces.shift();
-        if (piece !== undefined) controller.enqueue(piece);
-        else if (envoyBreaksOff) controller.error(new Error("Envoy has gone"));
-        else controller.close();
-      },
-    });
-    return Promise.resolve({ text });
+  envoyMetrics(_service: string, request: ScrapeRequest): Promise<EnvoyScrape> {
+    this.scrapeRequests.push(request);
+    return Promise.resolve(this.envoyScrape);
   }
 
   countRequest(request: ApiRequest): void {

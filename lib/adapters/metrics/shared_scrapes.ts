@@ -1,0 +1,109 @@
+/**
+ * Lets concurrent clients share one query of Envoy's metrics, and limits how much of Envoy's main thread clients without
+ * a login can use.
+ *
+ * @module
+ */
+
+import type { EnvoyScrape, ScrapeQuery, ScrapeRequest } from "../../observe/observed.ts";
+import type { Clock } from "../../runtime/service/ports.ts";
+
+/** Never rejects. */
+export type QueryEnvoy = (query: ScrapeQuery) => Promise<EnvoyScrape>;
+
+/**
+ * How many times as long as its last query a queue is idle. Complete scrapes get a quarter of the time, and the two
+ * cheaper kinds an eighth each. Separate queues keep one kind from delaying another.
+ */
+const IDLE_FACTORS = { authenticated: 0, complete: 3, usedOnly: 7, filtered: 7 };
+/** A client that would wait longer for the idle time to end gets the previous result of the same query. */
+const MAX_WAIT_MS = 1_000;
+
+export class SharedScrapes {
+  readonly #queues = new Map<keyof typeof IDLE_FACTORS, ScrapeQueue>();
+
+  constructor(private readonly queryEnvoy: QueryEnvoy, private readonly clock: Clock) {}
+
+  /** Resolves when the whole text has been read from Envoy, or when the client has left. Never rejects. */
+  scrape({ usedOnly, filter, isAuthenticated, gone }: ScrapeRequest): Promise<EnvoyScrape> {
+    const kind = isAuthenticated ? "authenticated" : filter !== "" ? "filtered" : usedOnly ? "usedOnly" : "complete";
+    const queue = this.#queues.get(kind) ?? new ScrapeQueue(this.queryEnvoy, this.clock, IDLE_FACTORS[kind]);
+    this.#queues.set(kind, queue);
+    return queue.scrape({ usedOnly, filter }, gone);
+  }
+
+  /** Ends the idle times: the results and the cost of queries to the previous epoch do not apply to the new one. */
+  onEpochLive(): void {
+    for (const queue of this.#queues.values()) queue.endIdleTime();
+  }
+}
+
+interface PendingQuery {
+  readonly query: ScrapeQuery;
+  readonly clients: Set<(result: EnvoyScrape) => void>;
+}
+
+const CLIENT_LEFT: EnvoyScrape = { kind: "unavailable", problem: "the client has left" };
+
+/** Runs distinct queries one after the other, in the order of their arrival. */
+class ScrapeQueue {
+  /** Queries that wait or run and still have a client. */
+  readonly #pending = new Map<string, PendingQuery>();
+  #isWorking = false;
+  #idle:
+    | { readonly untilMs: number; readonly lastKey: string; readonly lastResult: EnvoyScrape; end(): void }
+    | undefined;
+
+  constructor(
+    private readonly queryEnvoy: QueryEnvoy,
+    private readonly clock: Clock,
+    private readonly idleFactor: number,
+  ) {}
+
+  scrape(query: ScrapeQuery, gone: AbortSignal): Promise<EnvoyScrape> {
+    if (gone.aborted) return Promise.resolve(CLIENT_LEFT);
+    const key = `${query.usedOnly} ${query.filter}`;
+    const idle = this.#idle;
+    if (idle?.lastKey === key && idle.untilMs - this.clock.nowMs() > MAX_WAIT_MS) {
+      return Promise.resolve(idle.lastResult);
+    }
+    const pending = this.#pending.get(key) ?? { query, clients: new Set() };
+    this.#pending.set(key, pending);
+    return new Promise((resolve) => {
+      pending.clients.add(resolve);
+      gone.addEventListener("abort", () => {
+        pending.clients.delete(resolve);
+        if (pending.clients.size === 0) this.#remove(key, pending);
+        resolve(CLIENT_LEFT);
+      }, { once: true });
+      if (!this.#isWorking) void this.#work();
+    });
+  }
+
+  endIdleTime(): void {
+    this.#idle?.end();
+    this.#idle = undefined;
+  }
+
+  async #work(): Promise<void> {
+    this.#isWorking = true;
+    // A Map's iterator also visits the entries that are added meanwhile.
+    for (const [key, pending] of this.#pending) {
+      const startMs = this.clock.nowMs();
+      const result = await this.queryEnvoy(pending.query);
+      this.#remove(key, pending);
+      for (const resolve of pending.clients) resolve(result);
+      const idleMs = this.idleFactor * (this.clock.nowMs() - startMs);
+      await new Promise<void>((end) => {
+        this.#idle = { untilMs: this.clock.nowMs() + idleMs, lastKey: key, lastResult: result, end };
+        this.clock.after(idleMs, end);
+      });
+      this.#idle = undefined;
+    }
+    this.#isWorking = false;
+  }
+
+  #remove(key: string, pending: PendingQuery): void {
+    if (this.#pending.get(key) === pending) this.#pending.delete(key);
+  }
+}

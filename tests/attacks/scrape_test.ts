@@ -1,0 +1,122 @@
+/**
+ * Clients without a login that scrape the metrics of a large Envoy.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { eventsOf, handoff, type Scene, scene } from "../integration/scene.ts";
+import type { Json } from "../support/envoy/listeners.ts";
+import { freePort } from "../support/ports.ts";
+import { fetchOnce } from "../support/traffic/http_client.ts";
+import { until } from "../support/until.ts";
+
+const SCRAPE = "/v1/services/envoy/envoy/metrics";
+const timeoutMs = 120_000;
+
+/** Each cluster adds 12 kB to a scrape. */
+function sceneWithClusters(count: number): Scene {
+  const clusters = Array.from({ length: count }, (_, at) => ({ name: `cluster-${at}` }));
+  return scene({
+    bootstrapName: "envoy.json",
+    bootstrap: { change: (bootstrap: Json) => bootstrap.static_resources.clusters.push(...clusters) },
+  });
+}
+
+async function startWithMetrics(here: Scene, ...extraArguments: string[]) {
+  const port = freePort();
+  const epochd = await here.start({ extraArguments: ["--metrics-listen", `127.0.0.1:${port}`, ...extraArguments] });
+  await epochd.waitForEvent("metrics_listening");
+  return { epochd, metrics: { port } };
+}
+
+async function sendWithoutReading(port: number, requestLine: string): Promise<Deno.Conn> {
+  const client = await Deno.connect({ hostname: "127.0.0.1", port });
+  await client.write(new TextEncoder().encode(`${requestLine} HTTP/1.1\r\nhost: localhost\r\n\r\n`));
+  return client;
+}
+
+const countSeries = (text: string) => text.split("\n").filter((line) => /^envoy_/.test(line)).length;
+
+Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
+  await using here = sceneWithClusters(1_000);
+  const { epochd, metrics } = await startWithMetrics(here, "--on-hang", "kill");
+  const countScrapedSeries = async (query = "") => {
+    const response = await fetch(`http://127.0.0.1:${metrics.port}${SCRAPE}${query}`);
+    assert.equal(response.status, 200);
+    return countSeries(await response.text());
+  };
+
+  await test.step("clients that read nothing do not hold up another scrape", async () => {
+    using clients = new DisposableStack();
+    const stalled = [];
+    for (const method of ["HEAD", "GET", "GET", "GET"]) {
+      stalled.push(clients.use(await sendWithoutReading(metrics.port, `${method} ${SCRAPE}`)));
+    }
+    assert.ok(await countScrapedSeries() > 100_000);
+    // Had they held the scrape up, they would have been cut off first.
+    const rest = await new Response(stalled[1]!.readable).text();
+    assert.ok(rest.endsWith("\r\n0\r\n\r\n"), "the stalled client still gets its whole response");
+  });
+
+  await test.step("usedonly and filter select the series that Envoy selects", async () => {
+    const filter = `filter=${encodeURIComponent("^cluster\\.cluster-7\\.")}`;
+    for (const query of [`?${filter}`, `?usedonly&${filter}`]) {
+      const direct = await fetchOnce(here.admin, { path: `/stats/prometheus${query}`, timeoutMs });
+      assert.equal(await countScrapedSeries(query), countSeries(direct.body));
+    }
+    assert.ok(await countScrapedSeries("?usedonly") < 10_000);
+    const invalid = await fetchOnce(metrics, { path: `${SCRAPE}?filter=(`, timeoutMs });
+    assert.equal(invalid.status, 400);
+    assert.match(invalid.body, /filter=\(: expected an RE2 expression/);
+  });
+
+  await test.step("70 waiting scrapes leave room for epochd's own metrics", async () => {
+    using clients = new DisposableStack();
+    for (let count = 0; count < 70; count++) {
+      clients.use(await sendWithoutReading(metrics.port, `GET ${SCRAPE}?filter=a${count}`));
+    }
+    await until("the last connections are refused", async () => {
+      const { status, body } = await fetchOnce(metrics, { path: `${SCRAPE}?filter=(`, timeoutMs: 500 });
+      return status === 503 && body.includes("scrapes of Envoy are in progress");
+    });
+    assert.equal((await fetchOnce(metrics, { path: "/metrics", timeoutMs })).status, 200);
+  });
+
+  await test.step("an Envoy that is busy with scrapes of its admin does not count as hung", async () => {
+    const scrapeDirectly = () => fetchOnce(here.admin, { path: "/stats/prometheus", timeoutMs, onPiece() {} });
+    await Promise.all(Array.from({ length: 30 }, scrapeDirectly));
+    assert.deepEqual(eventsOf(epochd, "epoch_hung", "newest_died"), []);
+  });
+});
+
+Deno.test("the counters of two clusters that Envoy prints under one name both continue across a handoff", async () => {
+  await using here = scene({
+    bootstrap: {
+      change({ static_resources: { listeners, clusters } }: Json) {
+        const { routes } = listeners[0].filter_chains[0].filters[0].typed_config.route_config.virtual_hosts[0];
+        for (const name of ["x.v-1", "x.v_1"]) {
+          clusters.push({ ...clusters[0], name });
+          routes.unshift({ match: { path: `/${name}` }, route: { cluster: name, prefix_rewrite: "/" } });
+        }
+      },
+    },
+  });
+  const { epochd, metrics } = await startWithMetrics(here);
+  const send = async (path: string, count: number) => {
+    for (; count > 0; count--) await fetchOnce(here.listener, { path });
+  };
+  const readCounters = async () => {
+    const { body } = await fetchOnce(metrics, { path: SCRAPE, timeoutMs });
+    return Array.from(body.matchAll(/^envoy_cluster_v_1_upstream_rq_total\S* (\d+)$/gm), ([, value]) => value).join();
+  };
+  await send("/x.v-1", 20);
+  await send("/x.v_1", 3);
+  assert.equal(await readCounters(), "20,3");
+  epochd.signal("SIGHUP");
+  await handoff(epochd, 1, "done");
+  await send("/x.v-1", 2);
+  await send("/x.v_1", 1);
+  await until("both have continued", async () => await readCounters() === "22,4");
+  assert.equal(await readCounters(), "22,4");
+});

@@ -1,0 +1,109 @@
+import assert from "node:assert/strict";
+import { SharedScrapes } from "../../../../lib/adapters/metrics/shared_scrapes.ts";
+import type { ScrapeRequest } from "../../../../lib/observe/observed.ts";
+
+/** Scrapes of an Envoy that needs `queryMs` for each query, on a virtual clock. Results are numbered by their query. */
+function simulate(queryMs: number) {
+  let nowMs = 0;
+  const timers: { atMs: number; fire: () => void }[] = [];
+  const clock = {
+    nowMs: () => nowMs,
+    wallMs: () => nowMs,
+    after(ms: number, fire: () => void) {
+      timers.push({ atMs: nowMs + ms, fire });
+      return () => {};
+    },
+  };
+  const queries: string[] = [];
+  const scrapes = new SharedScrapes(async ({ filter }) => {
+    const problem = String(queries.push(filter));
+    await new Promise<void>((resolve) => clock.after(queryMs, resolve));
+    return { kind: "unavailable", problem };
+  }, clock);
+  return {
+    queries,
+    scrapes,
+    /** The result is filled in when the scrape finishes. */
+    scrape(request: Partial<ScrapeRequest> = {}) {
+      const result: { query?: string; atMs?: number } = {};
+      const { signal: gone } = new AbortController();
+      void scrapes.scrape({ usedOnly: false, filter: "", isAuthenticated: false, gone, ...request })
+        .then((scrape) => Object.assign(result, { query: "problem" in scrape && scrape.problem, atMs: nowMs }));
+      return result;
+    },
+    async advance(ms: number) {
+      for (const untilMs = nowMs + ms;; nowMs += 10) {
+        for (let turn = 0; turn < 10; turn++) {
+          await Promise.resolve();
+          for (const due of timers.filter(({ atMs }) => atMs <= nowMs)) {
+            timers.splice(timers.indexOf(due), 1)[0]!.fire();
+          }
+        }
+        if (nowMs >= untilMs) return;
+      }
+    },
+  };
+}
+
+Deno.test("concurrent scrapes share one query", async () => {
+  const envoy = simulate(1_000);
+  const first = envoy.scrape();
+  await envoy.advance(500);
+  const second = envoy.scrape();
+  await envoy.advance(10_000);
+  assert.deepEqual([first, second], [{ query: "1", atMs: 1_000 }, { query: "1", atMs: 1_000 }]);
+  assert.equal(envoy.queries.length, 1);
+});
+
+Deno.test("scrapes without a login use a quarter of the time, however many arrive", async () => {
+  const envoy = simulate(1_000);
+  for (let count = 0; count < 400; count++) {
+    envoy.scrape();
+    await envoy.advance(100);
+  }
+  assert.equal(envoy.queries.length, 11, "one every 4 s, from 0 s to 40 s");
+});
+
+Deno.test("a throttled scrape waits up to a second for a new query, and otherwise gets the last result", async () => {
+  const envoy = simulate(1_000);
+  envoy.scrape();
+  await envoy.advance(2_000);
+  const early = envoy.scrape();
+  await envoy.advance(1_500);
+  const late = envoy.scrape();
+  await envoy.advance(2_000);
+  assert.deepEqual([early, late], [{ query: "1", atMs: 2_000 }, { query: "2", atMs: 5_000 }]);
+});
+
+Deno.test("a queue full of filters delays neither unfiltered nor authenticated scrapes", async () => {
+  const envoy = simulate(1_000);
+  for (let count = 0; count < 20; count++) envoy.scrape({ filter: `a${count}` });
+  await envoy.advance(1_500);
+  const others = [
+    envoy.scrape(),
+    envoy.scrape({ usedOnly: true }),
+    envoy.scrape({ filter: "b", isAuthenticated: true }),
+  ];
+  await envoy.advance(1_000);
+  assert.deepEqual(others.map(({ atMs }) => atMs), [2_500, 2_500, 2_500]);
+});
+
+Deno.test("a query whose clients have all left is not sent", async () => {
+  const envoy = simulate(1_000);
+  const client = new AbortController();
+  for (const filter of ["a", "b"]) envoy.scrape({ filter, gone: client.signal });
+  envoy.scrape({ filter: "c" });
+  client.abort();
+  await envoy.advance(20_000);
+  assert.deepEqual(envoy.queries, ["a", "c"]);
+});
+
+Deno.test("a new epoch is queried without the previous one's idle time", async () => {
+  const envoy = simulate(1_000);
+  envoy.scrape();
+  await envoy.advance(1_500);
+  envoy.scrapes.onEpochLive();
+  const next = envoy.scrape();
+  await envoy.advance(1_000);
+  assert.deepEqual(next, { query: "2", atMs: 2_500 });
+});
