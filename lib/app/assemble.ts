@@ -17,7 +17,7 @@ import { StaleCount } from "../adapters/metrics/stale_count.ts";
 import { SumsFile } from "../adapters/metrics/sums_file.ts";
 import { AdminHolder } from "../adapters/sockets/admin_holder.ts";
 import { LaunchRecords, placeOf } from "../adapters/processes/launch_records.ts";
-import { Launcher } from "../adapters/processes/launched_process.ts";
+import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { fingerprint } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
@@ -53,6 +53,8 @@ export interface Assembled {
   readonly marker: FileReadyMarker | undefined;
   /** Absent without `slots_dir`. */
   readonly slots: BinarySlots | undefined;
+  /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
+  isBaseIdInUse(): Promise<boolean>;
   /** A preflight by the settings of now, of this executable instead of theirs. */
   preflightOf(executable: string): Preflight;
   /** Of an epoch that serves, and of the one that it drains. `hasParent`: it has not told its parent, or a stand-in, to terminate yet. */
@@ -169,12 +171,16 @@ export function assemble(
   });
   const idle = new IdleWitness(holder);
   const staleCount = new StaleCount(holder);
+  const starter = launches && withChildFallback(
+    new Launcher(launcherPath(), launches),
+    (epoch, problem) => tell({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
+  );
   const processes = new EnvoyProcesses({
     flagsOf: (plan) => preflight.flagsOf(plan),
     isStill: (path, digest) => binaries.isStill(path, digest),
     restore: (path) => snapshots.restore(path),
     sockets,
-    ...(launches === undefined ? {} : { starter: new Launcher(launcherPath(), launches) }),
+    ...(starter === undefined ? {} : { starter }),
     environment: (epoch) => ({
       ...(launches === undefined ? orphans.environment() : {}),
       ...preloadEnv(preloadLibrary(), {
@@ -245,6 +251,7 @@ export function assemble(
     gate,
     refused,
     slots,
+    isBaseIdInUse: () => segment.sockets().then(({ length }) => length > 0, () => false),
     preflightOf: (executable) => generation(config, executable).preflight,
     countConnections: async ({ number, plan, pid }, hasParent) => {
       const stale = hasParent ? await staleCount.of((parent) => parent.number === number - 1) : 0;

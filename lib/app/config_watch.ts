@@ -1,5 +1,6 @@
 // Owns: noticing that epochd.yaml changed, once it rests. Must not: read its meaning.
 
+import { DISK_RETRY_MS } from "../core/model/bounds.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
@@ -14,15 +15,25 @@ export function watchConfig(
   bug: (where: string, error: unknown) => void,
 ): () => void {
   let timer: ReturnType<typeof setTimeout> | undefined;
+  const apply = async (digest: string, isRetry = false) => {
+    const ownTimer = timer;
+    const outcome = await configuration.fileChanged(digest, { isRetry }).catch((error) =>
+      bug("changed configuration", error)
+    );
+    // Unless the file has changed again, or the watch has ended.
+    if (outcome?.kind === "refused" && outcome.refusal.refusal === "snapshot_failed" && timer === ownTimer) {
+      timer = setTimeout(() => apply(digest, true), DISK_RETRY_MS);
+    }
+  };
   const { close } = new ContentWatch().watch(path, (content) => {
     clearTimeout(timer);
+    timer = undefined;
     if (content.kind === "unusable") return configuration.fileUnusable(content.problem);
-    timer = setTimeout(() => {
-      configuration.fileChanged(content.digest).catch((error) => bug("changed configuration", error));
-    }, REST_MS);
+    timer = setTimeout(() => apply(content.digest), REST_MS);
   }, (mode, why) => tell({ kind: "config_watch_changed", mode, why }));
   return () => {
     clearTimeout(timer);
+    timer = undefined;
     close();
   };
 }

@@ -65,10 +65,12 @@ export class Services implements RunningServices {
     const ports = { ...assembled.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
     this.#followEpochs(name, service, assembled);
-    const { refused, instead } = await assembled.refused.begin(config.envoyConfig);
+    // This start is about to be refused, and the state directory may be that of the supervisor that runs.
+    const isCounted = config.crossPod || !await assembled.isBaseIdInUse();
+    const { refused, instead } = await assembled.refused.begin(config.envoyConfig, { isCounted });
     if (instead !== undefined) this.#tellInstead(name, instead);
     service.submit({ kind: "refused_found", refused, first: instead?.first });
-    const begun = await assembled.gate?.begin(config.slot !== undefined);
+    const begun = await assembled.gate?.begin(config.slot !== undefined, { isCounted });
     if (begun !== undefined) {
       this.#tellFirst(name, begun);
       service.submit({ kind: "gate_found", record: begun.record });

@@ -32,7 +32,7 @@ import { takeTurn, waited } from "./demand/turn.ts";
 import { gateAnswered, gateFound, gateLeft, gateRested, keepGate, proved, releasePlace } from "./gate/gate.ts";
 import { afterPredecessor, keepStandIn, standInHeard, standInWaited } from "./envoys/stand_in.ts";
 import { enterStopping, lastLeft, predecessorGone, stopAsked, stopping } from "./activity/shutdown.ts";
-import { accept, checkedEarly, contentSeen, debounceOver, namedFileChanged } from "./demand/triggers.ts";
+import { accept, checkedEarly, contentSeen, debounceOver, namedFileChanged, unchanged } from "./demand/triggers.ts";
 
 /** One step. An ended service takes no more events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
@@ -160,7 +160,7 @@ function timer(b: StepBuilder, event: Event, name: TimerName): void {
     case "gate":
       return gateRested(b);
     case "proving":
-      return proved(b);
+      return proved(b, unchanged(b.state));
     case "marker":
       return refreshMarker(b);
     case "heartbeat":

@@ -78,10 +78,11 @@ class Fleet {
       agenda: this.agenda,
       record: this.records[node]!,
       ask: (_serving, answer) => {
-        keep({ place: this.records[node]!.place ?? {} });
+        const before = this.records[node]!.place;
+        keep({ place: before ?? {} });
         later(() => {
           const said = this.#ask(node);
-          if (said.kind === "closed") keep({ place: undefined });
+          if (said.kind === "closed" && before === undefined) keep({ place: undefined });
           later(() => answer(said));
         });
       },
@@ -99,6 +100,8 @@ class Fleet {
 
   #ask(node: number): GateAnswer {
     if (!this.semaphore.isThere) return { kind: "away", problem: "connection refused" };
+    // Whether or not this node holds the lock.
+    if (this.random.chance(0.1)) return { kind: "closed", why: "429 Too Many Requests" };
     const isTaken = this.semaphore.take(node);
     // It has its place, and does not know.
     if (this.random.chance(0.1)) return { kind: "away", problem: "no answer" };

@@ -2,7 +2,7 @@
 // Must not: decide what is refused.
 
 import { join } from "node:path";
-import { readContent } from "../../base/content.ts";
+import { readContent, readText } from "../../base/content.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import { firstStart } from "../../core/gate/first_start.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
@@ -32,8 +32,8 @@ export class RefusedFile implements RefusedBootstraps {
     this.#path = join(stateDir, "refused.json");
   }
 
-  /** Before the first start. */
-  async begin(bootstrapPath: string): Promise<RefusedFound> {
+  /** Call before the first start. With `isCounted`, that start is recorded as an attempt of its bootstrap. */
+  async begin(bootstrapPath: string, { isCounted = true } = {}): Promise<RefusedFound> {
     const recorded = await this.#read();
     const { refused, good, starts } = recorded;
     if (refused.length === 0) return { refused };
@@ -41,7 +41,7 @@ export class RefusedFile implements RefusedBootstraps {
     const configured = refused.find(({ digest }) => content.kind === "read" && digest === content.digest);
     if (configured === undefined) return { refused };
     const { snapshot: first } = firstStart({ own: good, starts });
-    await this.#write({ ...recorded, starts: starts + 1 });
+    if (isCounted) await this.#write({ ...recorded, starts: starts + 1 });
     return first === undefined ? { refused } : { refused, instead: { first, configured } };
   }
 
@@ -64,7 +64,7 @@ export class RefusedFile implements RefusedBootstraps {
   /** What is no record says nothing. */
   async #read(): Promise<Recorded> {
     try {
-      const { refused, good, starts } = JSON.parse(await Deno.readTextFile(this.#path));
+      const { refused, good, starts } = JSON.parse(await readText(this.#path));
       return {
         refused: refused.filter(isRefused),
         ...(typeof good === "string" ? { good } : {}),

@@ -2,6 +2,7 @@
 // hold, and of the bootstrap that was let through last. Must not: know a kind of gate.
 
 import { basename, join } from "node:path";
+import { readText } from "../../base/content.ts";
 import { type FirstStart, firstStart } from "../../core/gate/first_start.ts";
 import type { GateAnswer, GateRecord } from "../../core/gate/place.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
@@ -35,6 +36,7 @@ export class RecordedGate implements FleetGate {
   readonly #path: string;
   /** Of this supervisor: another one of the same state directory has its own. */
   #place: GateRecord["place"];
+  #hasRequestedLock = false;
   #turn: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -46,8 +48,8 @@ export class RecordedGate implements FleetGate {
     this.#path = join(stateDir, "gate.json");
   }
 
-  /** Before the first start, which counts. */
-  async begin(isSlot = false): Promise<Begun> {
+  /** Call before the first start. With `isCounted`, that start is recorded as an attempt of its bootstrap. */
+  async begin(isSlot = false, { isCounted = true } = {}): Promise<Begun> {
     const { place, admitted: own, starts = 0 } = await read(this.#path);
     this.#place = place;
     const isByDigest = this.backend.hasPlaces ? {} : { isByDigest: true } as const;
@@ -55,7 +57,7 @@ export class RecordedGate implements FleetGate {
     const taken = await this.takeFleets?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = firstStart({ own, fleet, starts });
-    if (own !== undefined || fleet !== undefined) await this.#write({ starts: starts + 1 });
+    if (isCounted && (own !== undefined || fleet !== undefined)) await this.#write({ starts: starts + 1 });
     return {
       record: { place, ...isByDigest, ...(first.snapshot === undefined ? {} : { admitted: first.snapshot }) },
       first,
@@ -66,13 +68,16 @@ export class RecordedGate implements FleetGate {
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer> {
     return this.#inTurn(async () => {
       const { backend } = this;
-      if (backend.hasPlaces && this.#place === undefined) {
+      const isFirstRequest = backend.hasPlaces && this.#place === undefined;
+      if (isFirstRequest) {
         // Before the question: its answer may be lost, and the place with it.
         const problem = await this.#record({});
         if (problem !== undefined) return { kind: "away", problem };
       }
+      this.#hasRequestedLock = true;
       const answer = await backend.ask(serving, refused);
-      if (answer.kind === "closed") await this.#record(undefined);
+      // A refusal does not release a lock from an earlier request.
+      if (answer.kind === "closed" && isFirstRequest) await this.#record(undefined);
       return answer;
     });
   }
@@ -100,7 +105,7 @@ export class RecordedGate implements FleetGate {
   /** At a clean end: a place whose answer came too late goes back as well; one that is kept stays. */
   async close(): Promise<void> {
     await this.#turn;
-    if (this.#place !== undefined && this.#place.keptFor === undefined) await this.leave();
+    if (this.#hasRequestedLock && this.#place !== undefined && this.#place.keptFor === undefined) await this.leave();
   }
 
   #inTurn<T>(act: () => Promise<T>): Promise<T> {
@@ -129,7 +134,7 @@ export class RecordedGate implements FleetGate {
 /** What is no record says nothing. */
 async function read(path: string): Promise<Recorded> {
   try {
-    const { place, admitted, starts } = JSON.parse(await Deno.readTextFile(path));
+    const { place, admitted, starts } = JSON.parse(await readText(path));
     const keptFor = place?.keptFor;
     const isPlace = typeof place === "object" && place !== null;
     return {

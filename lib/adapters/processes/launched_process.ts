@@ -5,7 +5,8 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { ChildProcess } from "../../runtime/service/ports.ts";
 import { ownSession } from "../../base/start_directory.ts";
-import type { Starter } from "./child_process.ts";
+import { followSupervisorEnv } from "../../native/preload/preload.ts";
+import { ownChildren, type Starter } from "./child_process.ts";
 import { osError } from "../system/libc.ts";
 import { exitOf } from "../system/spawn.ts";
 import { isAlive, type LaunchRecords, type ProcessName, signalProcess } from "./launch_records.ts";
@@ -13,8 +14,12 @@ import { isAlive, type LaunchRecords, type ProcessName, signalProcess } from "./
 /** What epochd-launch ends with beside the errno of an exec (lib/native/launch/launch.c). */
 const FIRST_OWN_CODE = 200;
 const NO_RECORD = 202;
+const DISK_FULL = 203;
 /** A watcher that can't be had is asked for again this soon. */
 const AGAIN_MS = 250;
+
+/** epochd-launch could not write its record, so it started nothing. */
+export class RecordNotWritten extends Error {}
 
 export class Launcher implements Starter {
   constructor(readonly path: string, private readonly records: LaunchRecords) {}
@@ -28,12 +33,31 @@ export class Launcher implements Starter {
       ...ownSession(),
     }).outputSync();
     if (signal === null && code > 0 && code < FIRST_OWN_CODE) throw osError(code);
-    if (code === NO_RECORD) throw new Error(`${record} can't be written, which tells the next supervisor of it`);
+    if (code === NO_RECORD) throw new RecordNotWritten(`${record} can't be written`);
+    if (code === DISK_FULL) throw new RecordNotWritten(`${record} can't be written: no space left on device`);
     if (code !== 0) throw new Error(`${this.path} ended with ${signal ?? code}`);
     const launched = this.records.readOne(epoch);
     if (launched === undefined) throw new Error(`${record} does not say what ${this.path} has started`);
     return new LaunchedProcess(launched, this.path);
   }
+}
+
+/**
+ * Starts Envoy as a child of this process when the launcher cannot write its record, so that a crashed Envoy is
+ * restarted on a full disk too. Such an Envoy exits with this supervisor: the next one could not find it without a record.
+ */
+export function withChildFallback(launcher: Starter, onFallback: (epoch: number, problem: string) => void): Starter {
+  return {
+    start(path, args, env, epoch) {
+      try {
+        return launcher.start(path, args, env, epoch);
+      } catch (error) {
+        if (!(error instanceof RecordNotWritten)) throw error;
+        onFallback(epoch, error.message);
+        return ownChildren.start(path, args, { ...env, ...followSupervisorEnv() }, epoch);
+      }
+    },
+  };
 }
 
 export class LaunchedProcess implements ChildProcess {

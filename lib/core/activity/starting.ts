@@ -150,7 +150,7 @@ function initialising(
       });
     case "not_spawned":
       if (goal.cause === "first") return end(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
-      return startFailed(b, goal, outcome.refusal, { code: 127 });
+      return startFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });
     case "too_late":
       b.to({ ...phase, step: { kind: "ending", child: step.child, refusal: outcome.refusal } });
       return killChild(b, step.child);

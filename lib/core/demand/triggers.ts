@@ -7,7 +7,7 @@ import { livingEnvoys, newestEpoch } from "../envoys/living.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type Pending, type Refused, REFUSED_KEPT, type State } from "../model/state.ts";
 import { type Refusal, refusal, type RefusalName } from "../model/refusal.ts";
-import { putBack } from "../gate/gate.ts";
+import { needsLock, putBack } from "../gate/gate.ts";
 import { mayComeAgain } from "../gate/taken_back.ts";
 import { askTakeover } from "./slot_wish.ts";
 import { isAbout } from "../activity/refusing.ts";
@@ -181,6 +181,8 @@ export function refuseWaiting(b: StepBuilder, pending: Pending): boolean {
   const plan = targetPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
+  // It has to fail while it holds the lock, which then stops the fleet.
+  if (needsLock(b.state, pending)) return false;
   const [bootstrapDigest, binaryDigest] = wantedDigests(seen, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);

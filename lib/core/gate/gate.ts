@@ -27,7 +27,8 @@ function change(b: StepBuilder, gate: Gate, patch: Partial<Gate>): void {
 
 /** Before the first start: this service has a gate, and perhaps the place of the supervisor before it. */
 export function gateFound(b: StepBuilder, { place, admitted, isByDigest }: GateRecord): void {
-  const held: Place | undefined = place && { ...place, sinceMs: b.nowMs, isCertain: true, leaves: 0 };
+  const held: Place | undefined = place &&
+    { ...place, sinceMs: b.nowMs, isCertain: true, isInherited: true, leaves: 0 };
   b.set({
     gate: { trigger: undefined, place: held, talk: "none", digest: undefined, isProving: false, admitted, isByDigest },
     first: admitted ?? b.state.first,
@@ -60,6 +61,11 @@ export function mayPass(b: StepBuilder, pending: Pending): boolean {
   return false;
 }
 
+/** Whether this trigger takes the fleet's lock before its handoff. */
+export function needsLock({ gate }: State, { isGated }: Pending): boolean {
+  return isGated === true && gate !== undefined && !gate.isByDigest;
+}
+
 /** The gate let another bootstrap through than the one that the preflight has found. */
 export function passedOther({ gate }: State, { isGated }: Handoff, { bootstrapDigest }: Plan): boolean {
   return isGated === true && gate?.digest !== undefined && gate.digest !== bootstrapDigest;
@@ -73,13 +79,14 @@ export function gateAnswered(b: StepBuilder, answer: GateAnswer): void {
   switch (answer.kind) {
     case "open": {
       // A gate that names a digest has no places.
-      const held = answer.digest === undefined && place ? { ...place, isCertain: true } : undefined;
+      const held = answer.digest === undefined && place ? { ...place, isCertain: true, isInherited: false } : undefined;
       change(b, gate, { talk: "none", place: held, digest: answer.digest, mark: answer.mark });
       if (answer.isAgain && answer.digest !== undefined) forgetRefused(b, answer.digest);
       return open(b, false);
     }
     case "closed": {
-      change(b, gate, { talk: "none", place: undefined });
+      // A refusal does not release a lock from an earlier request: it may be a 401, a 429 or a server error.
+      change(b, gate, { talk: "none", place: place?.isCertain || place?.mayBeHeld ? place : undefined });
       if (trigger === undefined) return;
       const { why } = answer;
       if (trigger.why !== why) b.say({ kind: "gate_closed", why });
@@ -87,7 +94,7 @@ export function gateAnswered(b: StepBuilder, answer: GateAnswer): void {
       return rest(b, { sinceMs, tries, why, awaySinceMs: undefined, isOpen: false });
     }
     case "away":
-      change(b, gate, { talk: "none" });
+      change(b, gate, { talk: "none", place: place && { ...place, mayBeHeld: true } });
       if (trigger !== undefined) away(b, trigger, answer.problem);
       return;
   }
@@ -156,10 +163,12 @@ export function keepGate(b: StepBuilder): void {
   b.do({ kind: "leave_gate" });
 }
 
-function mayGo(state: State, { keptFor, isReleased }: Place): boolean {
+function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boolean {
   const { gate, phase, retry } = state;
   if (isReleased && phase.kind !== "replacing") return true;
   if (keptFor !== undefined) return false;
+  // A start that is refused, as for a base id in use, must not release the lock of the supervisor that runs.
+  if (isInherited && (phase.kind === "stopping" || phase.kind === "ended")) return false;
   switch (phase.kind) {
     case "serving":
       return !gate?.trigger && !gate?.isProving && !isOnTrial(state) && !retry?.isGated;
@@ -211,8 +220,8 @@ export function releasePlace(b: StepBuilder): void {
 export function keepPlace(b: StepBuilder, { name, detail }: Refusal): void {
   const { gate } = b.state;
   if (!gate?.place?.isCertain || gate.place.isReleased || NO_FAILURE.includes(name)) return;
+  change(b, gate, { place: { ...gate.place, keptFor: detail, isInherited: false } });
   if (gate.place.keptFor === detail) return;
-  change(b, gate, { place: { ...gate.place, keptFor: detail } });
   b.do({ kind: "keep_place", why: detail });
   b.say({ kind: "gate_kept", why: detail });
 }
@@ -235,14 +244,20 @@ export function beginProving(b: StepBuilder, { plan }: Epoch, isWished: boolean)
   if (snapshotOf(plan) === gate.admitted) b.do({ kind: "keep_admitted", bootstrap: gate.admitted });
 }
 
-/** The serving epoch has lived for long enough. */
-export function proved(b: StepBuilder): void {
+/**
+ * The serving epoch has lived for long enough.
+ *
+ * @param runsWatchedFiles Whether that epoch runs what the watched files hold now.
+ */
+export function proved(b: StepBuilder, runsWatchedFiles: boolean): void {
   const { gate } = b.state;
   const newest = newestEpoch(b.state);
   if (gate === undefined) return;
   if (isOnTrial(b.state)) return b.timer("proving", PROVING_MS);
   const admitted = newest === undefined ? gate.admitted : snapshotOf(newest.plan);
   change(b, gate, { isProving: false, admitted });
+  // The failed change was reverted before this supervisor started, so it will never see an edit.
+  if (runsWatchedFiles && gate.place?.isInherited) putBack(b);
   if (admitted !== undefined && admitted !== gate.admitted) b.do({ kind: "keep_admitted", bootstrap: admitted });
 }
 

@@ -39,6 +39,10 @@ export interface AtGate {
 export interface Place {
   readonly sinceMs: number;
   readonly isCertain: boolean;
+  /** A request for the lock got no response, so the server may have granted it. */
+  readonly mayBeHeld?: true;
+  /** Read from gate.json: another supervisor took the lock, and this one has not used it. */
+  readonly isInherited?: boolean;
   /** A handoff failed: the place is kept, so that no other node follows. */
   readonly keptFor?: string | undefined;
   /** A person gives it back, whatever is under way. */

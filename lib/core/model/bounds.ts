@@ -54,6 +54,9 @@ export const GATE_REST_MAX_MS = 15_000;
 /** For so long an epoch has to be LIVE before the next node may follow: one that dies of its first requests has died by then. */
 export const PROVING_MS = 5_000;
 
+/** Interval between attempts of a change that could not be written to the state directory. */
+export const DISK_RETRY_MS = 10_000;
+
 /** About the time of a cold start (170 to 290 ms). */
 export const BACKOFF_FIRST_MS = 200;
 /** What fails for so long won't be missed for half a minute more. */

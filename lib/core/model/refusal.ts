@@ -26,6 +26,7 @@ export type RefusalName =
   | "gate_closed"
   | "handoff_elsewhere"
   | "hot_restart_version_differs"
+  | "internal_error"
   | "live_timeout"
   | "no_other_slot"
   | "push_busy"

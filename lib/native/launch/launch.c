@@ -26,7 +26,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { MISUSE = 200, NO_PROCESS = 201, NO_RECORD = 202 };
+enum { MISUSE = 200, NO_PROCESS = 201, NO_RECORD = 202, DISK_FULL = 203 };
 
 /* linux/pidfd.h of Linux 6.15, where the exit status came to it. */
 struct pidfd_info {
@@ -142,7 +142,9 @@ static int record(const char *path, const char *words, pid_t pid, uint64_t start
   int failed = write_all(fd, text, (size_t)(at - text)) != 0;
   failed |= close(fd) != 0;
   if (!failed && rename(temporary, path) == 0) return 0;
+  int why = errno;
   unlink(temporary);
+  errno = why;
   return -1;
 }
 
@@ -178,7 +180,7 @@ static int start(const char *path, const char *words, char **argv) {
   uint64_t its_start = start_of(pid);
   if (its_start == 0) return NO_PROCESS;
   /* Before it is an Envoy: every Envoy has a record. */
-  if (record(path, words, pid, its_start, supervisor) != 0) return NO_RECORD;
+  if (record(path, words, pid, its_start, supervisor) != 0) return errno == ENOSPC || errno == EDQUOT ? DISK_FULL : NO_RECORD;
   if (write_all(go[1], "", 1) != 0) return NO_PROCESS;
   int why;
   if (read_some(failure[0], &why, sizeof why) != (ssize_t)sizeof why) return 0;

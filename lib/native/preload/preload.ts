@@ -81,8 +81,13 @@ export function preloadEnv(
   return {
     LD_PRELOAD: present === undefined ? library : `${present}:${library}`,
     EPOCHD_LAST_MESSAGE: lastMessage,
-    ...(followsSupervisor ? { EPOCHD_SUPERVISOR_PID: String(Deno.pid) } : {}),
+    ...(followsSupervisor ? followSupervisorEnv() : {}),
   };
+}
+
+/** Makes the preloaded library request SIGKILL instead of SIGTERM for Envoy when this process dies. */
+export function followSupervisorEnv(): Record<string, string> {
+  return { EPOCHD_SUPERVISOR_PID: String(Deno.pid) };
 }
 
 /** By the mount that is nearest above the directory: the loader could not map the library from a `noexec` one. */

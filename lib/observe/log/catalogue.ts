@@ -292,7 +292,7 @@ export const catalogue: Rows<Fact> = {
     fields: { waitMs: "ms", tries: "number", limit: "number" },
     message: (fact) =>
       fact.tries === 0
-        ? `next try in ${showMs(fact.waitMs)}: an absent control plane is waited for without a limit`
+        ? `next try in ${showMs(fact.waitMs)}: an absent control plane or a full disk is retried without a limit`
         : `next try in ${showMs(fact.waitMs)}, ${fact.tries} of ${fact.limit}`,
   },
   stop_asked: {

@@ -156,6 +156,12 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     fields: { service: "text", problem: "text" },
     message: (fact) => `${fact.service}: slots: ${fact.problem}`,
   },
+  launch_record_failed: {
+    level: "warn",
+    fields: { baseId: "number", epoch: "number", problem: "text" },
+    message: ({ epoch, problem }) =>
+      `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free the disk, then run epochd restart`,
+  },
   orphans_ended: {
     level: "warn",
     fields: { baseId: "number", pids: "list" },

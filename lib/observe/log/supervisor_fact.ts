@@ -83,6 +83,7 @@ export type SupervisorFact =
   }
   | { readonly kind: "slots_mended"; readonly service: string; readonly what: string }
   | { readonly kind: "slots_failed"; readonly service: string; readonly problem: string }
+  | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoys of this base id whose supervisor was killed before they would end with it. */
   | { readonly kind: "orphans_ended"; readonly baseId: number; readonly pids: readonly string[] }
   /** Which slot of the pod is to serve can't be read: the last wish stays. */

@@ -98,8 +98,8 @@ export class Configuration {
   }
 
   /** The watched file: only what changed, and only where the content is another one. */
-  async fileChanged(digest: string): Promise<ChangeOutcome | undefined> {
-    if (digest === this.#refusedFile?.digest) return undefined;
+  async fileChanged(digest: string, { isRetry = false } = {}): Promise<ChangeOutcome | undefined> {
+    if (digest === this.#refusedFile?.digest && !isRetry) return undefined;
     if (digest === this.#file?.digest) {
       // Edited back to what was taken.
       this.#refusedFile = undefined;

@@ -288,8 +288,8 @@ export class Performer {
     this.ports.preflight.run({ ...request, joining }, abort.signal)
       .catch((error): PreflightOutcome => {
         this.bug(effect.kind, error);
-        const detail = `preflight could not be carried out: ${reason(error)}`;
-        return { kind: "refused", refusal: refusal("snapshot_failed", detail) } satisfies PreflightOutcome;
+        const detail = `preflight threw an exception, see the bug event in the log: ${reason(error)}`;
+        return { kind: "refused", refusal: refusal("internal_error", detail) } satisfies PreflightOutcome;
       })
       .then((outcome) => {
         this.#preflights.delete(attempt);

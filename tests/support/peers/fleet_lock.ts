@@ -9,7 +9,9 @@ export type Trouble =
   /** A proxy stands there, and no server behind it. */
   | "no_server"
   /** Its etcd is gone. */
-  | "no_etcd";
+  | "no_etcd"
+  /** A proxy limits the rate of requests. */
+  | "rate_limited";
 
 export interface Asked {
   readonly operation: string;
@@ -56,6 +58,7 @@ export class FleetLockServer implements AsyncDisposable {
     const body = await request.text();
     if (operation === undefined || request.method !== "POST") return new Response("not found", { status: 404 });
     if (request.headers.get("fleet-lock-protocol") !== "true") return new Response("wrong header", { status: 400 });
+    if (this.trouble === "rate_limited") return new Response("slow down", { status: 429 });
     if (this.trouble === "no_server") return new Response("", { status: 503 });
     if (this.trouble === "no_etcd") return new Response("context deadline exceeded\n", { status: 500 });
     const { client_params: { id, group } } = JSON.parse(body);

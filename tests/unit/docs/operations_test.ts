@@ -39,6 +39,7 @@ const ofCore: Readonly<Record<RefusalName, true>> = {
   gate_closed: true,
   handoff_elsewhere: true,
   hot_restart_version_differs: true,
+  internal_error: true,
   live_timeout: true,
   no_other_slot: true,
   push_busy: true,

@@ -7,7 +7,7 @@ import type { StepBuilder } from "../../model/step_builder.ts";
 import { type AdminLost, type Handoff, type Health, isOwn } from "../../model/envoys.ts";
 import type { Replacing } from "../../model/state.ts";
 import { REFUSED_KEPT } from "../../model/state.ts";
-import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, RECOVERY_TRIES } from "../../model/bounds.ts";
+import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY_TRIES } from "../../model/bounds.ts";
 import { killChild } from "../../envoys/ending.ts";
 import { enterServing } from "../entering.ts";
 import { type Refusal, refusal } from "../../model/refusal.ts";
@@ -200,21 +200,21 @@ function conclude(
   if (looked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) catchUp(b);
 }
 
-/** Preflight's refusals are about the content and stay, but for a taken port; what failed to run may have failed by circumstance. */
+/** Preflight's refusals are about the content and stay, but for a taken port and a full disk; what failed to run may have failed by circumstance. */
 function retryable(why: Refusal): boolean {
   return why.name === "child_died" || why.name === "live_timeout" || why.name === "spawn_failed" ||
-    why.name === "address_in_use";
+    why.name === "address_in_use" || why.name === "snapshot_failed" || why.name === "internal_error";
 }
 
 function planRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
-  // An absent control plane says nothing against the content: it is waited for without a limit.
-  const isAway = why.name === "control_plane_away";
-  const tries = isAway ? 0 : tried;
-  const isOver = !isAway && tries >= b.settings.retryLimit;
+  // An absent control plane or a full disk says nothing against the content, so these are retried without a limit.
+  const isUnlimited = why.name === "control_plane_away" || why.name === "snapshot_failed";
+  const tries = isUnlimited ? 0 : tried;
+  const isOver = !isUnlimited && tries >= b.settings.retryLimit;
   // A newer wish is already waiting: it is the retry.
   if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
-  const waitMs = b.settings.retryBackoffMs * 2 ** tries;
+  const waitMs = why.name === "snapshot_failed" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
   b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });
   b.timer("retry", waitMs);
-  b.say({ kind: "retry_planned", waitMs, tries: isAway ? 0 : tries + 1, limit: b.settings.retryLimit });
+  b.say({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });
 }

@@ -28,12 +28,15 @@ Deno.test("a place + known to the next supervisor until it is given back, or was
   const found = async () => (await new RecordedGate(directory.path, backend).begin()).record.place;
   const gate = new RecordedGate(directory.path, backend);
   assert.deepEqual((await gate.begin()).record, { place: undefined });
-  backend.answer = { kind: "away", problem: "no answer" };
-  await gate.ask(undefined);
-  assert.deepEqual(await found(), {});
   backend.answer = { kind: "closed", why: "taken" };
   await gate.ask(undefined);
   assert.equal(await found(), undefined);
+  backend.answer = { kind: "away", problem: "no answer" };
+  await gate.ask(undefined);
+  assert.deepEqual(await found(), {});
+  backend.answer = { kind: "closed", why: "429" };
+  await gate.ask(undefined);
+  assert.deepEqual(await found(), {}, "the request without a response may have got the lock");
   backend.answer = { kind: "open" };
   await gate.ask(undefined);
   await gate.keepPlace("it died");

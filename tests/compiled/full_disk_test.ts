@@ -1,0 +1,73 @@
+/**
+ * A state directory whose file system is full.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { compile } from "../../tools/compile.ts";
+import { smallFileSystem } from "../integration/faults/support/small_file_system.ts";
+import { eventsOf, scene } from "../integration/scene.ts";
+import { freeBaseId } from "../support/envoy/base_ids.ts";
+import { envoyPath } from "../support/envoy/envoys.ts";
+import { namespaceSkipReason } from "../support/system/privileges.ts";
+import { fetchOnce, type Target } from "../support/traffic/http_client.ts";
+import { until } from "../support/until.ts";
+
+await compile();
+
+const ignore = namespaceSkipReason !== undefined;
+
+function untilServes(listener: Target, generation: string) {
+  const served = async () => (await fetchOnce(listener, { path: "/direct" })).headers.get("x-generation");
+  return until(`${generation} serves`, async () => await served() === generation);
+}
+
+Deno.test("on a full disk a crashed Envoy is restarted, and an edit follows once there is space", {
+  ignore,
+}, async () => {
+  await using stack = new AsyncDisposableStack();
+  const disk = smallFileSystem(stack, "256k")!;
+  const here = stack.use(scene());
+  const epochd = await here.start({
+    program: "dist",
+    extraArguments: [
+      ...["--state-dir", `${disk.path}/state`, "--on-supervisor-death", "serve"],
+      ...["--on-crash", "restart", "--retry-limit", "0"],
+    ],
+  });
+  // A rename frees the page of the file that it replaces.
+  const keepFull = setInterval(() => disk.fill(), 5);
+  stack.defer(() => clearInterval(keepFull));
+  await epochd.waitForEvent("publish_failed");
+  Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
+  const { problem } = await epochd.waitForEvent("launch_record_failed");
+  assert.equal(problem, `${disk.path}/state/launched-0 can't be written: no space left on device`);
+  await until("epoch 0 is LIVE again", () => eventsOf(epochd, "epoch_live").length === 2);
+  await untilServes(here.listener, "first");
+
+  here.edit({ generation: "second" });
+  assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
+  clearInterval(keepFull);
+  disk.empty();
+  await untilServes(here.listener, "second");
+  assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);
+});
+
+Deno.test("an edit of epochd.yaml that a full disk refused follows once there is space", { ignore }, async () => {
+  await using stack = new AsyncDisposableStack();
+  const disk = smallFileSystem(stack, "256k")!;
+  const here = stack.use(scene());
+  const baseId = freeBaseId();
+  const configure = (bootstrap: string) => {
+    const paths = { envoy_path: envoyPath(), envoy_config: bootstrap, state_dir: `${disk.path}/state` };
+    const envoy = { ...paths, base_id: baseId, concurrency: 1, drain_time: "1s", parent_shutdown_time: "2s" };
+    return here.directory.write("epochd.yaml", JSON.stringify({ services: { envoy } }));
+  };
+  const epochd = await here.start({ program: "dist", baseId, configPath: configure(here.bootstrapPath) });
+  disk.fill();
+  configure(here.edit({ generation: "second" }, here.directory.at("second.yaml")));
+  assert.match(JSON.stringify(await epochd.waitForEvent("config_refused")), /no space left/);
+  disk.empty();
+  await untilServes(here.listener, "second");
+});
