@@ -8,6 +8,9 @@ export function messageOf(error: unknown): string {
 /** An error of the operating system without the call and the path that Deno puts around it. */
 export function reason(error: unknown): string {
   const text = messageOf(error);
+  // node:fs: "EACCES: permission denied, open '/path'".
+  const ofNode = /^E[A-Z]+: ([^,]+), /.exec(text)?.[1];
+  if (ofNode !== undefined) return ofNode;
   const [said, number] = text.split(" (os error ", 2);
   if (number === undefined) return text;
   // By hand: the text may hold a path of any length, and a pattern would try each of its letters.

@@ -1,6 +1,6 @@
 // Owns: handing a directory of the node to the user that epochd runs as. Must not: touch what lies in it.
 
-import { closeSync, constants, fchmodSync, fchownSync, fstatSync, openSync } from "node:fs";
+import { closeSync, constants, fchmodSync, lchownSync, openSync } from "node:fs";
 import { reason } from "../base/errors.ts";
 
 export interface Owner {
@@ -25,22 +25,29 @@ export async function prepareHostDir(path: string, owner: Owner): Promise<Prepar
   const failed = (why: string): Prepared => ({ kind: "failed", problem: `prepare ${path}: ${why}` });
   try {
     await Deno.mkdir(path, { recursive: true, mode: MODE });
-    // Through a link, a user who may write to the parent directory would choose what root gives away.
-    if ((await Deno.lstat(path)).isSymlink) return failed("it is a symbolic link, expected a directory");
-    const directory = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
-    try {
-      const info = fstatSync(directory);
-      const isOwned = info.uid === owner.uid && info.gid === owner.gid;
-      const isClosed = (info.mode & 0o7777) === MODE;
-      // While it still belongs to root: afterwards chmod would need one more capability.
-      if (!isClosed) fchmodSync(directory, MODE);
-      if (!isOwned) fchownSync(directory, owner.uid, owner.gid);
-      return { kind: "prepared", path, changed: !isOwned || !isClosed };
-    } finally {
-      closeSync(directory);
-    }
+    const info = await Deno.lstat(path);
+    // Through a link, a user who may write beside it would choose what root gives away.
+    if (info.isSymlink) return failed("it is a symbolic link, expected a directory");
+    if (!info.isDirectory) return failed("it is not a directory");
+    const isOwned = info.uid === owner.uid && info.gid === owner.gid;
+    const isClosed = ((info.mode ?? 0) & 0o7777) === MODE;
+    // While it still belongs to root: afterwards chmod would need one more capability.
+    if (!isClosed) chmodDirectory(path, MODE);
+    // Not through a descriptor: with only CAP_CHOWN, root cannot open a private directory of another user.
+    if (!isOwned) lchownSync(path, owner.uid, owner.gid);
+    return { kind: "prepared", path, changed: !isOwned || !isClosed };
   } catch (error) {
     if (error instanceof Deno.errors.AlreadyExists) return failed("it is not a directory");
     return failed(reason(error));
+  }
+}
+
+/** Fails instead of following a symbolic link that has replaced the directory. */
+function chmodDirectory(path: string, mode: number): void {
+  const directory = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
+  try {
+    fchmodSync(directory, mode);
+  } finally {
+    closeSync(directory);
   }
 }

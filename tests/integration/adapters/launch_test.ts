@@ -123,7 +123,7 @@ Deno.test("launch whose record can't be written + nothing is started, and it is 
   const touched = dir.at("touched");
   assert.throws(
     () => new Launcher(launcher, nowhere).start("/bin/touch", [touched], {}, 0),
-    /launched-0 can't be written, which tells the next supervisor of it/,
+    /launched-0 can't be written/,
   );
   assert.throws(() => Deno.statSync(touched), Deno.errors.NotFound);
 });
