@@ -1,6 +1,7 @@
 // Owns: handing a directory of the node to the user that epochd runs as. Must not: touch what lies in it.
 
-import { closeSync, constants, fchmodSync, lchownSync, openSync } from "node:fs";
+import { closeSync, constants, fchmodSync, openSync } from "node:fs";
+import { lchown } from "node:fs/promises";
 import { reason } from "../base/errors.ts";
 
 export interface Owner {
@@ -34,7 +35,7 @@ export async function prepareHostDir(path: string, owner: Owner): Promise<Prepar
     // While it still belongs to root: afterwards chmod would need one more capability.
     if (!isClosed) chmodDirectory(path, MODE);
     // Not through a descriptor: with only CAP_CHOWN, root cannot open a private directory of another user.
-    if (!isOwned) lchownSync(path, owner.uid, owner.gid);
+    if (!isOwned) await lchown(path, owner.uid, owner.gid);
     return { kind: "prepared", path, changed: !isOwned || !isClosed };
   } catch (error) {
     if (error instanceof Deno.errors.AlreadyExists) return failed("it is not a directory");

@@ -71,18 +71,6 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
     assert.match(invalid.body, /filter=\(: expected an RE2 expression/);
   });
 
-  await test.step("70 waiting scrapes leave room for epochd's own metrics", async () => {
-    using clients = new DisposableStack();
-    for (let count = 0; count < 70; count++) {
-      clients.use(await sendWithoutReading(metrics.port, `GET ${SCRAPE}?filter=a${count}`));
-    }
-    await until("the last connections are refused", async () => {
-      const { status, body } = await fetchOnce(metrics, { path: `${SCRAPE}?filter=(`, timeoutMs: 500 });
-      return status === 503 && body.includes("scrapes of Envoy are in progress");
-    });
-    assert.equal((await fetchOnce(metrics, { path: "/metrics", timeoutMs })).status, 200);
-  });
-
   await test.step("an Envoy that is busy with scrapes of its admin does not count as hung", async () => {
     const scrapeDirectly = () => fetchOnce(here.admin, { path: "/stats/prometheus", timeoutMs, onPiece() {} });
     await Promise.all(Array.from({ length: 30 }, scrapeDirectly));

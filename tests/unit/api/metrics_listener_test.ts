@@ -1,0 +1,31 @@
+import assert from "node:assert/strict";
+import { listenForMetrics } from "../../../lib/api/listeners/metrics_listener.ts";
+import type { EnvoyScrape } from "../../../lib/observe/observed.ts";
+import { freePort } from "../../support/ports.ts";
+import { fetchOnce } from "../../support/traffic/http_client.ts";
+import { until } from "../../support/until.ts";
+import { FakeObserved } from "./support/fake_observed.ts";
+
+Deno.test("scrapes that wait for Envoy leave connections for epochd's own metrics", async () => {
+  const observed = new FakeObserved();
+  const envoy = Promise.withResolvers<EnvoyScrape>();
+  let waiting = 0;
+  observed.envoyMetrics = () => (waiting++, envoy.promise);
+  const port = freePort();
+  const times = { requestMs: 60_000, writeMs: 60_000, stallMs: 60_000, uploadMs: 60_000 };
+  const limits = { ...times, connections: 8, headBytes: 8_192, bodyBytes: 0 };
+  const listener = listenForMetrics({ kind: "tcp", host: "127.0.0.1", port }, observed, limits, () => {});
+  const statusOf = async (path: string) => (await fetchOnce({ port }, { path, timeoutMs: 60_000 })).status;
+  const scrape = () => statusOf("/v1/services/edge/envoy/metrics");
+  try {
+    await until("it listens", () => statusOf("/metrics"));
+    const scrapes = Array.from({ length: 6 }, scrape);
+    await until("six scrapes wait", () => waiting === 6);
+    assert.deepEqual([await scrape(), await statusOf("/metrics")], [503, 200]);
+    envoy.resolve(observed.envoyScrape);
+    assert.deepEqual(await Promise.all(scrapes), Array(6).fill(200));
+    await until("another scrape is accepted", async () => await scrape() === 200);
+  } finally {
+    await listener.close();
+  }
+});
