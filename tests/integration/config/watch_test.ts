@@ -33,9 +33,15 @@ Deno.test("edits that follow each other closely are one handoff, to the last of 
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--debounce", "1s"] });
   await watched(epochd);
+  const countChanges = () => eventsOf(epochd, "content_changed").length;
+  // An edit before the watch's first read is not logged as a change.
+  await until("an edit is logged", () => countChanges() > 0 || void here.edit({ generation: crypto.randomUUID() }), {
+    everyMs: 200,
+  });
   for (let edit = 1; edit <= 5; edit++) {
+    const before = countChanges();
     here.edit({ generation: `edit-${edit}` });
-    await until(`edit ${edit} is seen`, () => eventsOf(epochd, "content_changed").length === edit);
+    await until(`edit ${edit} is seen`, () => countChanges() > before);
   }
   await handoff(epochd, 1, "done");
   const { headers } = await fetchOnce(here.listener, { path: "/direct" });
