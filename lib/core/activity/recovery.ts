@@ -67,8 +67,8 @@ export function newestDied(
 }
 
 /**
- * A child clears INITIALIZING when it tells its parent to close its listeners (1.38.3 to 1.40.0). One that died with the flag clear and
- * the admin taken was LIVE before epochd saw it; its parent drains since then, and no Envoy accepts.
+ * Recovers from a successor that became LIVE and died before epochd saw it. Its parent is draining, so nothing accepts
+ * connections. The evidence is a lost admin together with either a clear INITIALIZING flag or closed listeners.
  */
 export function diedUnseen(
   b: StepBuilder,

@@ -112,6 +112,8 @@ export type ReplaceStep =
     readonly exit: Exit;
     /** INITIALIZING was not set: the child died before it came to that, or after it. */
     readonly isClean: boolean;
+    /** The admin is known to be lost, so only the serving epoch's listeners are checked. */
+    readonly tookAdmin: boolean;
   };
 
 /** Where a stop is. */

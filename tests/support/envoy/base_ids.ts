@@ -66,8 +66,17 @@ export function domainSockets(baseId: number): string[] {
   return [...names].sort();
 }
 
+const FLAGS_OFFSET = 96;
+
 /** The flags word of the shared segment; bit 0 is Envoy's INITIALIZING. */
 export function segmentFlags(baseId: number): bigint {
   const bytes = Deno.readFileSync(segmentPath(baseId));
-  return new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(96, true);
+  return new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(FLAGS_OFFSET, true);
+}
+
+/** Sets Envoy's INITIALIZING flag in the shared segment, as a child leaves it if it dies while it starts. */
+export function setInitializingFlag(baseId: number): void {
+  using segment = Deno.openSync(segmentPath(baseId), { write: true });
+  segment.seekSync(FLAGS_OFFSET, Deno.SeekMode.Start);
+  segment.writeSync(Uint8Array.of(1));
 }

@@ -2,10 +2,10 @@
 // Must not: signal anything but the child that failed.
 
 import { type Child, type Exit, exitText, type Plan } from "../../model/epoch.ts";
-import type { IdentityAnswer, RepairOutcome } from "../../model/event.ts";
+import type { IdentityAnswer, RepairOutcome, Vitals } from "../../model/event.ts";
 import type { StepBuilder } from "../../model/step_builder.ts";
 import { type AdminLost, type Handoff, type Health, isOwn } from "../../model/envoys.ts";
-import type { Replacing } from "../../model/state.ts";
+import type { Replacing, State } from "../../model/state.ts";
 import { REFUSED_KEPT } from "../../model/state.ts";
 import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY_TRIES } from "../../model/bounds.ts";
 import { killChild } from "../../envoys/ending.ts";
@@ -14,10 +14,14 @@ import { type Refusal, refusal } from "../../model/refusal.ts";
 import { diedUnseen } from "../recovery.ts";
 import { beginRecovery } from "./beginning.ts";
 import { becomeHung } from "../../envoys/health.ts";
+import { inventoryOf } from "../../envoys/inventory.ts";
 import { clearWay, mayFork } from "../../envoys/stand_in.ts";
 import { tellRepair } from "../../envoys/segment.ts";
 import { handoffFailed } from "./outcome.ts";
 import { catchUp, refusedBefore } from "../../demand/triggers.ts";
+
+/** The step after a failed successor has been reaped and the shared segment repaired. */
+export type CheckingAdmin = Extract<Replacing["step"], { kind: "checking_admin" }>;
 
 /** The content that a preflight looked at. */
 export type Looked = { readonly bootstrapDigest: string; readonly binaryDigest: string };
@@ -68,21 +72,46 @@ export function repaired(
   tellRepair(b, outcome);
   const { plan, refusal, tookAdmin, sinceMs, exit } = step;
   const isClean = outcome.kind === "clean";
-  if (tookAdmin) return isClean ? diedUnseen(b, phase, step) : adminLost(b, phase, plan, refusal);
-  b.to({ ...phase, step: { kind: "checking_admin", plan, refusal, sinceMs, exit, isClean } });
-  checkAdmin(b, phase);
+  if (tookAdmin && isClean) return diedUnseen(b, phase, step);
+  if (tookAdmin && !wasAccepting(b.state, phase)) return adminLost(b, phase, plan, refusal);
+  const checking: CheckingAdmin = { kind: "checking_admin", plan, refusal, sinceMs, exit, isClean, tookAdmin };
+  b.to({ ...phase, step: checking });
+  checkAdmin(b, phase, checking);
 }
 
-/** Asks at the address of the serving epoch: the answer names the epoch that has the address now. */
-export function checkAdmin(b: StepBuilder, phase: Replacing): void {
-  b.do({ kind: "ask_identity", attempt: phase.from.attempt, admin: phase.from.plan.admin });
+/** Queries what the failed successor left of the serving epoch: its admin address and, if in doubt, its listeners. */
+export function checkAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
+  const { attempt, number, plan: { admin } } = phase.from;
+  if (!step.isClean && wasAccepting(b.state, phase)) b.do({ kind: "ask_vitals", attempt, epoch: number, admin });
+  if (!step.tookAdmin) b.do({ kind: "ask_identity", attempt, admin });
+}
+
+/**
+ * Detects a successor that became LIVE although it left INITIALIZING set.
+ *
+ * Envoy tells its parent to close its listeners first, and clears the flag afterwards (1.38.3 to 1.40.0). If it is
+ * killed in between, only the parent's closed sockets show that nothing accepts connections.
+ */
+export function onPredecessorSockets(b: StepBuilder, phase: Replacing, step: CheckingAdmin, vitals: Vitals): void {
+  const { alive, listens } = vitals;
+  const hasClosedListeners = alive && listens !== undefined && !listens.admin && !listens.traffic;
+  if (hasClosedListeners && wasAccepting(b.state, phase)) return diedUnseen(b, phase, step);
+  if (step.tookAdmin) adminLost(b, phase, step.plan, step.refusal);
+}
+
+/** Whether the serving epoch had its admin and a listener before the handoff. If not, closed sockets prove nothing. */
+function wasAccepting(state: State, { from, health }: Replacing): boolean {
+  const intake = state.intake?.attempt === from.attempt ? state.intake : undefined;
+  if (lostOf(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
+  // The sockets are first read one marker refresh after LIVE. Until then only Envoy's listener count is known.
+  return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
 }
 
 /** Did the failed child take the admin of the serving epoch with it? Refused for a while means yes; a timeout is the watchdog's. */
 export function checkedAdmin(
   b: StepBuilder,
   phase: Replacing,
-  step: Extract<Replacing["step"], { kind: "checking_admin" }>,
+  step: CheckingAdmin,
   askedAtMs: number,
   answer: IdentityAnswer,
 ): void {

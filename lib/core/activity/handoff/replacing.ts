@@ -11,7 +11,15 @@ import { enterLive } from "../entering.ts";
 import { inventoryHeard } from "../../envoys/intake.ts";
 import { askInventory, inventoryOf, soonLacking } from "../../envoys/inventory.ts";
 import { adoptChild, newestDied, type Remains } from "../recovery.ts";
-import { checkAdmin, checkedAdmin, endSuccessor, failBeforeFork, reaped, repaired } from "./failure.ts";
+import {
+  checkAdmin,
+  checkedAdmin,
+  endSuccessor,
+  failBeforeFork,
+  onPredecessorSockets,
+  reaped,
+  repaired,
+} from "./failure.ts";
 import { fork, spawnSuccessor } from "./beginning.ts";
 import type { PeerObservation } from "../../model/peer_observation.ts";
 import { hasPeerSuccessor, observePeers } from "../../peers/coordination.ts";
@@ -34,7 +42,12 @@ export function replacing(b: StepBuilder, phase: Replacing, event: Event): void 
   if (event.kind === "child_exited") return childExited(b, phase, event.attempt, event.exit);
   if (event.kind === "timer" && event.name === "watchdog") return watch(b, phase);
   if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
-    return judgeVitals(b, phase, event);
+    judgeVitals(b, phase, event);
+    const judged = b.state.phase;
+    if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
+      onPredecessorSockets(b, judged, judged.step, event);
+    }
+    return;
   }
   if (event.kind === "timer" && event.name === "observe_peers") return observePeers(b, phase.from);
   if (event.kind === "peers_observed" && isPreempted(b.state, phase, event.observation)) return giveWay(b, phase);
@@ -65,7 +78,7 @@ export function replacing(b: StepBuilder, phase: Replacing, event: Event): void 
     case "checking_admin":
       if (event.kind === "identity" && event.attempt === phase.from.attempt) {
         checkedAdmin(b, phase, step, event.askedAtMs, event.answer);
-      } else if (event.kind === "timer" && event.name === "admin_poll") checkAdmin(b, phase);
+      } else if (event.kind === "timer" && event.name === "admin_poll") checkAdmin(b, phase, step);
       return;
   }
 }

@@ -1,6 +1,7 @@
 // Owns: children that are killed before they are LIVE. Must not: hold epochs that served.
 
 import assert from "node:assert/strict";
+import { setInitializingFlag } from "../../../support/envoy/base_ids.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
@@ -114,7 +115,47 @@ const kills: readonly Scenario[] = [
   moments("last quarter", all.slice(15, 20)),
 ];
 
-export const scenarios: readonly Scenario[] = [...kills, {
+/**
+ * Envoy tells its parent to drain and then clears INITIALIZING. A timed kill rarely lands between the two, so this
+ * builds the same state: it pauses epochd, kills the child once the parent drains, and sets the flag again.
+ *
+ * @param pauseAt The last event that epochd logs before it is paused.
+ */
+function killedBeforeClearingFlag(pauseAt: "epoch_spawned" | "epoch_progress"): Scenario {
+  return {
+    name: `child killed (-9) after its parent began to drain, INITIALIZING still set (after ${pauseAt}): gap reported`,
+    mayFail: ["refused", "reset", "closed_early"],
+    async run(stage) {
+      const hole = stage.use(blackHole(freePort()));
+      const scene = await stage.serve({ extraArguments: NO_RETRY });
+      const { epochd } = scene;
+      const since = scene.mark();
+      // The wait for xDS leaves time to pause epochd before the child is LIVE.
+      scene.write({ xds: { kind: "ads", port: hole.port, initialFetchTimeoutMs: 3_000 } });
+      await scene.event(pauseAt, undefined, since);
+      epochd.signal("SIGSTOP");
+      try {
+        await until(
+          "the parent begins to drain",
+          () => epochd.log.envoyLines.some((line) => line.includes("closing and draining listeners")),
+        );
+        Deno.kill(scene.pidOf(1), "SIGKILL");
+        setInitializingFlag(epochd.baseId);
+      } finally {
+        epochd.signal("SIGCONT");
+      }
+      assert.deepEqual(await settled(scene, since, 0), { fate: "revived", epoch: 1 });
+      const gap = await scene.event("service_gap", undefined, since);
+      await scene.unharmed(1);
+      assert.equal(await scene.goodChange(), 2);
+      return `treated as a crash after LIVE; a new epoch served ${gap.refusedMs} ms later`;
+    },
+  };
+}
+
+const flagStillSet = [killedBeforeClearingFlag("epoch_spawned"), killedBeforeClearingFlag("epoch_progress")];
+
+export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
   name: "child killed (-9) when its progress was seen, waiting for xDS: the serving epoch is replaced by its own plan",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import type { Event, Vitals } from "../../../lib/core/model/event.ts";
+import { refusal } from "../../../lib/core/model/refusal.ts";
+import type { Intake, State } from "../../../lib/core/model/state.ts";
+import { transition } from "../../../lib/core/transition.ts";
+import { at, epoch, handoff, plan, settings } from "./states.ts";
+
+const LISTENING: Intake = { attempt: 2, listeners: "there", hasListened: true, misses: 0, hasFailedHealth: false };
+const CLOSED = { admin: false, traffic: false };
+const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 2_001 };
+
+/** Returns the kinds of facts logged after a successor died with INITIALIZING set and its parent's sockets were read. */
+function factsAfter(tookAdmin: boolean, intake: Intake, listens: Vitals["listens"]): readonly string[] {
+  const reaped: State = at({
+    kind: "replacing",
+    from: epoch(2, 0),
+    health: { kind: "answering" },
+    handoff,
+    step: {
+      kind: "repairing",
+      attempt: 3,
+      plan: plan("b1"),
+      refusal: refusal("child_died", "killed"),
+      tookAdmin,
+      sinceMs: 2_000,
+      exit: { code: 137, signal: "SIGKILL" },
+    },
+  }, { attempts: 3, intake });
+  const repaired = transition(reaped, REPAIRED, settings);
+  const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", ...listens && { listens }, atMs: 2_002 };
+  const isQueried = repaired.effects.some(({ kind }) => kind === "ask_vitals");
+  const facts = [...repaired.facts, ...isQueried ? transition(repaired.state, vitals, settings).facts : []];
+  return facts.map(({ kind }) => kind);
+}
+
+Deno.test("a successor that left INITIALIZING set died after LIVE if its parent has closed its listeners", () => {
+  for (const tookAdmin of [false, true]) {
+    const facts = factsAfter(tookAdmin, LISTENING, CLOSED);
+    assert.ok(facts.includes("newest_died") && !facts.includes("handoff_failed"), facts.join());
+  }
+});
+
+Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin", () => {
+  for (const listens of [{ admin: false, traffic: true }, undefined]) {
+    const facts = factsAfter(true, LISTENING, listens);
+    assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
+  }
+});
+
+Deno.test("a parent that did not listen before the handoff is no evidence that its successor was LIVE", () => {
+  for (const intake of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
+    const facts = factsAfter(true, intake, CLOSED);
+    assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
+  }
+});
