@@ -95,12 +95,16 @@ function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bo
     }
     case "handoff": {
       if (liveAtMs === undefined || goneAtMs === undefined) return undefined;
+      // The earliest time at which the parent can have reached its parent shutdown time. On a busy machine the process
+      // exits much later than it stops serving, so `goneAtMs` gives no lower limit.
+      const shutdownFromMs = notLiveAtMs + bounds.parentShutdownTimeMs - SLACK_MS;
       if (protocol === "udp" && loss.kind === "unanswered") {
         const isDark = isBefore140(mark.from) && isWithin(loss.sentAtMs, triggeredAtMs, goneAtMs + AFTER_DARK_MS);
         if (isDark) return "udp_dark";
-        return isWithin(loss.sentAtMs, goneAtMs - ENDING_MS, goneAtMs + LOOK_MS) ? "udp_end" : undefined;
+        const exitingFromMs = Math.min(shutdownFromMs, goneAtMs - ENDING_MS);
+        return isWithin(loss.sentAtMs, exitingFromMs, goneAtMs + LOOK_MS) ? "udp_end" : undefined;
       }
-      const isCut = isWithin(loss.atMs, notLiveAtMs + bounds.parentShutdownTimeMs - SLACK_MS, goneAtMs + AFTER_DARK_MS);
+      const isCut = isWithin(loss.atMs, shutdownFromMs, goneAtMs + AFTER_DARK_MS);
       // Only what is held on purpose longer than any parent lives: all others end in time, and a cut of theirs is a drop.
       return protocol === "tcp-for-ever" && loss.kind === "reset" && isCut ? "parent_shutdown" : undefined;
     }

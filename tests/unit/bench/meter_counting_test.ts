@@ -20,6 +20,7 @@ const HANDOFF: Mark = {
 };
 const OLD: Mark = { ...HANDOFF, from: "1.39.3" };
 const SEEN_LATE: Mark = { ...HANDOFF, liveAtMs: 11_900 };
+const SLOW_EXIT: Mark = { ...HANDOFF, goneAtMs: 16_400 };
 const REPLACED: Mark = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
 const STOP: Mark = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
@@ -47,6 +48,8 @@ const CASES: readonly [string, Protocol | "load", Loss, Mark, Limit | undefined]
   ["a datagram long after it", "udp", loss("unanswered", 18_000, 17_300), OLD, undefined],
   ["a datagram while Envoy 1.40 drains", "udp", loss("unanswered", 12_700, 12_000), HANDOFF, undefined],
   ["a datagram that Envoy 1.40 is at when it ends", "udp", loss("unanswered", 15_900, 15_190), HANDOFF, "udp_end"],
+  ["a datagram at the shutdown of a slow parent", "udp", loss("unanswered", 17_190, 15_190), SLOW_EXIT, "udp_end"],
+  ["a datagram before the shutdown of a slow parent", "udp", loss("unanswered", 16_500, 14_500), SLOW_EXIT, undefined],
   ["a datagram after the end of Envoy 1.40", "udp", loss("unanswered", 16_000, 15_290), HANDOFF, undefined],
   ["a datagram at the end of a parent that was killed", "udp", loss("unanswered", 10_740, 10_040), REPLACED, undefined],
   ["an HTTP/3 request while an old Envoy drains", "h3", loss("unanswered", 15_000, 12_000), OLD, undefined],
