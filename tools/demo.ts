@@ -73,7 +73,7 @@ async function demo(): Promise<boolean> {
     directory,
     drainTimeMs: DRAIN_TIME_MS,
     parentShutdownTimeMs: PARENT_SHUTDOWN_TIME_MS,
-    extraArguments: ["--slots-dir", directory.at("slots")],
+    extraArguments: ["--binary-dir", directory.at("slots")],
   });
   const shown: Shown = { epochs: [], handoffsMs: [] };
   epochd.log.onEvent((event) => show(event, shown));

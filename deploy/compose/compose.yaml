@@ -21,7 +21,7 @@ services:
       EPOCHD_API_SOCKET: /tmp/epochd/api.sock
       EPOCHD_STATE_DIR: /tmp/epochd/state
       # For `epochd push`; it lasts as long as the container.
-      EPOCHD_SLOTS_DIR: /tmp/epochd/slots
+      EPOCHD_BINARY_DIR: /tmp/epochd/slots
       EPOCHD_ON_STOP: drain
     # Longer than the drain, and than what epochd takes for granted (EPOCHD_GRACE_PERIOD).
     stop_grace_period: 60s

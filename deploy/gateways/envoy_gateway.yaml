@@ -38,7 +38,7 @@ spec:
                           }
                         - { name: EPOCHD_API_SOCKET, value: /run/epochd/api/api.sock }
                         - { name: EPOCHD_STATE_DIR, value: /run/epochd/state }
-                        - { name: EPOCHD_SLOTS_DIR, value: /run/epochd/slots }
+                        - { name: EPOCHD_BINARY_DIR, value: /run/epochd/slots }
                       volumeMounts:
                         - { name: epochd-programs, mountPath: /opt/epochd, readOnly: true }
                         - { name: epochd-run, mountPath: /run/epochd }

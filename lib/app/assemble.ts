@@ -21,7 +21,7 @@ import { Launcher, withChildFallback } from "../adapters/processes/launched_proc
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { fingerprint } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
-import { BinarySlots } from "../adapters/slots/slots.ts";
+import { BinarySlots } from "../adapters/binary_store/slots.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { readHotRestartSockets, socketPathIn } from "../adapters/envoy/hot_restart_sockets.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
@@ -51,7 +51,7 @@ export interface Assembled {
   readonly gate: RecordedGate | undefined;
   readonly refused: RefusedFile;
   readonly marker: FileReadyMarker | undefined;
-  /** Absent without `slots_dir`. */
+  /** Absent without `binary_dir`. */
   readonly slots: BinarySlots | undefined;
   /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
   isBaseIdInUse(): Promise<boolean>;
@@ -110,7 +110,7 @@ export function assemble(
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, place: placeOf(self.bootId) ?? self.bootId });
   const snapshots = new Snapshots(config.stateDir, { isShared: config.crossPod });
-  const slots = config.slotsDir === undefined ? undefined : new BinarySlots(config.slotsDir, () => ({
+  const slots = config.binaryDir === undefined ? undefined : new BinarySlots(config.binaryDir, () => ({
     publicKeys: config.binaryPublicKeys,
     maxBytes: config.binaryMaxBytes,
     installed: config.envoyPath,

@@ -78,7 +78,7 @@ export class ServiceBinaries implements Binaries {
     const found = this.#switches.get(name);
     if (found !== undefined) return await act(found.change);
     if (!Object.hasOwn(this.supervisor.status().services, name)) return undefined;
-    const detail = `service ${name} has no slots_dir: start it with --slots-dir DIR to push executables to it`;
+    const detail = `service ${name} has no binary_dir: start it with --binary-dir DIR to push executables to it`;
     return { kind: "refused", refusal: refusal("slots_off", detail) };
   }
 }

@@ -59,7 +59,7 @@ export class Services implements RunningServices {
     if (problem !== undefined) return problem;
     const slots = await assembled.slots?.prepare();
     if (slots !== undefined && "problem" in slots) return slots.problem;
-    for (const what of slots?.mended ?? []) this.log.supervisor({ kind: "slots_mended", service: name, what });
+    for (const what of slots?.mended ?? []) this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
     const { shownDigest } = assembled;
     const links = assembled.slots && new SwitchedLinks(name, assembled.slots, (fact) => this.log.supervisor(fact));
     const ports = { ...assembled.ports, links };

@@ -193,8 +193,16 @@ function finish(
 
 /** The directory that they are relative to may be removed while epochd runs, or be another one by the next reload. */
 function absoluteService(service: ServiceFields, envoyPath: string | undefined): ServiceFields {
-  const { envoy_path, envoy_config, state_dir, ready_marker, slots_dir, admin_address, gate_admitted, gate_bootstrap } =
-    service;
+  const {
+    envoy_path,
+    envoy_config,
+    state_dir,
+    ready_marker,
+    binary_dir,
+    admin_address,
+    gate_admitted,
+    gate_bootstrap,
+  } = service;
   return {
     ...service,
     envoy_path: envoyPath ?? envoy_path,
@@ -203,7 +211,7 @@ function absoluteService(service: ServiceFields, envoyPath: string | undefined):
     ...(ready_marker === undefined ? {} : { ready_marker: absolutePath(ready_marker) }),
     ...(gate_admitted === undefined ? {} : { gate_admitted: absolutePath(gate_admitted) }),
     ...(gate_bootstrap === undefined ? {} : { gate_bootstrap: absolutePath(gate_bootstrap) }),
-    ...(slots_dir === undefined ? {} : { slots_dir: absolutePath(slots_dir) }),
+    ...(binary_dir === undefined ? {} : { binary_dir: absolutePath(binary_dir) }),
     ...(admin_address?.kind === "unix"
       ? { admin_address: { ...admin_address, path: absolutePath(admin_address.path) } }
       : {}),

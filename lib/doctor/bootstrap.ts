@@ -4,7 +4,7 @@
 import { flagValue } from "../config/rules/envoy_args.ts";
 import { runBounded } from "../adapters/processes/bounded_run.ts";
 import { readBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
-import { slotsOf } from "../adapters/slots/slots.ts";
+import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";

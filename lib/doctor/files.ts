@@ -10,8 +10,8 @@ import { reason } from "../base/errors.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
 
 export function checkWatch({ root, config }: CheckedService): readonly Found[] {
-  const { watchConfig, watchBinary, envoyConfig, envoyPath, slotsDir, pollMs } = config;
-  const slots = slotsDir === undefined ? [] : [`${slotsDir}/envoy/current`];
+  const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir, pollMs } = config;
+  const slots = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
   const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...slots] : [])];
   if (watched.length === 0) return [ok("nothing is watched")];
   const findings: Found[] = [];

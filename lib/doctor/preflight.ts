@@ -1,7 +1,7 @@
 // Owns: whether what is on disk now would pass the checks of a handoff: executable, hot restart version, bootstrap, admin address.
 // Must not: start an epoch, or leave anything behind.
 
-import { slotsOf } from "../adapters/slots/slots.ts";
+import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";

@@ -39,7 +39,7 @@ const CONNECTION_COUNT_AGE_MS = 1_000;
 export class Observatory implements Observed {
   readonly #ledger: LedgerKeeper;
   /** Services whose predecessor is another supervisor's. */
-  readonly #foreign = new Set<string>();
+  readonly #peerHandoffs = new Set<string>();
   readonly #earlyRequests: ApiRequest[] = [];
   /** Since the start, by service. */
   readonly #cut = new Map<string, number>();
@@ -67,8 +67,8 @@ export class Observatory implements Observed {
     control.subscribe((record) => {
       this.#ledger.observe(record);
       const { kind } = record.fact;
-      if (kind === "predecessor_found") this.#foreign.add(record.service);
-      else if (kind.startsWith("foreign_")) this.#foreign.delete(record.service);
+      if (kind === "predecessor_found") this.#peerHandoffs.add(record.service);
+      else if (kind.startsWith("peer_")) this.#peerHandoffs.delete(record.service);
       if (record.seq === LATE_SEQ) void this.#loadMetrics();
     });
   }
@@ -122,7 +122,7 @@ export class Observatory implements Observed {
   async #draining(): Promise<Readonly<Record<string, number>>> {
     const { services } = this.options.control.status();
     const names = Object.keys(services);
-    const drains = (name: string) => this.#foreign.has(name) || services[name]!.epochs.some(isPredecessor);
+    const drains = (name: string) => this.#peerHandoffs.has(name) || services[name]!.epochs.some(isPredecessor);
     const counts = names.some(drains) ? await this.connections() : {};
     return Object.fromEntries(names.map((name) => [name, drains(name) ? counts[name]?.draining ?? 0 : 0]));
   }
@@ -141,7 +141,7 @@ export class Observatory implements Observed {
       if (connectionCount === undefined) return [];
       const { active, draining = 0 } = connectionCount;
       // Envoy still reports the number of a parent that has ended: it means nothing.
-      const drains = this.#foreign.has(name) || epochs.some(isPredecessor);
+      const drains = this.#peerHandoffs.has(name) || epochs.some(isPredecessor);
       return [[name, { active, ...(drains ? { draining } : {}) }] as const];
     }));
     return Object.fromEntries(found.flat());

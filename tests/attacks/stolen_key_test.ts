@@ -21,7 +21,7 @@ Deno.test("an admin key can't switch off the signature that a push needs, nor go
           envoy_config: here.bootstrapPath,
           base_id: freeBaseId(),
           state_dir: here.directory.at("state"),
-          slots_dir: here.directory.at("slots"),
+          binary_dir: here.directory.at("slots"),
         },
       },
     }),
@@ -137,7 +137,7 @@ Deno.test("a read key that opens every stream it can leaves the host's, and thos
 
 Deno.test("a push that trickles is ended by a rollback", async () => {
   await using here = scene();
-  const { epochd, port, keys } = await attacked(here, { extraArguments: ["--slots-dir", here.directory.at("slots")] });
+  const { epochd, port, keys } = await attacked(here, { extraArguments: ["--binary-dir", here.directory.at("slots")] });
   const socket = net.connect({ host: "127.0.0.1", port });
   const closed = new Promise<string>((resolve) => {
     let text = "";

@@ -12,7 +12,7 @@ import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/scene.ts";
 
 /** Executables that are pushed, in the pod's own emptyDir. */
-const slots = { "settings.slots_dir": "/run/epochd/slots" };
+const slots = { "settings.binary_dir": "/run/epochd/slots" };
 
 await clusterTest(
   "the chart hot restarts in place on Kubernetes",

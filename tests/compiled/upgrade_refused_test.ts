@@ -11,7 +11,7 @@ Deno.test("an executable of Envoy on trial + the upgrade is busy until it has pr
   const slots = here.directory.at("slots");
   const epochd = await here.start({
     envoyPath: envoyPath("1.39.3"),
-    extraArguments: ["--cross-pod", "--slots-dir", slots, "--binary-trial", "20s"],
+    extraArguments: ["--cross-pod", "--binary-dir", slots, "--binary-trial", "20s"],
   });
   const pushed = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(pushed.code, 0, pushed.stderr);

@@ -178,7 +178,8 @@ Deno.test("the drop-in does not run an envoy from the working directory, whateve
   Deno.chmodSync(dir.write("envoy", "#!/bin/sh\necho planted\n"), 0o755);
   const [program, ...first] = epochdCommand();
   const { DENO_DIR = "" } = Deno.env.toObject();
-  for (const path of [{}, { PATH: "" }, { PATH: ":/nowhere" }, { PATH: "." }]) {
+  const paths: Record<string, string>[] = [{}, { PATH: "" }, { PATH: ":/nowhere" }, { PATH: "." }];
+  for (const path of paths) {
     const options = { cwd: dir.path, clearEnv: true, env: { DENO_DIR, ...path } };
     const { stdout, stderr } = await new Deno.Command(program, { args: [...first, "envoy", "--version"], ...options })
       .output();

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { sha256, statKey } from "../../base/content.ts";
-import { ELF_HEADER_BYTES, elfSize } from "../slots/elf.ts";
+import { ELF_HEADER_BYTES, elfSize } from "../binary_store/elf.ts";
 import { isMissing, reason } from "../../base/errors.ts";
 
 export type Look =

@@ -2,7 +2,7 @@
 
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { runBounded } from "../processes/bounded_run.ts";
-import { ELF_HEADER_BYTES, elfSize, foreignHeader } from "../slots/elf.ts";
+import { ELF_HEADER_BYTES, elfSize, foreignHeader } from "../binary_store/elf.ts";
 import { reason } from "../../base/errors.ts";
 
 const RUN_MS = 20_000;

@@ -9,7 +9,7 @@ import { signatureOf } from "../../install/succession.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { writableByOthers } from "../files/owner_writable_file.ts";
 import { distrustAbove, ownerProblem, thisTrust } from "../files/trusted_path.ts";
-import { readKeys } from "../slots/minisign_keys.ts";
+import { readKeys } from "../binary_store/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
 

@@ -6,7 +6,7 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, Processes, SocketKind, Spawned, SpawnRequest } from "../../runtime/service/ports.ts";
-import { ELF_HEADER_BYTES, elfSize, foreignHeader, notElf } from "../slots/elf.ts";
+import { ELF_HEADER_BYTES, elfSize, foreignHeader, notElf } from "../binary_store/elf.ts";
 import { endAsOthers, endFirst } from "./first_to_end.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { epochArgs, epochEnv, type EpochFlags } from "../envoy/argv.ts";

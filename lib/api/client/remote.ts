@@ -43,7 +43,7 @@ async function read(
   const connection = await connect(address);
   void over.then(() => close(connection));
   await connection.handshake();
-  const headers = address.key === undefined ? {} : { authorization: `Bearer ${address.key}` };
+  const headers: Record<string, string> = address.key === undefined ? {} : { authorization: `Bearer ${address.key}` };
   const incoming = await askOver(connection, name, { method: "GET", target, headers });
   if ("why" in incoming) return absent(incoming.why);
   const text = await readLimited(incoming.pieces, MAX_BODY_BYTES);

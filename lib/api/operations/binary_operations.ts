@@ -41,7 +41,7 @@ export const binaryOperations: readonly Operation[] = [
       200: json("as they are now", "Binaries"),
       304: unchangedSince,
       404: unknownService,
-      409: problem("the service has no slots_dir"),
+      409: problem("the service has no binary_dir"),
     },
   },
   {

@@ -92,7 +92,7 @@ function take(record) {
   }
   if (level !== "debug") state.events.unshift(record);
   if (state.events.length > 60) state.events.pop();
-  if (/^(handoff_|foreign_|epoch_live|ended)/.test(fact.kind)) later(readHistory);
+  if (/^(handoff_|peer_|epoch_live|ended)/.test(fact.kind)) later(readHistory);
   later(refresh);
 }
 

@@ -84,7 +84,7 @@ Examples:
   epochd push ./envoy --signature ./envoy.minisig --wait=live
   kubectl exec -i POD -c envoy -- epochd push - --sha256 HEX --wait < envoy
 
-The service must run with --slots-dir. Give --sha256 with -: a stream that breaks looks like the file's end.
+The service must run with --binary-dir. Give --sha256 with -: a stream that breaks looks like the file's end.
 Exit codes: 0 done, or current already; 1 refused or no supervisor; 2 usage.`;
 
 const binariesExamples = `

@@ -95,7 +95,7 @@ export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
     onStop: config.onStop,
     controlPlaneWaitMs: config.controlPlaneWaitMs,
     rollbackWithinMs: config.rollback.kind === "off" ? 0 : config.rollback.withinMs,
-    binaryTrialMs: config.slotsDir === undefined ? 0 : config.binaryTrialMs,
+    binaryTrialMs: config.binaryDir === undefined ? 0 : config.binaryTrialMs,
     ...verdictTerms(config),
     retryLimit: config.retryLimit,
     retryBackoffMs: RETRY_BACKOFF_MS,

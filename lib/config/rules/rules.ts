@@ -36,7 +36,7 @@ export function checkRules(config: ConfigFields, nameOf: Namer): readonly Proble
       ...timingProblems(service, nameOfField).map(({ key, ...rest }) => ({ where: nameOfField(key), ...rest })),
     );
   }
-  for (const key of ["base_id", "ready_marker", "state_dir", "slots_dir"] as const) {
+  for (const key of ["base_id", "ready_marker", "state_dir", "binary_dir"] as const) {
     problems.push(...checkDistinct(services, key, nameOf));
   }
   return problems;
@@ -88,7 +88,7 @@ function drainProblems(
 
 function checkDistinct(
   services: readonly (readonly [string, ServiceFields])[],
-  key: "base_id" | "ready_marker" | "state_dir" | "slots_dir",
+  key: "base_id" | "ready_marker" | "state_dir" | "binary_dir",
   nameOf: Namer,
 ): readonly Problem[] {
   const holders = new Map<string | number, string>();

@@ -61,8 +61,8 @@ export interface ServiceStatus {
     | "replacing"
     | "pausing"
     | "stopping"
-    | "detecting"
-    | "yielding"
+    | "joining"
+    | "handing_over"
     | "superseded"
     | "standing_by"
     | "ended";

@@ -8,7 +8,7 @@ import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
 import type { StandIn } from "../model/envoys.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
-import type { Pending, Phase, Refused, State } from "../model/state.ts";
+import type { Pending, Refused, State } from "../model/state.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
 import { livingEnvoys } from "../envoys/living.ts";
 import { isReady } from "./ready.ts";
@@ -20,7 +20,7 @@ export function view(state: State, nowMs: number): ServiceStatus {
   const step = stepOf(state);
   const note = noteOf(state);
   return {
-    phase: publicPhase(phase),
+    phase: phase.kind,
     ...(step === undefined ? {} : { step }),
     ready: isReady(state),
     ...(note === undefined ? {} : { note }),
@@ -57,11 +57,6 @@ function isStanding({ wishedLiveAtMs, seen }: State, { atMs, bootstrapDigest, bi
   const isGone = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
   return atMs >= wishedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
-}
-
-/** The names of the API are older than those of the core. */
-function publicPhase({ kind }: Phase): ServiceStatus["phase"] {
-  return kind === "joining" ? "detecting" : kind === "handing_over" ? "yielding" : kind;
 }
 
 function stepOf({ phase, envoys }: State): string | undefined {

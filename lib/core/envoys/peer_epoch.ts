@@ -34,12 +34,12 @@ export function peerEpochObserved(b: StepBuilder, askedAtMs: number, seen: PeerO
   if (!isGone) {
     if (isRelieved) endStandIn(b);
     // It can't be ended from here; that it hangs does not make the newest less ready.
-    b.say({ kind: "foreign_overdue", epoch, boundMs });
+    b.say({ kind: "peer_overdue", epoch, boundMs });
     if (orphanPid !== undefined) b.do({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
     return takeoverDone(b, peerEpoch, newest.number);
   }
   const isEarly = drainedMs < (newest.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) - EARLY_MS;
-  b.say({ kind: isEarly && !isRelieved ? "foreign_lost" : "foreign_ended", epoch, drainedMs });
+  b.say({ kind: isEarly && !isRelieved ? "peer_lost" : "peer_ended", epoch, drainedMs });
   takeoverDone(b, peerEpoch, newest.number);
   // At its time it was told to end, and what has its name now will hear nothing more.
   if (isRelieved) return isEarly ? undefined : boundStandIn(b, LATE_WORD_MS);

@@ -252,10 +252,10 @@ export type Fact =
     readonly signal: "SIGTERM" | "SIGKILL";
     readonly why: "not_live" | "stop";
   }
-  | { readonly kind: "foreign_ended"; readonly epoch: number; readonly drainedMs: number }
+  | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
   /** Before its successor told it to: killed, or crashed. */
-  | { readonly kind: "foreign_lost"; readonly epoch: number; readonly drainedMs: number }
-  | { readonly kind: "foreign_overdue"; readonly epoch: number; readonly boundMs: number }
+  | { readonly kind: "peer_lost"; readonly epoch: number; readonly drainedMs: number }
+  | { readonly kind: "peer_overdue"; readonly epoch: number; readonly boundMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
   | { readonly kind: "successor_awaited"; readonly epoch: number; readonly boundMs: number }
   | { readonly kind: "successor_vanished"; readonly epoch: number; readonly wasLive: boolean }

@@ -144,11 +144,11 @@ export class LedgerBook {
     }
     if (entry === undefined) return undefined;
     switch (fact.kind) {
-      case "foreign_ended":
+      case "peer_ended":
         return this.#end(entry, { outcome: "done", drainMs: tenths(fact.drainedMs) });
-      case "foreign_lost":
+      case "peer_lost":
         return this.#end(entry, { outcome: "cut_short", drainMs: tenths(fact.drainedMs) });
-      case "foreign_overdue":
+      case "peer_overdue":
         return this.#end(entry, { outcome: "cut_short" });
       case "preflight_refused":
         if (entry.liveMs !== undefined) return undefined;

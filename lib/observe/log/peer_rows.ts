@@ -16,9 +16,9 @@ type Kind =
   | "successor_left_alone"
   | "publish_failed"
   | "publish_back"
-  | "foreign_ended"
-  | "foreign_lost"
-  | "foreign_overdue"
+  | "peer_ended"
+  | "peer_lost"
+  | "peer_overdue"
   | "orphan_awaited"
   | "orphan_ending";
 
@@ -94,13 +94,13 @@ export const peerRows: Pick<Rows<Fact>, Kind> = {
     fields: {},
     message: () => "this epoch is published to other supervisors again",
   },
-  foreign_ended: {
+  peer_ended: {
     level: "info",
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} of the other supervisor has ended after a drain of ${showMs(fact.drainedMs)}`,
   },
-  foreign_lost: {
+  peer_lost: {
     level: "error",
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
@@ -108,7 +108,7 @@ export const peerRows: Pick<Rows<Fact>, Kind> = {
         showMs(fact.drainedMs)
       } into its drain, before its successor told it to`,
   },
-  foreign_overdue: {
+  peer_overdue: {
     level: "error",
     fields: { epoch: "number", boundMs: "ms" },
     message: (fact) =>

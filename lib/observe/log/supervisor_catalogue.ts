@@ -146,12 +146,12 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     fields: { service: "text", from: "path", to: "path", why: "text" },
     message: (fact) => `${fact.service}: current goes back from ${fact.from} to ${fact.to}: ${fact.why}`,
   },
-  slots_mended: {
+  binary_store_repaired: {
     level: "warn",
     fields: { service: "text", what: "text" },
     message: (fact) => `${fact.service}: repaired slots: ${fact.what}`,
   },
-  slots_failed: {
+  binary_store_failed: {
     level: "error",
     fields: { service: "text", problem: "text" },
     message: (fact) => `${fact.service}: slots: ${fact.problem}`,

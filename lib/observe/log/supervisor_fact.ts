@@ -81,8 +81,8 @@ export type SupervisorFact =
     readonly to: string;
     readonly why: string;
   }
-  | { readonly kind: "slots_mended"; readonly service: string; readonly what: string }
-  | { readonly kind: "slots_failed"; readonly service: string; readonly problem: string }
+  | { readonly kind: "binary_store_repaired"; readonly service: string; readonly what: string }
+  | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
   | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoys of this base id whose supervisor was killed before they would end with it. */
   | { readonly kind: "orphans_ended"; readonly baseId: number; readonly pids: readonly string[] }

@@ -111,7 +111,7 @@ export class SwitchedLinks implements BinaryLinks {
 
   async #settle(act: () => Promise<string | undefined>): Promise<void> {
     const problem = await this.#write(act).catch(String);
-    if (problem !== undefined) this.tell({ kind: "slots_failed", service: this.service, problem });
+    if (problem !== undefined) this.tell({ kind: "binary_store_failed", service: this.service, problem });
   }
 
   #write<T>(act: () => Promise<T>): Promise<T> {

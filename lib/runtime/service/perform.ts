@@ -33,7 +33,7 @@ export interface ServicePorts {
   readonly heldBy: HeldBy;
   /** Absent where no marker is asked for. */
   readonly marker: ReadyMarker | undefined;
-  /** Absent without `slots_dir`. */
+  /** Absent without `binary_dir`. */
   readonly links?: BinaryLinks | undefined;
   /** Absent where the fleet has none. */
   readonly gate?: FleetGate | undefined;

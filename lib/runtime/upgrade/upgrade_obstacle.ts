@@ -60,7 +60,7 @@ export function upgradeObstacle(
         detail: `service ${name} is in the middle of a handoff: wait until its new epoch is LIVE`,
       };
     }
-    if (phase === "yielding" || phase === "superseded") {
+    if (phase === "handing_over" || phase === "superseded") {
       return { name: "busy", detail: `service ${name}: ${note ?? "another supervisor takes over"}` };
     }
     // A service that was added and never was LIVE has nothing to hand over.

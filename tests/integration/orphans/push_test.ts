@@ -19,20 +19,20 @@ function versionOf(epochd: Generation): string {
 
 Deno.test("kill -9 of epochd with --on-supervisor-death serve + a push on trial is undone by a handoff, a proven one stays: no request fails", async () => {
   await using here = await unit();
-  const flags = ["--slots-dir", here.node.directory.at("slots")];
+  const flags = ["--binary-dir", here.node.directory.at("slots")];
   const start = (...more: string[]) => here.serving({ version: "1.38.3", flags: [...flags, ...more] });
   const first = await start();
   const traffic = here.node.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   await push(first, "1.40.0");
   await first.kill();
   const second = await start("--binary-trial", "0s");
-  assert.match(String(second.said("slots_mended")[0]?.what), /had not passed its trial/);
+  assert.match(String(second.said("binary_store_repaired")[0]?.what), /had not passed its trial/);
   assert.equal(versionOf(second), "1.38.3");
   await push(second, "1.39.3");
   await second.event("binary_proven");
   await second.kill();
   const third = await start();
-  assert.deepEqual(third.said("slots_mended"), []);
+  assert.deepEqual(third.said("binary_store_repaired"), []);
   assert.equal(versionOf(third), "1.39.3");
   await until("it is ready", async () => (await third.status()).ready);
   assertUnhurt(await traffic.stop());

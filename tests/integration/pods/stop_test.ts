@@ -171,7 +171,7 @@ Deno.test("SIGKILL of the old supervisor while its Envoy drains + the new Envoy 
   await next.live(1);
   const traffic = here.traffic({ keepAliveClients: 0 });
   await old.kill();
-  await next.event("foreign_lost");
+  await next.event("peer_lost");
   await next.event("stand_in_began");
   await next.ready();
   assert.equal((await next.event("stand_in_ended", undefined, 40_000)).why, "terminated");

@@ -36,7 +36,7 @@ Deno.test("until_empty between pods: the old pod's Envoy ends with its last conn
     await assertWhole(held);
     await old.event("predecessor_empty");
     await next.ready();
-    assert.deepEqual([next.said("foreign_ended").length, next.said("foreign_lost")], [1, []]);
+    assert.deepEqual([next.said("peer_ended").length, next.said("peer_lost")], [1, []]);
     assert.equal(await old.stop(), 0);
     old = next;
   }
@@ -87,7 +87,7 @@ Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ende
   next.signal("SIGHUP");
   await next.live(2);
   assertUnhurt(await traffic.stop());
-  assert.deepEqual(next.said("newest_died", "stand_in_failed", "foreign_lost"), []);
+  assert.deepEqual(next.said("newest_died", "stand_in_failed", "peer_lost"), []);
 });
 
 Deno.test("until_empty between slots: a takeover there and back ends with the last connection, nothing fails", async () => {
@@ -110,5 +110,5 @@ Deno.test("until_empty between slots: a takeover there and back ends with the la
     await from.event("stands_by", undefined, undefined, since);
   }
   assertUnhurt(await traffic.stop());
-  assert.deepEqual([a, b].flatMap((one) => one.said("newest_died", "stand_in_failed", "foreign_lost")), []);
+  assert.deepEqual([a, b].flatMap((one) => one.said("newest_died", "stand_in_failed", "peer_lost")), []);
 });

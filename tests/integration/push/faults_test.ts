@@ -98,7 +98,7 @@ Deno.test("push: bad input is exit 2 with one line, and reaches no supervisor", 
   }
 });
 
-Deno.test("--slots-dir and --binary-public-key: what can't be trusted or read is exit 2, and no Envoy is started", async () => {
+Deno.test("--binary-dir and --binary-public-key: what can't be trusted or read is exit 2, and no Envoy is started", async () => {
   await using here = scene();
   Deno.mkdirSync(here.directory.at("open"));
   Deno.chmodSync(here.directory.at("open"), 0o777);
@@ -106,10 +106,10 @@ Deno.test("--slots-dir and --binary-public-key: what can't be trusted or read is
   here.directory.write("file", "");
   here.directory.write("key", "hello");
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
-    [["--slots-dir", here.directory.at("open")], /open has mode 0777, others may write to it/],
-    [["--slots-dir", here.directory.at("link")], /open has mode 0777/],
-    [["--slots-dir", here.directory.at("file")], /file/],
-    [["--slots-dir", ""], /slots-dir.*expected a path/],
+    [["--binary-dir", here.directory.at("open")], /open has mode 0777, others may write to it/],
+    [["--binary-dir", here.directory.at("link")], /open has mode 0777/],
+    [["--binary-dir", here.directory.at("file")], /file/],
+    [["--binary-dir", ""], /binary-dir.*expected a path/],
     [["--binary-public-key", "RWnonsense"], /binary-public-key.*expected a minisign public key/],
     [["--binary-public-key", here.directory.at("key")], /holds no minisign public key/],
     [["--binary-max-bytes", "0"], /binary-max-bytes.*expected a whole number/],
@@ -187,7 +187,7 @@ Deno.test("push: a full disk is refused by name, before it is filled where the s
   const epochd = await here.start({
     ...SHORT,
     envoyPath: envoyPath("1.38.3"),
-    extraArguments: ["--slots-dir", directory],
+    extraArguments: ["--binary-dir", directory],
   });
   const traffic = here.traffic({ requestsPerSecond: 100 });
   const left = () => [...Deno.readDirSync(`${directory}/envoy`)].map(({ name }) => name).filter((n) => n !== ".lock");
@@ -215,7 +215,7 @@ Deno.test("push: one that is refused after all checks of its own takes no room, 
   const epochd = await here.start({
     ...SHORT,
     envoyPath: envoyPath("1.38.3"),
-    extraArguments: ["--slots-dir", `${disk.path}/slots`],
+    extraArguments: ["--binary-dir", `${disk.path}/slots`],
   });
   const good = Deno.readTextFileSync(here.bootstrapPath);
   Deno.writeTextFileSync(here.bootstrapPath, "admin: 5\n");
@@ -241,7 +241,7 @@ Deno.test("--binary-public-key: only what it signed is pushed, rolled back to, o
   const options = { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId: unsigned.baseId, extraArguments: key };
   const epochd = await startWithSlots(here, options);
   assert.equal((await serverInfo(here.admin)).version, "1.38.3");
-  assert.match(String(eventsOf(epochd, "slots_mended")[0]?.what), /has no signature/);
+  assert.match(String(eventsOf(epochd, "binary_store_repaired")[0]?.what), /has no signature/);
   const digest = (await slotsOf(epochd))[0]!.digest;
   const back = await epochd.command("rollback", "--binary", "--to", digest.slice(0, 8));
   assert.deepEqual([back.code, /signature.missing/.test(back.stderr)], [1, true], back.stderr);

@@ -17,7 +17,7 @@ export async function startWithSlots(here: Scene, options: Partial<EpochdOptions
   const { extraArguments = [] } = options;
   return await here.start({
     ...options,
-    extraArguments: ["--slots-dir", here.directory.at("slots"), ...extraArguments],
+    extraArguments: ["--binary-dir", here.directory.at("slots"), ...extraArguments],
   });
 }
 

@@ -115,14 +115,14 @@ Deno.test("push: a supervisor that starts anew runs what was current", async () 
   assert.equal((await epochd.exit).code, 0);
   const later = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId: epochd.baseId });
   assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  assert.deepEqual(eventsOf(later, "slots_mended"), []);
+  assert.deepEqual(eventsOf(later, "binary_store_repaired"), []);
 });
 
-Deno.test("push: without --slots-dir it is refused, and says what to do", async () => {
+Deno.test("push: without --binary-dir it is refused, and says what to do", async () => {
   await using here = scene();
   const epochd = await here.start();
   const { code, stderr } = await epochd.command("push", envoyPath("1.39.3"));
   assert.equal(code, 1);
-  assert.match(stderr, /slots_off.*--slots-dir/);
+  assert.match(stderr, /slots_off.*--binary-dir/);
   await until("it serves", async () => (await serverInfo(here.admin)).state === "LIVE");
 });

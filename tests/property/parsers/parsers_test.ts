@@ -11,7 +11,7 @@ import { parseExit } from "../../../lib/adapters/processes/launched_process.ts";
 import { parseLaunchRecord } from "../../../lib/adapters/processes/launch_records.ts";
 import { parseProcStat } from "../../../lib/adapters/processes/proc_stat.ts";
 import { listeningRows, listeningUnixRows, unconnectedRows } from "../../../lib/adapters/sockets/socket_tables.ts";
-import { parseTrial } from "../../../lib/adapters/slots/links.ts";
+import { parseTrial } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
 import { isNoExec } from "../../../lib/native/preload/preload.ts";
 import { property } from "../check.ts";

@@ -65,11 +65,11 @@ Deno.test("load refuses two services on one state or slots directory, however it
   const { bootstrap, executable } = envoyIn(dir);
   const service = (id: number, more: string) =>
     `{envoy_config: ${bootstrap}, envoy_path: ${executable}, ready_marker: /r${id}, base_id: ${id}, ${more}}`;
-  const a = service(1, "slots_dir: /x/slots, state_dir: /s");
-  const b = service(2, "slots_dir: /x/y/../slots/, state_dir: /s/");
+  const a = service(1, "binary_dir: /x/slots, state_dir: /s");
+  const b = service(2, "binary_dir: /x/y/../slots/, state_dir: /s/");
   const file = dir.write("epochd.yaml", `services:\n  a: ${a}\n  b: ${b}\n`);
   const found = await problems({ config: file });
-  for (const field of ["slots_dir /x/y/../slots/", "state_dir /s/"]) {
+  for (const field of ["binary_dir /x/y/../slots/", "state_dir /s/"]) {
     assert.ok(found.includes(`${file}: services.b.${field}: service a already has it, expected another`), field);
   }
 });

@@ -213,7 +213,8 @@ Deno.test("load refuses arguments that belong to epochd or are written as one", 
 Deno.test("load refuses a drain until a predecessor is empty where it may have no supervisor", async () => {
   await using dir = tempDir();
   const flags = flagsIn(dir, { drain: "until_empty" });
-  for (const more of [{}, { "cross-pod": true }, { slot: "a" }]) {
+  const modes: Record<string, string | boolean>[] = [{}, { "cross-pod": true }, { slot: "a" }];
+  for (const more of modes) {
     assert.equal((await loaded({ ...flags, ...more })).services.envoy?.drain, "until_empty");
   }
   assert.deepEqual(await problems({ ...flags, "on-supervisor-death": "serve" }), [

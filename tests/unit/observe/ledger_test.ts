@@ -71,7 +71,7 @@ Deno.test("ledger + joining another supervisor's epoch is a handoff too, from th
     { kind: "start_began", epoch: 5, cause: "join" },
     { kind: "preflight_passed", cached: false, tookMs: 80, bootstrapDigest: "bd", binaryDigest: "ed" },
     { kind: "epoch_live", epoch: 5, pid: 9, version: "x/1.40.0/y", tookMs: 170 },
-    { kind: "foreign_ended", epoch: 4, drainedMs: 9_000 },
+    { kind: "peer_ended", epoch: 4, drainedMs: 9_000 },
   );
   const { from, to, source, outcome, drainMs, handoff } = entries[0]!;
   assert.deepEqual([from, to, source, outcome, drainMs, handoff], [4, 5, "join", "done", 9_000, undefined]);

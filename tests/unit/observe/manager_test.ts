@@ -163,8 +163,8 @@ Deno.test("the status line says who serves, what is under way and what was refus
       "b: epoch 3 (Envoy 1.40.0) serves, handoff under way (preflight); last refused: bootstrap_invalid: line 3",
   );
   assert.equal(
-    line({ edge: { ...serving, phase: "detecting", step: "deciding", epochs: [] } }),
-    "detecting (deciding)",
+    line({ edge: { ...serving, phase: "joining", step: "deciding", epochs: [] } }),
+    "joining (deciding)",
   );
   assert.ok(line({ edge: serving }, "x\ny".padEnd(5_000, "z")).length <= 400);
   assert.equal(line({ edge: serving }, "x\ny").includes("\n"), false);

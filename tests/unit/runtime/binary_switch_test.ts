@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { BinarySlots } from "../../../lib/adapters/slots/slots.ts";
+import { BinarySlots } from "../../../lib/adapters/binary_store/slots.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";

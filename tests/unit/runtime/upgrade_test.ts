@@ -203,10 +203,10 @@ Deno.test("what stands in the way, each with what to do", () => {
   assert.equal(name(one, { envoy: serving }, { ...place, isUnheardMain: true }), "outlives_no_main_process");
   assert.equal(name({ a: config(), b: config({ crossPod: false }) }, {}, place), "not_cross_pod");
   assert.equal(name({ envoy: config({ whenSuperseded: "wait" }) }, {}, place), "stays_when_superseded");
-  for (const phase of ["replacing", "yielding", "superseded"] as const) {
+  for (const phase of ["replacing", "handing_over", "superseded"] as const) {
     assert.equal(name(one, { envoy: as(phase) }, place), "busy");
   }
-  for (const phase of ["starting", "detecting", "pausing", "stopping"] as const) {
+  for (const phase of ["starting", "joining", "pausing", "stopping"] as const) {
     assert.equal(name(one, { envoy: as(phase) }, place), "not_serving");
   }
   assert.equal(name(one, { envoy: serving, late: as("ended") }, place), undefined);

@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { elfSize, foreignHeader } from "../../../../lib/adapters/slots/elf.ts";
+import { elfSize, foreignHeader } from "../../../../lib/adapters/binary_store/elf.ts";
 
 function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): Uint8Array {
   const bytes = new Uint8Array(64);

@@ -49,13 +49,13 @@ const RACY_MS = 100;
 
 /** By a service's settings; undefined where it has no slots. */
 export function slotsOf(config: {
-  readonly slotsDir?: string | undefined;
+  readonly binaryDir?: string | undefined;
   readonly binaryPublicKeys: readonly string[];
   readonly binaryMaxBytes: number;
   readonly envoyPath: string;
 }): BinarySlots | undefined {
-  const { slotsDir, binaryPublicKeys: publicKeys, binaryMaxBytes: maxBytes, envoyPath: installed } = config;
-  return slotsDir === undefined ? undefined : new BinarySlots(slotsDir, () => ({ publicKeys, maxBytes, installed }));
+  const { binaryDir, binaryPublicKeys: publicKeys, binaryMaxBytes: maxBytes, envoyPath: installed } = config;
+  return binaryDir === undefined ? undefined : new BinarySlots(binaryDir, () => ({ publicKeys, maxBytes, installed }));
 }
 
 export class BinarySlots implements Slots {

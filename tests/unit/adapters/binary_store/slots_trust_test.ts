@@ -1,6 +1,6 @@
 // Owns: which directories, owners, links and signatures slots accept.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { SlotFiles } from "../../../../lib/adapters/slots/slot_files.ts";
+import { SlotFiles } from "../../../../lib/adapters/binary_store/slot_files.ts";
 import { smallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { signer } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";

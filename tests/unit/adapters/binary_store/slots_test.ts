@@ -1,6 +1,6 @@
 // Owns: what slots keep, name and remove. Must not: test whom they trust (slots_trust_test.ts) or an interrupted switch.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { BinarySlots } from "../../../../lib/adapters/slots/slots.ts";
+import { BinarySlots } from "../../../../lib/adapters/binary_store/slots.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { signer } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
