@@ -1,86 +1,66 @@
 /**
- * Checks that imports in lib/ only go down the layers and form no cycle. Prints each violation and exits with 1 if there
- * is one.
+ * Checks with dependency-cruiser that the imports in lib/ follow the layers and form no cycle. Type-only and dynamic
+ * imports count. Prints each violation and exits with 1 if there is any.
+ *
+ * @module
  */
-import { globSync } from "node:fs";
-import { dirname, join, normalize } from "node:path";
+// dependency-cruiser does not depend on TypeScript itself, and silently skips .ts files if it is not installed.
+import "typescript";
+import { cruise, type IForbiddenRuleType as Rule } from "dependency-cruiser";
 import { projectDir } from "./toolchain.ts";
 
-/** From the bottom up. A layer may import itself and what stands in a row below it, nothing beside it. */
-const LAYERS: readonly (readonly string[])[] = [
-  ["base"],
-  ["core", "native", "fleet"],
-  ["config", "observe", "install"],
-  ["runtime"],
-  ["adapters"],
-  ["http", "doctor"],
-  ["api"],
-  ["cli"],
-  ["app", "operator"],
+/** Rows of sub-folder or file names, lowest layer first. An entry may import only from itself and from earlier rows. */
+type Layers = readonly (readonly string[])[];
+
+/** The layers of each checked folder. Every sub-folder and file directly in such a folder must be listed. */
+const LAYERS: Readonly<Record<string, Layers>> = {
+  "lib": [
+    ["base"],
+    ["core", "native", "fleet"],
+    ["config", "observe", "install"],
+    ["runtime"],
+    ["adapters"],
+    ["http", "doctor"],
+    ["api"],
+    ["cli"],
+    ["app", "operator"],
+  ],
+};
+
+function buildLayerRules(folder: string, layers: Layers): Rule[] {
+  const pattern = (names: readonly string[]) => `^${folder}/(${names.map(RegExp.escape).join("|")})(/|$)`;
+  const unlisted = { path: `^${folder}/`, pathNot: pattern(layers.flat()) };
+  return [
+    ...layers.flatMap((row, index) =>
+      row.map((name): Rule => ({
+        name: `${folder}/${name} may import only from lower layers`,
+        from: { path: pattern([name]) },
+        to: { path: `^${folder}/`, pathNot: pattern([name, ...layers.slice(0, index).flat()]) },
+      }))
+    ),
+    // A rule about imports cannot match a file that has none, so this is a rule about modules. Such a rule needs a
+    // limit on dependents; 100 is the highest that dependency-cruiser accepts.
+    {
+      name: `not listed among the layers of ${folder} in tools/layers.ts`,
+      from: {},
+      module: { ...unlisted, numberOfDependentsLessThan: 100 },
+    },
+  ];
+}
+
+const rules: Rule[] = [
+  { name: "import cycle", from: {}, to: { circular: true } },
+  { name: "lib may not import from the rest of the repository", from: {}, to: { path: "^(tools|tests|bench)/" } },
+  ...Object.entries(LAYERS).flatMap(([folder, layers]) => buildLayerRules(folder, layers)),
 ];
-const IMPORT =
-  /^\s*(?:import|export)\b[^"';]*?from\s*"(\.[^"]+)"|\bimport\(\s*"(\.[^"]+)"\s*\)|^import\s*"(\.[^"]+)"/gm;
 
-type Graph = ReadonlyMap<string, readonly string[]>;
-
-if (import.meta.main) {
-  Deno.chdir(projectDir);
-  const problems = checkLayers();
-  for (const problem of problems) Deno.stderr.writeSync(new TextEncoder().encode(`layers: ${problem}\n`));
-  Deno.exit(problems.length === 0 ? 0 : 1);
-}
-
-/** What breaks the rules, a line each. */
-export function checkLayers(): readonly string[] {
-  const files = globSync("lib/**/*.ts");
-  const graph: Graph = new Map(files.map((file) => [file, importsOf(file)]));
-  return [...upward(graph), ...circles(graph)];
-}
-
-function importsOf(file: string): readonly string[] {
-  const text = Deno.readTextFileSync(file);
-  return [...text.matchAll(IMPORT)].map((found) => normalize(join(dirname(file), (found[1] ?? found[2] ?? found[3])!)));
-}
-
-function layerOf(file: string): string {
-  return file.split("/")[1] ?? "";
-}
-
-function rank(layer: string): number {
-  return LAYERS.findIndex((row) => row.includes(layer));
-}
-
-function upward(graph: Graph): string[] {
-  const problems: string[] = [];
-  for (const [file, imports] of graph) {
-    const from = layerOf(file);
-    if (rank(from) < 0) problems.push(`${file}: lib/${from} is no layer of tools/layers.ts`);
-    for (const target of imports) {
-      const to = layerOf(target);
-      if (from !== to && rank(to) >= rank(from)) problems.push(`${file} imports ${target}: ${from} stands below ${to}`);
-    }
-  }
-  return problems;
-}
-
-/** One line a circle: each strongly connected set of files (Tarjan). */
-function circles(graph: Graph): string[] {
-  const index = new Map<string, number>();
-  const low = new Map<string, number>();
-  const stack: string[] = [];
-  const found: string[] = [];
-  const visit = (file: string): void => {
-    index.set(file, index.size);
-    low.set(file, index.get(file)!);
-    stack.push(file);
-    for (const next of graph.get(file) ?? []) {
-      if (!index.has(next)) visit(next);
-      if (stack.includes(next)) low.set(file, Math.min(low.get(file)!, low.get(next)!));
-    }
-    if (low.get(file) !== index.get(file)) return;
-    const circle = stack.splice(stack.indexOf(file));
-    if (circle.length > 1) found.push(`a circle of ${circle.length} files: ${circle.sort().join(", ")}`);
-  };
-  for (const file of graph.keys()) if (!index.has(file)) visit(file);
-  return found;
-}
+Deno.chdir(projectDir);
+const { output, exitCode } = await cruise(["lib"], {
+  validate: true,
+  ruleSet: { forbidden: rules.map((rule) => ({ ...rule, severity: "error" })) },
+  tsPreCompilationDeps: true,
+  doNotFollow: { path: "^(?!lib/)" },
+  outputType: "err",
+});
+Deno.stderr.writeSync(new TextEncoder().encode(String(output)));
+Deno.exit(exitCode === 0 ? 0 : 1);
