@@ -2,8 +2,9 @@
  * What a container image is made of, from single files: its one layer and its configuration; the same files give the same bytes.
  * Owns both. Must not: know what is in them, or how an image is packed.
  */
+import { createHash } from "node:crypto";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
-import { TarFile } from "./tar.ts";
+import { writeTar } from "./tar.ts";
 
 export interface ImageFile {
   /** In the image: `/usr/local/bin/envoy`. Directories above it are made. */
@@ -48,17 +49,13 @@ export async function writeLayer(spec: ImageSpec, path: string): Promise<string>
   for (const parent of [...directories.keys(), ...spec.files.map((file) => file.path)].flatMap(parentsOf)) {
     if (!directories.has(parent)) directories.set(parent, 0o755);
   }
-  const tar = await TarFile.create(path);
-  {
-    await using open = tar;
-    for (const [name, mode] of [...directories].sort(([a], [b]) => a < b ? -1 : 1)) {
-      await open.directory(name.slice(1), mode);
-    }
-    for (const file of spec.files.toSorted((a, b) => a.path < b.path ? -1 : 1)) {
-      await open.file(file.path.slice(1), file.from, file.mode);
-    }
-  }
-  return tar.digest;
+  await writeTar(path, [
+    ...[...directories].sort(([a], [b]) => a < b ? -1 : 1).map(([name, mode]) => ({ name: name.slice(1), mode })),
+    ...spec.files.toSorted((a, b) => a.path < b.path ? -1 : 1).map((file) => ({ ...file, name: file.path.slice(1) })),
+  ]);
+  const hash = createHash("sha256");
+  for await (const chunk of (await Deno.open(path)).readable) hash.update(chunk);
+  return hash.digest("hex");
 }
 
 function parentsOf(path: string): string[] {

@@ -1,7 +1,7 @@
 // Owns: container images made of single files, as docker archives, without a daemon or a registry. Must not: know what is in them.
 import { createHash } from "node:crypto";
 import { imageConfig, type ImageSpec, writeLayer } from "../../tools/image.ts";
-import { TarFile } from "../../tools/tar.ts";
+import { writeTar } from "../../tools/tar.ts";
 
 export type { ImageFile, ImageSpec } from "../../tools/image.ts";
 
@@ -12,10 +12,11 @@ export async function writeImage(spec: ImageSpec, out: string): Promise<void> {
     const config = imageConfig(spec, await writeLayer(spec, layerPath));
     const configName = `${createHash("sha256").update(config).digest("hex")}.json`;
     const manifest = [{ Config: configName, RepoTags: [spec.name], Layers: ["layer.tar"] }];
-    await using tar = await TarFile.create(out);
-    await tar.file(configName, config, 0o644);
-    await tar.file("layer.tar", layerPath, 0o644);
-    await tar.file("manifest.json", new TextEncoder().encode(JSON.stringify(manifest)), 0o644);
+    await writeTar(out, [
+      { name: configName, from: config, mode: 0o644 },
+      { name: "layer.tar", from: layerPath, mode: 0o644 },
+      { name: "manifest.json", from: new TextEncoder().encode(JSON.stringify(manifest)), mode: 0o644 },
+    ]);
   } finally {
     await Deno.remove(layerPath).catch(() => {});
   }

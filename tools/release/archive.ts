@@ -2,26 +2,21 @@
 import { globSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { projectDir } from "../toolchain.ts";
-import { TarFile } from "../tar.ts";
+import { type TarEntry, writeTar } from "../tar.ts";
 import type { ReleaseFile } from "./content.ts";
 import { compress } from "./image.ts";
 
 export type ArchiveFile = Required<Pick<ReleaseFile, "path" | "from" | "mode">>;
 
 export async function writeArchive(folder: string, files: readonly ArchiveFile[], out: string): Promise<void> {
-  const raw = `${out}.tar`;
-  {
-    await using tar = await TarFile.create(raw);
-    const folders = new Set<string>();
-    for (const file of files.toSorted((a, b) => a.path < b.path ? -1 : 1)) {
-      const path = `${folder}/${file.path}`;
-      for (const above of foldersOf(path).filter((name) => !folders.has(name))) {
-        folders.add(above);
-        await tar.directory(above, 0o755);
-      }
-      await tar.file(path, file.from, file.mode);
-    }
+  const entries = new Map<string, TarEntry>();
+  for (const { path, from, mode } of files.toSorted((a, b) => a.path < b.path ? -1 : 1)) {
+    const name = `${folder}/${path}`;
+    for (const parent of foldersOf(name)) entries.set(parent, { name: parent, mode: 0o755 });
+    entries.set(name, { name, from, mode });
   }
+  const raw = `${out}.tar`;
+  await writeTar(raw, [...entries.values()]);
   await compress(raw, out);
   await Deno.remove(raw);
 }

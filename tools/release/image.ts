@@ -15,7 +15,7 @@ import { glibcFiles, type SystemFile } from "../glibc.ts";
 import { imageConfig, type ImageFile, type ImageSpec, writeLayer } from "../image.ts";
 import { IMAGE_FILES, imageHome, type ImageProgram } from "../image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "../processor.ts";
-import { TarFile } from "../tar.ts";
+import { writeTar } from "../tar.ts";
 
 /** The user of distroless images. */
 export const IMAGE_USER = "65532:65532";
@@ -88,12 +88,12 @@ export async function writeOciArchive(specs: readonly ImageSpec[], work: string,
       annotations: { "io.containerd.image.name": specs[0]!.name, "org.opencontainers.image.ref.name": tag },
     }],
   };
-  await using tar = await TarFile.create(out);
-  await tar.file("oci-layout", json({ imageLayoutVersion: "1.0.0" }), 0o644);
-  await tar.file("index.json", json(top), 0o644);
-  for (const [hex, from] of [...blobs].sort(([a], [b]) => a < b ? -1 : 1)) {
-    await tar.file(`blobs/sha256/${hex}`, from, 0o644);
-  }
+  const files = [
+    { name: "oci-layout", from: json({ imageLayoutVersion: "1.0.0" }) },
+    { name: "index.json", from: json(top) },
+    ...[...blobs].sort(([a], [b]) => a < b ? -1 : 1).map(([hex, from]) => ({ name: `blobs/sha256/${hex}`, from })),
+  ];
+  await writeTar(out, files.map((file) => ({ ...file, mode: 0o644 })));
 }
 
 /** As gzip does, without a name or a time. */
