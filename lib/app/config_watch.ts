@@ -1,6 +1,6 @@
 // Owns: noticing that epochd.yaml changed, once it rests. Must not: read its meaning.
 
-import { DISK_RETRY_MS } from "../core/model/bounds.ts";
+import { DISK_RETRY_MS } from "../core/model/timing.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";

@@ -1,7 +1,7 @@
 // Owns: everything that is observed of services beside their state: metrics, ledger, connections, traces; each made when it is first needed.
 // Must not: hold up a start, or lose a fact that came before.
 
-import type { EpochStatus, ServiceStatus } from "../core/derived/status.ts";
+import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
 import type { LedgerEntry } from "./ledger/ledger.ts";
 import { LedgerKeeper } from "./ledger/ledger_keeper.ts";

@@ -1,6 +1,6 @@
 // Owns: what API and command line may ask of a running supervisor. Must not: know HTTP.
 
-import type { ServiceStatus } from "../core/derived/status.ts";
+import type { ServiceStatus } from "../core/status/status.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { ConfigSummary } from "./configuration/config_summary.ts";

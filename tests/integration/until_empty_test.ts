@@ -1,6 +1,6 @@
 // Owns: `drain: until_empty` on real Envoys under traffic: what ends a predecessor early, and what does not.
 import assert from "node:assert/strict";
-import type { ServiceStatus } from "../../lib/core/derived/status.ts";
+import type { ServiceStatus } from "../../lib/core/status/status.ts";
 import type { LedgerEntry } from "../../lib/observe/ledger/ledger.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../support/envoy/envoys.ts";

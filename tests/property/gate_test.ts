@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import type { GateAnswer, GateRecord } from "../../lib/core/gate/place.ts";
+import type { GateAnswer, GateRecord } from "../../lib/core/model/gate.ts";
 import { DEFAULTS } from "../transcripts/settings.ts";
 import { Agenda } from "./world/agenda.ts";
 import { property } from "./check.ts";

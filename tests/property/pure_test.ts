@@ -6,7 +6,7 @@ import { type Event, type Happening, TIMER_NAMES } from "../../lib/core/model/ev
 import type { Settings } from "../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
-import { view } from "../../lib/core/derived/view.ts";
+import { view } from "../../lib/core/status/view.ts";
 import { property } from "./check.ts";
 import { happenings } from "./world/happenings.ts";
 import { anyScenario, anySettings, play } from "./world/scenario.ts";

@@ -1,7 +1,7 @@
 // Ready: never without an epoch that serves, never lost for what is wrong with the next one, and the marker says the same.
 
 import assert from "node:assert/strict";
-import { isReady, readyEpoch } from "../../lib/core/derived/ready.ts";
+import { isReady, readyEpoch } from "../../lib/core/status/readiness.ts";
 import { hangBoundMs } from "./world/bounds.ts";
 import { property } from "./check.ts";
 import { anyScenario, onlySuccessorsFail, play, unstopped } from "./world/scenario.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { property } from "./check.ts";
 import type { Envoy } from "./world/envoys.ts";
-import { EARLY_MS } from "../../lib/core/model/bounds.ts";
+import { EARLY_MS } from "../../lib/core/model/timing.ts";
 import { stopBoundMs } from "./world/bounds.ts";
 import { anyScenario, play, type Scenario } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";

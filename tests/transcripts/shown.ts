@@ -4,8 +4,8 @@ import type { Effect } from "../../lib/core/model/effect.ts";
 import type { TimerName } from "../../lib/core/model/event.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import type { State } from "../../lib/core/model/state.ts";
-import { isReady } from "../../lib/core/derived/ready.ts";
-import { view } from "../../lib/core/derived/view.ts";
+import { isReady } from "../../lib/core/status/readiness.ts";
+import { view } from "../../lib/core/status/view.ts";
 
 /** Where the service is, who lives, and which timers run. */
 export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {

@@ -1,6 +1,6 @@
 // Owns: the words of a transcript for what an Envoy has counted. Must not: know which event they belong to.
 
-import type { TrafficAnswer } from "../../lib/core/verdict/traffic.ts";
+import type { TrafficAnswer } from "../../lib/core/model/traffic.ts";
 
 /** `none`, or `FLUSH REQUESTS FAILED [SLOW]`. */
 export function traffic([flush, all, bad, slow]: readonly string[]): TrafficAnswer | undefined {

@@ -11,7 +11,7 @@ import { stalledOutput } from "../processes/stalled_output.ts";
 import { ask, type Reply } from "../http/http_question.ts";
 import { LISTENERS_TARGET, SOURCES_TARGET, withTimeouts } from "../xds/fetch_timeouts.ts";
 import { listenerError, REASONS_ALONE, WITH_LISTENERS } from "../xds/listener_errors.ts";
-import type { TrafficAnswer, TrafficQuestion } from "../../core/verdict/traffic.ts";
+import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
 import { slowRequestsIn, trafficIn, trafficTarget } from "./traffic_stats.ts";
 import { COUNTERS, hasSubscriptions, LISTENERS, subscriptionsIn, TIMES } from "../xds/subscriptions.ts";
 

@@ -1,7 +1,7 @@
 // Owns: which of Envoy's statistics say how its traffic fares, and how they add up. Must not: ask, or compare.
 
 import { asTree, list, type Tree } from "../../base/proto_json.ts";
-import type { Share, SlowRequests, TrafficAnswer, TrafficQuestion } from "../../core/verdict/traffic.ts";
+import type { Share, SlowRequests, TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
 
 const HTTP = ["downstream_rq_completed", "downstream_rq_5xx", "no_route"];
 const CLUSTER = [

@@ -1,7 +1,7 @@
 // Owns: the bootstraps that a fleet lets this node take, as a file names them: an annotation of the pod, which a controller writes.
 // Must not: hold places; the controller counts.
 
-import type { GateAnswer } from "../../core/gate/place.ts";
+import type { GateAnswer } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import { readContent } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";

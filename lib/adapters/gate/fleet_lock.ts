@@ -2,7 +2,7 @@
 // https://coreos.github.io/zincati/development/fleetlock/protocol
 
 import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
-import type { GateAnswer } from "../../core/gate/place.ts";
+import type { GateAnswer } from "../../core/model/gate.ts";
 import { reason } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 

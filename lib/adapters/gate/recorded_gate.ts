@@ -4,7 +4,7 @@
 import { basename, join } from "node:path";
 import { readText } from "../../base/content.ts";
 import { type FirstStart, firstStart } from "../../core/gate/first_start.ts";
-import type { GateAnswer, GateRecord } from "../../core/gate/place.ts";
+import type { GateAnswer, GateRecord } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { FleetGate } from "../../runtime/service/ports.ts";
 import { reason } from "../../base/errors.ts";

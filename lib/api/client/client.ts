@@ -1,7 +1,7 @@
 // Owns: what a supervisor can be asked, and its answers as values. Must not: print, or know sockets.
 
 import { readLimited } from "../../base/limited_read.ts";
-import type { Waiting } from "../../core/derived/status.ts";
+import type { Waiting } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { WrittenConfig } from "../../config/fields/written.ts";
 import type { LedgerEntry } from "../../observe/ledger/ledger.ts";

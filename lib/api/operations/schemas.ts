@@ -6,7 +6,7 @@ import { configSchema } from "../../config/fields/schema.ts";
 import { serviceSchema } from "../../config/fields/service_schema.ts";
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import type { FieldChange } from "../../config/rules/lifecycle.ts";
-import type { EpochStatus, ServiceStatus, VerdictStatus, Waiting } from "../../core/derived/status.ts";
+import type { EpochStatus, ServiceStatus, VerdictStatus, Waiting } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList, SlotInfo } from "../../runtime/binaries/binaries.ts";

@@ -1,6 +1,6 @@
 // Owns: what the API answers about services at work: status, epochs, restart, events, health. Must not: change configurations.
 
-import type { Waiting } from "../../core/derived/status.ts";
+import type { Waiting } from "../../core/status/status.ts";
 import type { Control, SupervisorStatus } from "../../runtime/control.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";
 import { eventStream, resumeAfter } from "./event_stream.ts";

@@ -8,7 +8,7 @@ import { parseAdminAddress } from "../../config/fields/admin_address.ts";
 import { checkSections, type Sections } from "../../config/load.ts";
 import { type Problem, problemLine } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 import { examine } from "../../doctor/examine.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import type { CheckedService, Serving } from "../../doctor/checked_service.ts";

@@ -2,7 +2,7 @@
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 import { showMs } from "../../observe/words.ts";
 import { apiSocketOption, socketOf } from "../api_socket_option.ts";
 import { exitCode } from "../exit_code.ts";

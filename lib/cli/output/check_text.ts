@@ -1,7 +1,7 @@
 // Owns: how a supervisor does in one line and one exit code, as monitoring plugins answer (Nagios: 0 OK, 1 WARNING, 2 CRITICAL).
 // Must not: ask for it or write it.
 
-import { standingRefusals, standsByWell } from "../../core/derived/status.ts";
+import { standingRefusals, standsByWell } from "../../core/status/status.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 

@@ -3,7 +3,7 @@
 import type { WatchMode } from "../../core/model/event.ts";
 import { shown } from "../../config/fields/shown_value.ts";
 import type { Role } from "../../core/model/fact.ts";
-import { type ServiceStatus, standingRefusals, standsByWell, type VerdictStatus } from "../../core/derived/status.ts";
+import { type ServiceStatus, standingRefusals, standsByWell, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { envoyVersion } from "../../core/model/epoch.ts";
 import { oneLine, plural, shortDigest, showMs } from "../../observe/words.ts";

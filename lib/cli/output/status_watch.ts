@@ -2,7 +2,7 @@
 // once a second, or after what changed.
 
 import { type Client, connectTo, type History, type PastHandoff } from "../../api/client/client.ts";
-import { type ServiceStatus, standingRefusals } from "../../core/derived/status.ts";
+import { type ServiceStatus, standingRefusals } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";

@@ -1,6 +1,6 @@
 // Owns: what a trigger waits for, in words. Must not: decide it.
 
-import type { Waiting } from "../../core/derived/status.ts";
+import type { Waiting } from "../../core/status/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 
 /** `epoch 3 drains, starts in about 10 s`. */

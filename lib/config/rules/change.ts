@@ -1,6 +1,6 @@
 // Owns: what asking for another configuration comes to, as values. Must not: decide or apply.
 
-import type { Waiting } from "../../core/derived/status.ts";
+import type { Waiting } from "../../core/status/status.ts";
 import type { Written } from "../fields/written.ts";
 import type { FieldChange, ServiceAction, Verdict } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";

@@ -5,7 +5,7 @@ import type { Child, Epoch } from "../model/epoch.ts";
 import type { Event, IdentityAnswer } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Initialising } from "../model/state.ts";
-import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/bounds.ts";
+import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 
 /** What an event means for a child. */

@@ -5,7 +5,7 @@ import type { Epoch } from "../model/epoch.ts";
 import type { Inventory, Subscription } from "../model/event.ts";
 import type { KnownInventory, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { CONTROL_PLANE_POLL_MS, INVENTORY_MS } from "../model/bounds.ts";
+import { CONTROL_PLANE_POLL_MS, INVENTORY_MS } from "../model/timing.ts";
 
 /** What is loaded, and whether the control plane is there. */
 export function askInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {

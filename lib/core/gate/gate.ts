@@ -2,13 +2,13 @@
 // Must not: know a kind of gate, or begin a handoff.
 
 import type { Epoch, Plan } from "../model/epoch.ts";
-import type { AtGate, Gate, GateAnswer, GateRecord, Place } from "./place.ts";
+import type { AtGate, Gate, GateAnswer, GateRecord, Place } from "../model/gate.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { Refusal, RefusalName } from "../model/refusal.ts";
 import type { Pending, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { GATE_REST_FIRST_MS, GATE_REST_MAX_MS, PROVING_MS } from "../model/bounds.ts";
-import { newestEpoch } from "../envoys/living.ts";
+import { GATE_REST_FIRST_MS, GATE_REST_MAX_MS, PROVING_MS } from "../model/timing.ts";
+import { newestEpoch } from "../envoys/running.ts";
 import { forgetRefused, takenBack } from "./taken_back.ts";
 
 /** What came of the work of others, or of no work at all: this node has not failed. */

@@ -4,7 +4,7 @@ import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
 import type { Published, Question } from "./peer_observation.ts";
 import type { RefusedBootstrap } from "./refusal.ts";
-import type { TrafficQuestion } from "../verdict/traffic.ts";
+import type { TrafficQuestion } from "./traffic.ts";
 
 /** `SIGUSR1` reopens Envoy's access logs; `SIGTERM` ends it in under a second (not a drain); `SIGKILL` is the last word. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";

@@ -3,7 +3,7 @@
 import type { Epoch, Plan } from "./epoch.ts";
 import type { TriggerSource } from "./event.ts";
 import type { StartCause } from "./fact.ts";
-import type { Traffic } from "../verdict/traffic.ts";
+import type { Traffic } from "./traffic.ts";
 
 /** One handoff, from its turn on; `id` counts up by one. */
 export interface Handoff {

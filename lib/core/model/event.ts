@@ -1,10 +1,10 @@
 // Owns: everything that can happen to a service, as data. Must not: carry handles, promises or functions.
 
 import type { Exit, Identity, Plan } from "./epoch.ts";
-import type { GateAnswer, GateRecord } from "../gate/place.ts";
+import type { GateAnswer, GateRecord } from "./gate.ts";
 import type { Refusal, RefusedBootstrap } from "./refusal.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
-import type { TrafficAnswer } from "../verdict/traffic.ts";
+import type { TrafficAnswer } from "./traffic.ts";
 
 /**
  * Who asked for a new epoch. `files` are those that the bootstrap names; `recovery` and `retry` are epochd itself; `push` and `rollback`

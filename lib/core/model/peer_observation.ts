@@ -2,7 +2,7 @@
 
 import type { AdminAddress, Identity } from "./epoch.ts";
 import type { Launches } from "./orphan.ts";
-import type { Traffic } from "../verdict/traffic.ts";
+import type { Traffic } from "./traffic.ts";
 
 /** One of two containers that can serve. */
 export type PodSlot = "a" | "b";

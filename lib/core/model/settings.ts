@@ -1,7 +1,7 @@
 // Owns: the settings that decisions depend on, in the core's own units. Must not: parse, or know files and flags.
 
 import type { PodSlot } from "./peer_observation.ts";
-import type { VerdictTerms } from "../verdict/traffic.ts";
+import type { VerdictTerms } from "./traffic.ts";
 
 /** Times in milliseconds; ranges and defaults are those of lib/config/fields/service_schema.ts. */
 export interface Settings {

@@ -10,12 +10,12 @@ import {
 } from "./peer_phases.ts";
 import type { ColdRestart, Envoys, Handoff, Health, StartGoal } from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
-import type { Gate } from "../gate/place.ts";
+import type { Gate } from "./gate.ts";
 import type { Connections, Content, Inventory, Subject, TriggerSource, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
 import type { Orphan } from "./orphan.ts";
 import type { Refusal } from "./refusal.ts";
-import type { Judgement, Samples } from "../verdict/traffic.ts";
+import type { Judgement, Samples } from "./traffic.ts";
 
 /** Why a trigger waits for its turn. */
 export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";

@@ -7,10 +7,10 @@ import type { PeerObservation } from "../model/peer_observation.ts";
 import type { DrainedTakeover, StandingBy } from "../model/peer_phases.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
-import { PREDECESSOR_MARGIN_MS } from "../model/bounds.ts";
+import { PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
-import { takeoverFailed } from "./takeover.ts";
+import { takeoverFailed } from "../coordination/takeover.ts";
 
 /** Nothing is asked of the other slot before this one's Envoy has passed its checks. */
 export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {

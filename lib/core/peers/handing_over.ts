@@ -1,5 +1,5 @@
 // Owns: an epoch with another pod's successor attached, and the supervisor that is left when the protocol has ended it.
-// Must not: ever signal that epoch: its protocol ends it, lib/core/envoys/emptying.ts before its time, or stuck_predecessor.ts after it.
+// Must not: ever signal that epoch: its protocol ends it, lib/core/drain/emptying.ts before its time, or stuck_predecessor.ts after it.
 
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -14,28 +14,28 @@ import {
   READY_HANDOVER_MS,
   VANISHED_LIVE_MS,
   VANISHED_MS,
-} from "../model/bounds.ts";
-import { becomeThirdGeneration, beginDraining, tellDone } from "../envoys/draining.ts";
-import { askHeldByPeers } from "../envoys/emptying.ts";
-import { exited } from "../envoys/ending.ts";
-import { NOTHING } from "../envoys/living.ts";
+} from "../model/timing.ts";
+import { becomeThirdGeneration, beginDraining, tellDone } from "../drain/draining.ts";
+import { askHeldByPeers } from "../drain/emptying.ts";
+import { exited } from "../envoys/termination.ts";
+import { NOTHING } from "../envoys/running.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import type { PhaseChange } from "../model/phase_change.ts";
-import { enterServing } from "../activity/entering.ts";
-import { begin, newestDied } from "../activity/recovery.ts";
-import { hasPeerSuccessor, observePeers } from "./coordination.ts";
+import { enterServing } from "../lifecycle/enter_serving.ts";
+import { begin, newestDied } from "../lifecycle/recovery.ts";
+import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
 import { beginJoining } from "./joining.ts";
 import { tellRepair } from "../envoys/segment.ts";
-import { recoveryHandoff } from "../activity/handoff/beginning.ts";
-import { planRecovery } from "../activity/handoff/failure.ts";
-import { endStuckSuccessor } from "../envoys/orphans.ts";
+import { recoveryHandoff } from "../handoff/begin.ts";
+import { planRecovery } from "../handoff/failure.ts";
+import { endStuckSuccessor } from "../drain/orphans.ts";
 import { BEAT_AHEAD_MS, BEAT_TOO_OLD_MS } from "./join_table.ts";
 import { wakeOrKill } from "./stuck_predecessor.ts";
-import { readyEpoch } from "../derived/ready.ts";
+import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
-import { end, enterStopping, resumeStop } from "../activity/shutdown.ts";
-import { catchUp, dropPending } from "../demand/triggers.ts";
-import { settle } from "../demand/slot_wish.ts";
+import { end, enterStopping, resumeStop } from "../lifecycle/shutdown.ts";
+import { catchUp, dropPending } from "../triggers/triggers.ts";
+import { settle } from "../triggers/desired_slot.ts";
 
 /** Another pod's successor is attached: nothing of this generation is signalled any more. */
 export function enterHandingOver(

@@ -16,16 +16,16 @@ import {
   PREDECESSOR_MARGIN_MS,
   SEEK_MS,
   SEEN_MS,
-} from "../model/bounds.ts";
-import { begin } from "../activity/recovery.ts";
-import { abandon } from "../activity/cold_restart.ts";
-import { awaitUnfinished } from "../envoys/orphans.ts";
+} from "../model/timing.ts";
+import { begin } from "../lifecycle/recovery.ts";
+import { abandon } from "../lifecycle/cold_restart.ts";
+import { awaitUnfinished } from "../drain/orphans.ts";
 import { classify, epochToJoin, newestSlot, type Verdict, verdict } from "./join_table.ts";
 import { tellRepair } from "../envoys/segment.ts";
-import { standBy } from "../envoys/stand_in.ts";
-import { beginFirst } from "../activity/starting.ts";
-import { end } from "../activity/shutdown.ts";
-import { takeoverFailed } from "./takeover.ts";
+import { standBy } from "../drain/stand_in.ts";
+import { beginFirst } from "../lifecycle/starting.ts";
+import { end } from "../lifecycle/shutdown.ts";
+import { takeoverFailed } from "../coordination/takeover.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 

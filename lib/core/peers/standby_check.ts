@@ -1,6 +1,6 @@
 // Owns: whether the executable and the bootstrap of a standby would serve, and when it checks that. Must not: take over.
 
-import { RECHECK_FIRST_MS, RECHECK_MAX_MS } from "../model/bounds.ts";
+import { RECHECK_FIRST_MS, RECHECK_MAX_MS } from "../model/timing.ts";
 import { checkAttempt, type StandbyCheck, type StandingBy } from "../model/peer_phases.ts";
 import type { Refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";

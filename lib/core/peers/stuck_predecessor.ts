@@ -1,7 +1,7 @@
 // Owns: an own epoch that hangs while a peer's successor serves. The peer can't signal it from another PID namespace.
 // Must not: kill an epoch that its successor may still talk to, unless a stand-in waits for that (docs/adr/0003).
 
-import { KILL_AFTER_MS, PREDECESSOR_MARGIN_MS } from "../model/bounds.ts";
+import { KILL_AFTER_MS, PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver } from "../model/peer_phases.ts";
 import type { StepBuilder } from "../model/step_builder.ts";

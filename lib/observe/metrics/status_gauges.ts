@@ -2,7 +2,7 @@
 
 import client from "prom-client";
 import type { Role } from "../../core/model/fact.ts";
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 
 const ROLES: readonly Role[] = ["child", "newest", "predecessor"];
 const PHASES: readonly ServiceStatus["phase"][] = [

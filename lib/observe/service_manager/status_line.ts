@@ -1,6 +1,6 @@
 // Owns: the STATUS= line: who serves, what is under way, what was refused last. Must not: send it, or hold times that change by themselves.
 
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 import { oneLine } from "../words.ts";
 
 /** What a service manager is told about; runtime's SupervisorStatus has it. */

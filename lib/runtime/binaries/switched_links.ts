@@ -1,5 +1,5 @@
 // Owns: the links that a push or a rollback has moved, until the core says what becomes of them; one write after the other.
-// Must not: decide that: the core does (lib/core/activity/trial.ts).
+// Must not: decide that: the core does (lib/core/probation/trial.ts).
 
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";

@@ -14,11 +14,11 @@ import type {
   Vitals,
   WatchMode,
 } from "../../core/model/event.ts";
-import type { GateAnswer } from "../../core/gate/place.ts";
+import type { GateAnswer } from "../../core/model/gate.ts";
 import type { Refusal, RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { PeerObservation, Published, Question } from "../../core/model/peer_observation.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
-import type { TrafficAnswer, TrafficQuestion } from "../../core/verdict/traffic.ts";
+import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
 
 /** Time that never jumps; the wall clock is for people. */
 export interface Clock {

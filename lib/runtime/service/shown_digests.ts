@@ -2,7 +2,7 @@
 // else of it, or touch the state: there a content keeps the name that it had first.
 
 import type { Fact } from "../../core/model/fact.ts";
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 
 type Show = ((digest: string) => string) | undefined;
 

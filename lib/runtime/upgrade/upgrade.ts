@@ -2,7 +2,7 @@
 // Must not: hand over any service (the protocol between supervisors does), or touch an installed file (the command does).
 
 import type { ServiceConfig } from "../../config/fields/service_config.ts";
-import type { ServiceStatus } from "../../core/derived/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Clock } from "../service/ports.ts";
 import type { SupervisorStatus } from "../control.ts";

@@ -1,5 +1,5 @@
 // Owns: bootstraps whose traffic is to be judged, and what epochd shows of a verdict. Must not: judge.
-import type { ServiceStatus } from "../../../lib/core/derived/status.ts";
+import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import type { Json } from "../../support/envoy/listeners.ts";
 

@@ -6,7 +6,7 @@ import type { Happening } from "../../../lib/core/model/event.ts";
 import type { Launches } from "../../../lib/core/model/orphan.ts";
 import type { PeerObservation, PodSlot, Question } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import { readyEpoch } from "../../../lib/core/derived/ready.ts";
+import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { Drains } from "../world/drains.ts";

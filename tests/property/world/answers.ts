@@ -2,7 +2,7 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Happening } from "../../../lib/core/model/event.ts";
-import type { TrafficAnswer } from "../../../lib/core/verdict/traffic.ts";
+import type { TrafficAnswer } from "../../../lib/core/model/traffic.ts";
 import { QUESTION_MS } from "./bounds.ts";
 import type { Drains } from "./drains.ts";
 import type { Envoy, Envoys } from "./envoys.ts";

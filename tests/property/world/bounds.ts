@@ -5,7 +5,7 @@ import {
   BACKOFF_MAX_MS,
   KILL_AFTER_MS,
   PREDECESSOR_MARGIN_MS,
-} from "../../../lib/core/model/bounds.ts";
+} from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
 /** An answer, an exit or a repair, with all its latencies. */

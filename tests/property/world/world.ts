@@ -3,12 +3,12 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { GateAnswer, GateRecord } from "../../../lib/core/gate/place.ts";
+import type { GateAnswer, GateRecord } from "../../../lib/core/model/gate.ts";
 import type { Happening, Subject, TriggerSource } from "../../../lib/core/model/event.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { PREDECESSOR_MARGIN_MS } from "../../../lib/core/model/bounds.ts";
+import { PREDECESSOR_MARGIN_MS } from "../../../lib/core/model/timing.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { Agenda } from "./agenda.ts";
 import { Answers } from "./answers.ts";

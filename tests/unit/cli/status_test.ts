@@ -4,7 +4,7 @@ import { statusText } from "../../../lib/cli/output/status_text.ts";
 import { painter } from "../../../lib/cli/output/terminal.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { waitingText } from "../../../lib/cli/output/waiting_text.ts";
-import type { ServiceStatus, Waiting } from "../../../lib/core/derived/status.ts";
+import type { ServiceStatus, Waiting } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
 import { serve } from "../api/support/serving.ts";

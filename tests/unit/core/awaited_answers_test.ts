@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { awaitedAttempts, isAwaited } from "../../../lib/core/envoys/awaited_answers.ts";
+import { awaitedAttempts, isAwaited } from "../../../lib/core/envoys/stale_events.ts";
 import type { Event } from "../../../lib/core/model/event.ts";
 import { at, child, epoch, plan, predecessor, serving } from "./states.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Health } from "../../../lib/core/model/envoys.ts";
 import type { Replacing } from "../../../lib/core/model/state.ts";
-import { isReady, readyEpoch } from "../../../lib/core/derived/ready.ts";
+import { isReady, readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { at, epoch, handoff, serving } from "./states.ts";
 
 const healths: readonly (readonly [Health, boolean])[] = [

@@ -3,7 +3,7 @@ import type { Event, Trigger } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { refusedBefore, targetPlan, unchanged } from "../../../lib/core/demand/triggers.ts";
+import { refusedBefore, targetPlan, unchanged } from "../../../lib/core/triggers/triggers.ts";
 import { at, epoch, plan, predecessor, serving, settings } from "./states.ts";
 
 const usable = (digest: string) => ({ kind: "usable", digest }) as const;

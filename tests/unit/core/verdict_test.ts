@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { compare, hardestOf } from "../../../lib/core/verdict/comparison.ts";
-import { countedBetween } from "../../../lib/core/verdict/counting.ts";
-import type { JudgedTraffic, Sample, Share, Signal, Traffic, VerdictTerms } from "../../../lib/core/verdict/traffic.ts";
+import { compare, hardestOf } from "../../../lib/core/probation/comparison.ts";
+import { countedBetween } from "../../../lib/core/probation/counting.ts";
+import type { JudgedTraffic, Sample, Share, Signal, Traffic, VerdictTerms } from "../../../lib/core/model/traffic.ts";
 
 const TERMS: VerdictTerms = {
   windowMs: 60_000,

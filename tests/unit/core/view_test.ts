@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { refusal } from "../../../lib/core/model/refusal.ts";
-import { view } from "../../../lib/core/derived/view.ts";
+import { view } from "../../../lib/core/status/view.ts";
 import type { PeerEpoch } from "../../../lib/core/model/envoys.ts";
 import type { Pending, State } from "../../../lib/core/model/state.ts";
 import { at, epoch, plan, predecessor, serving } from "./states.ts";

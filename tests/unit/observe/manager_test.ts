@@ -1,7 +1,7 @@
 // Owns: what the service manager is told by facts, without a socket.
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import type { ServiceStatus } from "../../../lib/core/derived/status.ts";
+import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import { Manager, type ManagerOptions, watchdogMsOf } from "../../../lib/observe/service_manager/manager.ts";
 import { statusLine } from "../../../lib/observe/service_manager/status_line.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import type { ServiceStatus } from "../../../lib/core/derived/status.ts";
+import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import { Metrics } from "../../../lib/observe/metrics/metrics.ts";
 
 const serving: ServiceStatus = {

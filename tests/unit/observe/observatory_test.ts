@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Observatory } from "../../../lib/observe/observatory.ts";
 import type { ConnectionCount } from "../../../lib/observe/observed.ts";
-import type { EpochStatus } from "../../../lib/core/derived/status.ts";
+import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import { FakeControl, handoffFacts, servingStatus } from "../api/support/fake_control.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";

@@ -1,7 +1,7 @@
 // What a supervisor leaves to the next one of its node: a place that it may hold, and the bootstrap to start with.
 
 import assert from "node:assert/strict";
-import type { GateAnswer } from "../../../../lib/core/gate/place.ts";
+import type { GateAnswer } from "../../../../lib/core/model/gate.ts";
 import { type GateBackend, RecordedGate } from "../../../../lib/adapters/gate/recorded_gate.ts";
 import { Snapshots } from "../../../../lib/adapters/envoy/snapshots.ts";
 import { sha256 } from "../../../../lib/base/content.ts";

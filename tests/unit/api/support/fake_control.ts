@@ -1,7 +1,7 @@
 // Owns: a supervisor by hand: what it answers and when is up to the test. Must not: decide anything itself.
 
 import type { Fact } from "../../../../lib/core/model/fact.ts";
-import type { ServiceStatus } from "../../../../lib/core/derived/status.ts";
+import type { ServiceStatus } from "../../../../lib/core/status/status.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import type { TriggerSource } from "../../../../lib/core/model/event.ts";
 import type { Observer, RecordedFact } from "../../../../lib/observe/record.ts";

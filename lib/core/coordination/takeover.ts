@@ -1,0 +1,82 @@
+// Owns: what a takeover means to the slot that serves, how it is told, and what follows one that fails. Must not: begin one;
+// standing_by.ts does.
+
+import { type Epoch, type Exit, exitText } from "../model/epoch.ts";
+import type { PeerEpoch, StartGoal, Takeover } from "../model/envoys.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
+import type { PodSlot } from "../model/peer_observation.ts";
+import { REFUSED_KEPT, type Stopping } from "../model/state.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import { exited } from "../envoys/termination.ts";
+import { dropPending } from "../triggers/triggers.ts";
+import { beginVerdict, verdictDue } from "../probation/judgement.ts";
+
+/** This slot serves. Returns what it still waits for: the end of the other one's epoch, with which the handoff is done. */
+export function tookOver(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): PeerEpoch | undefined {
+  const waitsFor = peerEpoch && { ...peerEpoch, sinceMs: b.nowMs };
+  if (takeover === undefined) return waitsFor;
+  const { handoff, from, traffic } = takeover;
+  const { id, requests, beganAtMs } = handoff;
+  const to = epoch.number;
+  const of = { handoff: id, from, to, requests };
+  b.say({
+    kind: "handoff_live",
+    ...of,
+    tookMs: b.nowMs - beganAtMs,
+    ...(waitsFor === undefined && { drainedFirst: true }),
+    ...verdictDue(b.settings, handoff),
+  });
+  beginVerdict(b, handoff, undefined, epoch, traffic);
+  if (waitsFor !== undefined) return { ...waitsFor, takeover };
+  b.say({ kind: "handoff_done", ...of, drainedMs: 0 });
+  return undefined;
+}
+
+/** The other slot's epoch has ended. */
+export function takeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
+  if (takeover === undefined) return;
+  const { handoff: { id, requests }, from } = takeover;
+  b.say({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
+}
+
+/** This slot stands by again; the other one serves on, or goes on from where it was. */
+export function takeoverFailed(b: StepBuilder, { handoff, from, leaves }: Takeover, why: Refusal): void {
+  const { id, requests, beganAtMs } = handoff;
+  const tookMs = b.nowMs - beganAtMs;
+  b.say({
+    kind: "handoff_failed",
+    handoff: id,
+    from,
+    to: handoff.drained ? 0 : from + 1,
+    requests,
+    refusal: why,
+    tookMs,
+  });
+  const entry = { refusal: why, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
+  b.set({ refused: [entry, ...b.state.refused].slice(0, REFUSED_KEPT) });
+  const mayStartAtMs = b.settings.slot?.failover ? b.nowMs : Infinity;
+  b.next({ kind: "stand_by", mayStartAtMs, refusal: why, ...(leaves && { misses: handoff.tries + 1 }) });
+}
+
+/** The other slot asks for the place of this one's Envoy, which can't hand over to its own: it drains, ends, and this slot stands by. */
+export function makeWay(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
+  dropPending(b, refusal("superseded", "the other slot of this pod takes over"));
+  b.say({ kind: "makes_way", slot, epoch: epoch.number });
+  const stopping: Stopping = {
+    kind: "stopping",
+    exitCode: 0,
+    reason: "the other slot takes over",
+    times: 0,
+    child: undefined,
+    newest: epoch,
+    after: "stand_by",
+    step: { kind: "ending_child" },
+  };
+  b.next({ kind: "stop", stopping });
+}
+
+/** The new epoch died while the epoch of the other slot still drains: the other slot has a proven plan, and starts it again. */
+export function handBack(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
+  b.say(exited(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "failover" });
+  takeoverFailed(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${exitText(exit)}`));
+}

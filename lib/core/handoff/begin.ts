@@ -1,0 +1,113 @@
+// Owns: the beginning of a handoff: its number, its preflight, its fork. Must not: look at how it goes on; replacing.ts does.
+
+import type { Child, Plan } from "../model/epoch.ts";
+import type { Inventory } from "../model/event.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import type { Handoff } from "../model/envoys.ts";
+import type { Pending, Replacing, Serving } from "../model/state.ts";
+import { inventoryOf } from "../envoys/inventory.ts";
+import { watchChild } from "../envoys/initialising.ts";
+import { refusal } from "../model/refusal.ts";
+import { isTrial } from "../probation/trial.ts";
+import { countWayBack, wayBack } from "../probation/judgement.ts";
+import { beginSampling } from "../probation/sampling.ts";
+import { drop, unchanged } from "../triggers/triggers.ts";
+
+/** The turn of what waited has come: a preflight of the newest content, unless nothing changed. */
+export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): void {
+  const source = pending.sources[0] ?? "signal";
+  if (pending.when === "changed" && unchanged(b.state)) {
+    b.set({ retry: undefined });
+    return drop(b, source, pending.requests, refusal("unchanged", "content is what the newest epoch runs"));
+  }
+  const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
+  const { requests, when, force, drained = false, isGated = false } = pending;
+  const onTrial = isTrial(b.settings, pending);
+  const how = { ...(drained ? { drained } : {}), ...(isGated ? { isGated } : {}) };
+  const handoff = number(b, { source, requests, when, force, tries, onTrial, ...how });
+  const attempt = b.nextAttempt();
+  enter(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
+  b.do({
+    kind: "preflight",
+    attempt,
+    depth: "full",
+    // Without a handoff nothing has to fit.
+    ...(drained ? {} : { hotRestartVersion: phase.epoch.hotRestartVersion }),
+    provenKeys: b.state.proven.map((plan) => plan.key),
+    ...(force ? { force } : {}),
+    ...(phase.health.kind === "answering" ? { admin: phase.epoch.plan.admin } : {}),
+  });
+}
+
+/**
+ * The serving epoch lost its admin to a failed successor, or its verdict is bad: a new epoch of the same plan, or of the one before, takes
+ * over at once.
+ */
+export function beginRecovery(b: StepBuilder, phase: Serving): void {
+  const back = wayBack(b.state);
+  countWayBack(b);
+  const handoff = recoveryHandoff(b, back === undefined ? "recovery" : "verdict");
+  const attempt = b.nextAttempt();
+  const { plan } = back ?? phase.epoch;
+  const isRepairing = b.state.flagLeft;
+  enter(b, phase, handoff, { kind: "awaiting_control_plane", attempt, plan, told: false, isRepairing });
+  if (isRepairing) b.do({ kind: "repair_segment", attempt });
+  else fork(b, plan, inventoryOf(b.state, phase.epoch)?.last);
+}
+
+/** One that epochd needs, and no caller has asked for. */
+export function recoveryHandoff(b: StepBuilder, source: "recovery" | "verdict" = "recovery"): Handoff {
+  return number(b, { source, requests: [], when: "always", force: true, tries: 0, onTrial: false });
+}
+
+function number(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
+  b.set({ handoffs: b.state.handoffs + 1 });
+  return { ...handoff, id: b.state.handoffs, beganAtMs: b.nowMs };
+}
+
+function enter(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
+  const { epoch: from, health } = phase;
+  b.say({
+    kind: "handoff_began",
+    handoff: handoff.id,
+    from: from.number,
+    to: handoff.drained ? 0 : from.number + 1,
+    source: handoff.source,
+    requests: handoff.requests,
+  });
+  b.to({ kind: "replacing", from, health, handoff, step });
+  beginSampling(b);
+}
+
+/** Starts the successor of the plan that has passed; where the base id is shared, under handoff.lock. */
+export function fork(b: StepBuilder, plan: Plan, before: Inventory | undefined): void {
+  const { phase } = b.state;
+  if (phase.kind !== "replacing" || phase.step.kind !== "awaiting_control_plane") return;
+  const { attempt } = phase.step;
+  const step = { kind: "locking", attempt, plan, before, lockedAtMs: undefined, isRepairing: false } as const;
+  if (!b.settings.crossPod) return spawnSuccessor(b, phase, step);
+  b.to({ ...phase, step });
+  b.do({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
+}
+
+/** Forks the successor; from here on the serving epoch has one. */
+export function spawnSuccessor(
+  b: StepBuilder,
+  phase: Replacing,
+  { attempt, plan, before }: Extract<Replacing["step"], { kind: "locking" }>,
+): void {
+  const child: Child = { attempt, number: phase.from.number + 1, plan, spawnedAtMs: b.nowMs };
+  const samePid = plan.binaryDigest === phase.from.plan.binaryDigest ? phase.from.pid : undefined;
+  const { predecessor } = b.state.envoys;
+  if (predecessor !== undefined) {
+    b.say({ kind: "third_generation", ends: predecessor.epoch.number, successor: child.number });
+  }
+  b.to({ ...phase, step: { ...watchChild(b, child), before } });
+  b.do({
+    kind: "spawn",
+    attempt,
+    epoch: child.number,
+    plan,
+    ...(samePid === undefined ? {} : { sameBinaryAsPid: samePid }),
+  });
+}

@@ -1,0 +1,249 @@
+// Owns: the way back to serving after a handoff that did not work: end, reap, repair, look at the admin, remember.
+// Must not: signal anything but the child that failed.
+
+import { type Child, type Exit, exitText, type Plan } from "../model/epoch.ts";
+import type { IdentityAnswer, RepairOutcome, Vitals } from "../model/event.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import { type AdminLost, type Handoff, type Health, isOwn } from "../model/envoys.ts";
+import type { Replacing, State } from "../model/state.ts";
+import { REFUSED_KEPT } from "../model/state.ts";
+import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY_TRIES } from "../model/timing.ts";
+import { killChild } from "../envoys/termination.ts";
+import { enterServing } from "../lifecycle/enter_serving.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
+import { diedUnseen } from "../lifecycle/recovery.ts";
+import { beginRecovery } from "./begin.ts";
+import { becomeHung } from "../envoys/health.ts";
+import { inventoryOf } from "../envoys/inventory.ts";
+import { clearWay, mayFork } from "../drain/stand_in.ts";
+import { tellRepair } from "../envoys/segment.ts";
+import { handoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { catchUp, refusedBefore } from "../triggers/triggers.ts";
+
+/** The step after a failed successor has been reaped and the shared segment repaired. */
+export type CheckingAdmin = Extract<Replacing["step"], { kind: "checking_admin" }>;
+
+/** The content that a preflight looked at. */
+export type Looked = { readonly bootstrapDigest: string; readonly binaryDigest: string };
+
+/** No child was made, so nothing needs repair and the admin is where it was. */
+export function failBeforeFork(b: StepBuilder, phase: Replacing, why: Refusal, looked: Looked | undefined): void {
+  const { health, handoff } = phase;
+  const lost = lostOf(health);
+  b.set({ refusals: b.state.refusals + 1 });
+  const isRecovery = isOwn(handoff) && lost !== undefined && health.kind !== "hung";
+  conclude(b, phase, why, looked, isRecovery ? { ...lost, recoveries: lost.recoveries + 1 } : health);
+  planRecovery(b);
+}
+
+/** The child has to go; the serving epoch is looked after once it is reaped. */
+export function endSuccessor(b: StepBuilder, phase: Replacing, child: Child, why: Refusal, tookAdmin: boolean): void {
+  b.to({ ...phase, step: { kind: "ending", child, refusal: why, tookAdmin } });
+  killChild(b, child);
+}
+
+/**
+ * A child that died before it was initialised leaves INITIALIZING set in the shared segment, and every later epoch would exit with
+ * "previous envoy process is still initializing" (1.38.3 to 1.40.0). It is reaped, so the flag can be cleared.
+ */
+export function reaped(
+  b: StepBuilder,
+  phase: Replacing,
+  step: Extract<Replacing["step"], { kind: "initialising" | "ending" }>,
+  exit: Exit,
+): void {
+  const { child } = step;
+  const why = step.kind === "ending"
+    ? step.refusal
+    : refusal("child_died", `epoch ${child.number} ended before LIVE: ${exitText(exit)}`);
+  const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.heard !== undefined;
+  const { attempt, plan } = child;
+  b.to({ ...phase, step: { kind: "repairing", attempt, plan, refusal: why, tookAdmin, sinceMs: b.nowMs, exit } });
+  b.do({ kind: "repair_segment", attempt });
+}
+
+/** The flag is clear, or can't be cleared now: on to the admin. */
+export function repaired(
+  b: StepBuilder,
+  phase: Replacing,
+  step: Extract<Replacing["step"], { kind: "repairing" }>,
+  outcome: RepairOutcome,
+): void {
+  tellRepair(b, outcome);
+  const { plan, refusal, tookAdmin, sinceMs, exit } = step;
+  const isClean = outcome.kind === "clean";
+  if (tookAdmin && isClean) return diedUnseen(b, phase, step);
+  if (tookAdmin && !wasAccepting(b.state, phase)) return adminLost(b, phase, plan, refusal);
+  const checking: CheckingAdmin = { kind: "checking_admin", plan, refusal, sinceMs, exit, isClean, tookAdmin };
+  b.to({ ...phase, step: checking });
+  checkAdmin(b, phase, checking);
+}
+
+/** Queries what the failed successor left of the serving epoch: its admin address and, if in doubt, its listeners. */
+export function checkAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
+  const { attempt, number, plan: { admin } } = phase.from;
+  if (!step.isClean && wasAccepting(b.state, phase)) b.do({ kind: "ask_vitals", attempt, epoch: number, admin });
+  if (!step.tookAdmin) b.do({ kind: "ask_identity", attempt, admin });
+}
+
+/**
+ * Detects a successor that became LIVE although it left INITIALIZING set.
+ *
+ * Envoy tells its parent to close its listeners first, and clears the flag afterwards (1.38.3 to 1.40.0). If it is
+ * killed in between, only the parent's closed sockets show that nothing accepts connections.
+ */
+export function onPredecessorSockets(b: StepBuilder, phase: Replacing, step: CheckingAdmin, vitals: Vitals): void {
+  const { alive, listens } = vitals;
+  const hasClosedListeners = alive && listens !== undefined && !listens.admin && !listens.traffic;
+  if (hasClosedListeners && wasAccepting(b.state, phase)) return diedUnseen(b, phase, step);
+  if (step.tookAdmin) adminLost(b, phase, step.plan, step.refusal);
+}
+
+/** Whether the serving epoch had its admin and a listener before the handoff. If not, closed sockets prove nothing. */
+function wasAccepting(state: State, { from, health }: Replacing): boolean {
+  const intake = state.intake?.attempt === from.attempt ? state.intake : undefined;
+  if (lostOf(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
+  // The sockets are first read one marker refresh after LIVE. Until then only Envoy's listener count is known.
+  return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
+}
+
+/** Did the failed child take the admin of the serving epoch with it? Refused for a while means yes; a timeout is the watchdog's. */
+export function checkedAdmin(
+  b: StepBuilder,
+  phase: Replacing,
+  step: CheckingAdmin,
+  askedAtMs: number,
+  answer: IdentityAnswer,
+): void {
+  const { from, health } = phase;
+  // The watchdog's question from before the child took the admin proves nothing.
+  if (askedAtMs < step.sinceMs) return;
+  if (answer.kind === "answered" && answer.identity.epoch === from.number) {
+    if (health.kind === "admin_lost") {
+      b.say({ kind: "admin_back", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
+    }
+    return conclude(b, phase, step.refusal, step.plan, { kind: "answering" });
+  }
+  const lost = lostOf(health);
+  if (answer.kind === "silent" && answer.why !== "refused" && (lost === undefined || health.kind === "hung")) {
+    const heard = health.kind === "silent" || health.kind === "hung" ? health : undefined;
+    return conclude(
+      b,
+      phase,
+      step.refusal,
+      step.plan,
+      heard ?? { kind: "silent", sinceMs: askedAtMs, lost },
+    );
+  }
+  const isRefused = answer.kind === "silent";
+  if (isRefused && step.isClean && lost === undefined) return diedUnseen(b, phase, step);
+  if (b.nowMs - step.sinceMs < ADMIN_CHECK_MS) return b.timer("admin_poll", ADMIN_CHECK_POLL_MS);
+  adminLost(b, phase, step.plan, step.refusal);
+}
+
+function adminLost(b: StepBuilder, phase: Replacing, plan: Plan, why: Refusal): void {
+  const { from, health, handoff } = phase;
+  const before = lostOf(health);
+  // A silent control plane says nothing against the plan: one try is left for when it answers.
+  const isLastLeft = why.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
+  const more = isOwn(handoff) && !isLastLeft ? 1 : 0;
+  const lost: AdminLost = before === undefined
+    ? { kind: "admin_lost", sinceMs: b.nowMs, recoveries: 0, unwellSinceMs: undefined }
+    : { ...before, recoveries: before.recoveries + more };
+  b.say({ kind: "admin_lost", epoch: from.number, policy: policyOf(b, lost) });
+  conclude(b, phase, why, plan, health.kind === "hung" ? { ...health, by: "vitals", lost } : lost);
+  planRecovery(b);
+}
+
+function lostOf(health: Health): AdminLost | undefined {
+  return health.kind === "answering" ? undefined : health.kind === "admin_lost" ? health : health.lost;
+}
+
+function policyOf(b: StepBuilder, lost: AdminLost): "handoff" | "keep" {
+  return lost.recoveries < RECOVERY_TRIES ? b.settings.onLostAdmin : "keep";
+}
+
+/** A serving epoch whose admin is lost is replaced by its own plan: at once the first time, then with a growing pause. */
+export function planRecovery(b: StepBuilder): void {
+  const { phase } = b.state;
+  if (phase.kind !== "serving" || phase.health.kind !== "admin_lost") return;
+  const { health } = phase;
+  if (policyOf(b, health) !== "handoff") return;
+  const isFirst = health.recoveries === 0 && health.sinceMs === b.nowMs;
+  if (isFirst) clearWay(b, phase.epoch.number + 1);
+  if (isFirst && mayFork(b.state, phase.epoch.number + 1)) beginRecovery(b, phase);
+  else b.timer("recovery", backoffMs(health.recoveries));
+}
+
+/** Names that say nothing about the content: the same may well work next time. */
+function passing(why: Refusal): boolean {
+  return why.name === "unchanged" || why.name === "control_plane_silent" || why.name === "refused_before" ||
+    why.name === "control_plane_away" || why.name === "gate_closed" ||
+    why.name === "handoff_elsewhere" || why.name === "resource_rejected";
+}
+
+function conclude(
+  b: StepBuilder,
+  phase: Replacing,
+  why: Refusal,
+  looked: Looked | Plan | undefined,
+  health: Health,
+): void {
+  const { handoff, from } = phase;
+  handoffFailed(b, phase, why);
+  const { tries } = handoff;
+  // The child took the admin, so a new epoch of the old plan follows: a drain for each try, which cuts the streams of each.
+  const costsDrain = health.kind === "admin_lost" && policyOf(b, health) === "handoff";
+  const before = looked && refusedBefore(b.state, looked.bootstrapDigest, looked.binaryDigest);
+  // The executable is switched back, and the caller of the switch is told why. The way back from a bad verdict has a pace of its own, and a
+  // retry would bring what is refused.
+  const isOnce = handoff.source === "push" || handoff.source === "rollback" || handoff.source === "verdict";
+  if (why.name === "refused_before" && before !== undefined && retryable(before.refusal)) {
+    // The wish that came in between took the planned retry away; what is left of its tries is still due.
+    planRetry(b, handoff, before.tries, before.refusal);
+  } else if (["control_plane_away", "gate_closed", "handoff_elsewhere"].includes(why.name)) {
+    if (!isOnce) planRetry(b, handoff, tries, why);
+  } else if (why.name === "resource_rejected") {
+    // Without a timer: the next update that it takes is the time to try again.
+    const isReplaced = isOnce || b.state.pending !== undefined;
+    b.set({
+      retry: isReplaced ? undefined : { when: handoff.when, tries, ...(handoff.isGated ? { isGated: true } : {}) },
+    });
+  } else if (!passing(why) && !isOwn(handoff)) {
+    // A named file that changed meanwhile may have mended it: nothing is held against the content.
+    const { bootstrapDigest, binaryDigest } = (b.state.filesChangedAtMs < handoff.beganAtMs ? looked : undefined) ??
+      { bootstrapDigest: undefined, binaryDigest: undefined };
+    const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries };
+    const others = b.state.refused.filter((r) =>
+      r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
+    );
+    b.set({ refused: [entry, ...others].slice(0, REFUSED_KEPT) });
+    if (retryable(why) && !isOnce && !costsDrain) planRetry(b, handoff, tries, why);
+  }
+  const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
+  const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
+  // While a successor may have been attached it was only told.
+  if (isToBeKilled) becomeHung(b, from, health.sinceMs, "still silent after the handoff failed");
+  enterServing(b, { epoch: from, health: settled });
+  // Edited while this handoff was on its way with what was there before.
+  if (looked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) catchUp(b);
+}
+
+/** Preflight's refusals are about the content and stay, but for a taken port and a full disk; what failed to run may have failed by circumstance. */
+function retryable(why: Refusal): boolean {
+  return why.name === "child_died" || why.name === "live_timeout" || why.name === "spawn_failed" ||
+    why.name === "address_in_use" || why.name === "snapshot_failed" || why.name === "internal_error";
+}
+
+function planRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
+  // An absent control plane or a full disk says nothing against the content, so these are retried without a limit.
+  const isUnlimited = why.name === "control_plane_away" || why.name === "snapshot_failed";
+  const tries = isUnlimited ? 0 : tried;
+  const isOver = !isUnlimited && tries >= b.settings.retryLimit;
+  // A newer wish is already waiting: it is the retry.
+  if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
+  const waitMs = why.name === "snapshot_failed" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
+  b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });
+  b.timer("retry", waitMs);
+  b.say({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });
+}

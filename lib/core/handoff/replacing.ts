@@ -1,0 +1,356 @@
+// Owns: a handoff under way, until the successor is LIVE. Must not: touch the serving epoch; what goes wrong is failure.ts.
+
+import type { Epoch, Exit } from "../model/epoch.ts";
+import type { Event, Inventory, Vitals } from "../model/event.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import type { Replacing, State } from "../model/state.ts";
+import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
+import { becomeThirdGeneration, beginDraining } from "../drain/draining.ts";
+import { exited, killChild } from "../envoys/termination.ts";
+import { enterLive } from "../lifecycle/enter_serving.ts";
+import { inventoryHeard } from "../envoys/listener_health.ts";
+import { askInventory, inventoryOf, soonLacking } from "../envoys/inventory.ts";
+import { adoptChild, newestDied, type Remains } from "../lifecycle/recovery.ts";
+import {
+  checkAdmin,
+  checkedAdmin,
+  endSuccessor,
+  failBeforeFork,
+  onPredecessorSockets,
+  reaped,
+  repaired,
+} from "./failure.ts";
+import { fork, spawnSuccessor } from "./begin.ts";
+import type { PeerObservation } from "../model/peer_observation.ts";
+import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
+import { count, counted } from "../lifecycle/cold_restart.ts";
+import { progress } from "../envoys/initialising.ts";
+import { refusal } from "../model/refusal.ts";
+import { hearAdmin, hearVitals, watchdogTickMs } from "../envoys/health.ts";
+import { tellRepair } from "../envoys/segment.ts";
+import { handoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { beginTrial } from "../probation/trial.ts";
+import { beginVerdict, verdictDue } from "../probation/judgement.ts";
+import { isOwn } from "../model/envoys.ts";
+import { passedOther } from "../gate/gate.ts";
+import { filesAreNewer, refusedBefore } from "../triggers/triggers.ts";
+
+type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
+
+/** Every event while a handoff is under way. */
+export function replacing(b: StepBuilder, phase: Replacing, event: Event): void {
+  if (event.kind === "child_exited") return childExited(b, phase, event.attempt, event.exit);
+  if (event.kind === "timer" && event.name === "watchdog") return watch(b, phase);
+  if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
+    judgeVitals(b, phase, event);
+    const judged = b.state.phase;
+    if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
+      onPredecessorSockets(b, judged, judged.step, event);
+    }
+    return;
+  }
+  if (event.kind === "timer" && event.name === "observe_peers") return observePeers(b, phase.from);
+  if (event.kind === "peers_observed" && isPreempted(b.state, phase, event.observation)) return giveWay(b, phase);
+  if (event.kind === "inventory" && event.attempt === phase.from.attempt && event.inventory !== undefined) {
+    inventoryHeard(b, phase.from, event.inventory);
+  }
+  const step = phase.step;
+  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isForked(step)) {
+    return b.to({ ...phase, health: hearAdmin(b, phase.from, phase.health, event.askedAtMs, event.answer) });
+  }
+  switch (step.kind) {
+    case "preflight":
+      return preflight(b, phase, step, event);
+    case "counting":
+      if (event.kind !== "connections" || event.attempt !== phase.from.attempt) return;
+      return counted(b, phase, step.plan, event.connections);
+    case "awaiting_control_plane":
+      return awaiting(b, phase, step, event);
+    case "locking":
+      return locking(b, phase, step, event);
+    case "initialising":
+      return initialising(b, phase, step, event);
+    case "ending":
+      return ending(b, phase, step, event);
+    case "repairing":
+      if (event.kind === "segment_repaired" && event.attempt === step.attempt) repaired(b, phase, step, event.outcome);
+      return;
+    case "checking_admin":
+      if (event.kind === "identity" && event.attempt === phase.from.attempt) {
+        checkedAdmin(b, phase, step, event.askedAtMs, event.answer);
+      } else if (event.kind === "timer" && event.name === "admin_poll") checkAdmin(b, phase, step);
+      return;
+  }
+}
+
+function preflight(
+  b: StepBuilder,
+  phase: Replacing,
+  step: StepOf<"preflight">,
+  event: Event,
+): void {
+  if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
+    b.say({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
+    return failBeforeFork(b, phase, event.refusal, event.looked);
+  }
+  if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
+  const { plan } = event;
+  const { bootstrapDigest, binaryDigest } = plan;
+  b.say({
+    kind: "preflight_passed",
+    cached: event.cached,
+    ...(event.known === undefined ? {} : { known: event.known }),
+    tookMs: b.nowMs - step.beganAtMs,
+    bootstrapDigest,
+    binaryDigest,
+  });
+  if (phase.handoff.when === "changed") {
+    if (plan.key === phase.from.plan.key && !filesAreNewer(b.state)) {
+      return failBeforeFork(b, phase, refusal("unchanged", "content is what the newest epoch runs"), undefined);
+    }
+    const before = refusedBefore(b.state, bootstrapDigest, binaryDigest);
+    if (before !== undefined && phase.handoff.source !== "retry") {
+      const detail = `${before.refusal.name}: ${before.refusal.detail}`;
+      return failBeforeFork(b, phase, refusal("refused_before", detail), plan);
+    }
+  }
+  if (passedOther(b.state, phase.handoff, plan)) {
+    const why = "the bootstrap has changed since the gate of the fleet was asked, which is asked again";
+    return failBeforeFork(b, phase, refusal("gate_closed", why), undefined);
+  }
+  const { attempt } = step;
+  if (phase.handoff.drained) return count(b, phase, attempt, plan);
+  const isRepairing = b.state.flagLeft;
+  b.to({ ...phase, step: { kind: "awaiting_control_plane", attempt, plan, told: false, isRepairing } });
+  if (isRepairing) b.do({ kind: "repair_segment", attempt });
+  else askInventory(b, phase.from);
+}
+
+/** A successor made while the control plane is away would be LIVE without clusters, and answer 503 while the parent drains. */
+function awaiting(
+  b: StepBuilder,
+  phase: Replacing,
+  step: StepOf<"awaiting_control_plane">,
+  event: Event,
+): void {
+  if (event.kind === "segment_repaired" && event.attempt === step.attempt && step.isRepairing) {
+    tellRepair(b, event.outcome);
+    b.to({ ...phase, step: { ...step, isRepairing: false } });
+    return isOwn(phase.handoff)
+      ? fork(b, step.plan, inventoryOf(b.state, phase.from)?.last)
+      : askInventory(b, phase.from);
+  }
+  if (step.isRepairing) return;
+  if (event.kind === "timer" && event.name === "control_plane_poll") return askInventory(b, phase.from);
+  if (event.kind === "timer" && event.name === "control_plane_deadline") {
+    const seconds = b.settings.controlPlaneWaitMs / 1000;
+    return failBeforeFork(
+      b,
+      phase,
+      refusal(
+        "control_plane_away",
+        `epoch ${phase.from.number} has been disconnected from its control plane for ${seconds} s`,
+      ),
+      step.plan,
+    );
+  }
+  if (event.kind !== "inventory" || event.attempt !== phase.from.attempt) return;
+  const rejected = inventoryOf(b.state, phase.from)?.rejected ?? [];
+  if (rejected.length > 0 && !phase.handoff.force) {
+    const whys = new Map(inventoryOf(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]));
+    const names = rejected.map((name) => whys.get(name) === undefined ? name : `${name} (${whys.get(name)})`).join(
+      ", ",
+    );
+    const detail =
+      `epoch ${phase.from.number} rejected the last update of ${names} and serves with the one before, which a new epoch can't get` +
+      "; if the control plane has gone back to that version, it sends nothing: `epochd restart --force`";
+    return failBeforeFork(b, phase, refusal("resource_rejected", detail), step.plan);
+  }
+  const away = event.inventory?.controlPlaneConnected === false;
+  if (!away || phase.handoff.force) return fork(b, step.plan, event.inventory);
+  if (b.state.pending?.force === true) {
+    // The forced handoff that waits is not held up by this one.
+    const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
+    return failBeforeFork(b, phase, refusal("control_plane_away", detail), step.plan);
+  }
+  if (!step.told) {
+    b.say({ kind: "control_plane_awaited", epoch: phase.from.number, boundMs: b.settings.controlPlaneWaitMs });
+    b.timer("control_plane_deadline", b.settings.controlPlaneWaitMs);
+    b.to({ ...phase, step: { ...step, told: true } });
+  }
+  b.timer("control_plane_poll", CONTROL_PLANE_POLL_MS);
+}
+
+/** This supervisor holds the lock, so no other starts a successor. A successor that came before is seen by its socket. */
+function locking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
+  if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
+    if (!event.taken) {
+      const why = event.problem ?? "another supervisor holds handoff.lock";
+      return failBeforeFork(b, phase, refusal("handoff_elsewhere", why), undefined);
+    }
+    b.to({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
+    return b.do({ kind: "observe_peers", probeLock: false });
+  }
+  const { isRepairing, lockedAtMs } = step;
+  if (isRepairing) {
+    if (event.kind !== "segment_repaired" || event.attempt !== step.attempt) return;
+    if (event.outcome.kind !== "clean") tellRepair(b, event.outcome);
+    return spawnSuccessor(b, phase, step);
+  }
+  if (event.kind !== "peers_observed" || lockedAtMs === undefined || event.askedAtMs < lockedAtMs) return;
+  // Another supervisor may have been killed while its child started, and the flag that child left would end this child.
+  b.to({ ...phase, step: { ...step, isRepairing: true } });
+  b.do({ kind: "repair_segment", attempt: step.attempt });
+}
+
+/** Whether another supervisor of this base id has a successor, before this one has started any. */
+function isPreempted(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
+  return (!isForked(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
+}
+
+/** The other supervisor reads the same files: its successor serves the request of this handoff. */
+function giveWay(b: StepBuilder, phase: Replacing): void {
+  const { from, step } = phase;
+  if (step.kind === "preflight") b.do({ kind: "cancel_preflight", attempt: step.attempt });
+  handoffFailed(b, phase, refusal("superseded", `another supervisor started epoch ${from.number + 1} first`));
+  b.next({ kind: "hand_over", epoch: from, stop: undefined });
+}
+
+function initialising(
+  b: StepBuilder,
+  phase: Replacing,
+  step: StepOf<"initialising">,
+  event: Event,
+): void {
+  const { child } = step;
+  if (event.kind === "inventory") {
+    if (event.attempt === child.attempt && event.inventory !== undefined) waits(b, phase, step, event.inventory);
+    return;
+  }
+  if (event.kind === "timer" && event.name === "poll") askWhatItLacks(b, phase, step);
+  const outcome = progress(b, step, event);
+  switch (outcome.kind) {
+    case "nothing":
+      return;
+    case "going":
+      return b.to({ ...phase, step: { ...outcome.seen, before: step.before } });
+    case "live":
+      return becomeLive(b, phase, outcome.epoch, step.before);
+    case "not_spawned":
+      return failBeforeFork(b, phase, outcome.refusal, child.plan);
+    case "too_late":
+      return endSuccessor(b, phase, child, outcome.refusal, step.heard !== undefined);
+  }
+}
+
+/** A child is asked only if its start takes longer than most: then it may wait for its control plane. */
+function askWhatItLacks(
+  b: StepBuilder,
+  { handoff }: Replacing,
+  { child, heard, before }: StepOf<"initialising">,
+): void {
+  const ageMs = b.nowMs - child.spawnedAtMs;
+  const isAskedFor = handoff.force && !isOwn(handoff);
+  if (heard === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) return;
+  b.do({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
+}
+
+/** Envoy is LIVE without what its control plane does not send within initial_fetch_timeout, and closes the listeners of what serves. */
+function waits(b: StepBuilder, phase: Replacing, { child, before }: StepOf<"initialising">, seen: Inventory): void {
+  const lacks = before === undefined ? [] : soonLacking(before, seen);
+  if (lacks.length === 0) return;
+  const detail = `epoch ${child.number} got no answer from its control plane to ${
+    lacks.join(", ")
+  }, and would soon serve without it`;
+  endSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
+}
+
+function ending(b: StepBuilder, phase: Replacing, step: StepOf<"ending">, event: Event): void {
+  const { child, refusal, tookAdmin } = step;
+  if (event.kind === "timer" && event.name === "kill") {
+    return endSuccessor(b, phase, child, refusal, tookAdmin);
+  }
+  if (event.kind !== "identity" || event.attempt !== child.attempt || event.answer.kind !== "answered") return;
+  if (event.answer.identity.epoch === child.number) b.to({ ...phase, step: { ...step, tookAdmin: true } });
+}
+
+/** The successor serves, and its parent drains. `before`: what the parent had. */
+export function becomeLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
+  const { handoff, from } = phase;
+  becomeThirdGeneration(b);
+  b.say({
+    kind: "handoff_live",
+    handoff: handoff.id,
+    from: from.number,
+    to: epoch.number,
+    requests: handoff.requests,
+    tookMs: b.nowMs - handoff.beganAtMs,
+    ...verdictDue(b.settings, handoff),
+  });
+  beginTrial(b, handoff, from.plan, epoch.plan);
+  beginVerdict(b, handoff, from, epoch);
+  beginDraining(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
+  enterLive(b, { epoch, compare: before, isWished: !isOwn(handoff) });
+}
+
+function childExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
+  const { step } = phase;
+  if (attempt === phase.from.attempt) {
+    // The serving epoch is gone. A child that has not attached may still come up (--skip-hot-restart-on-no-parent).
+    if (step.kind === "initialising" && step.heard === undefined) return adoptChild(b, phase, step, exit);
+    if (step.kind === "initialising") {
+      // It has attached, and would abort in the middle of its next talk with its parent (1.38.3 to 1.40.0).
+      killChild(b, step.child);
+      becomeThirdGeneration(b);
+    }
+    if (step.kind === "preflight") b.do({ kind: "cancel_preflight", attempt: step.attempt });
+    const when = step.kind === "initialising" ? "while its successor started" : "before its successor was started";
+    handoffFailed(b, phase, refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`));
+    return newestDied(b, phase.from, exit, remainsOf(step));
+  }
+  if ((step.kind === "initialising" || step.kind === "ending") && attempt === step.child.attempt) {
+    b.say(exited(b, step.child, exit, "child"));
+    reaped(b, phase, step, exit);
+  }
+}
+
+/** What a failed successor has left so far. */
+function remainsOf(step: Replacing["step"]): Remains | undefined {
+  if (step.kind === "ending" || step.kind === "initialising") return { attempt: step.child.attempt, child: step.child };
+  const isRepairing = step.kind === "repairing" ||
+    ((step.kind === "awaiting_control_plane" || step.kind === "locking") && step.isRepairing);
+  return isRepairing ? { attempt: step.attempt, child: undefined } : undefined;
+}
+
+function isForked(step: Replacing["step"]): boolean {
+  return step.kind !== "preflight" && step.kind !== "counting" && step.kind !== "awaiting_control_plane";
+}
+
+/** While a child initialises it may have taken the admin, so the serving epoch is judged by its process. */
+function watch(b: StepBuilder, phase: Replacing): void {
+  b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
+  const { from, step } = phase;
+  b.do({ kind: "ask_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
+  if (!isForked(step)) b.do({ kind: "ask_identity", attempt: from.attempt, admin: from.plan.admin });
+}
+
+function judgeVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
+  const { alive, detail } = vitals;
+  // A child takes the admin on its way, which is no loss yet.
+  const health = isForked(phase.step) ? phase.health : hearVitals(b, phase.from, phase.health, vitals);
+  if (health !== phase.health) return b.to({ ...phase, health });
+  if (alive) {
+    // A live process proves nothing where it was the admin that fell silent.
+    const isCured = (health.kind === "silent" && isForked(phase.step)) ||
+      (health.kind === "hung" && health.by === "vitals");
+    if (isCured) b.to({ ...phase, health: health.lost ?? { kind: "answering" } });
+    return;
+  }
+  if (health.kind === "hung") return;
+  const lost = health.kind === "admin_lost" ? health : health.kind === "silent" ? health.lost : undefined;
+  const sinceMs = health.kind === "silent" ? health.sinceMs : b.nowMs;
+  if (b.nowMs - sinceMs < b.settings.watchdogMs) return b.to({ ...phase, health: { kind: "silent", sinceMs, lost } });
+  // No `kill` here: it may have an attached successor, which the protocol ends together with it.
+  b.say({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
+  b.to({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
+}

@@ -1,0 +1,337 @@
+// Owns: the way out: end what is not LIVE, drain, end what serves, in an order that never cuts a protocol.
+// Must not: signal an epoch while its successor lives.
+
+import { checkAttempt } from "../model/peer_phases.ts";
+import type { Epoch, Exit } from "../model/epoch.ts";
+import type { Connections, Event } from "../model/event.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import type { ExitCode, Role } from "../model/fact.ts";
+import type { Envoys } from "../model/envoys.ts";
+import type { Stopping } from "../model/state.ts";
+import type { PeerObservation } from "../model/peer_observation.ts";
+import {
+  CONNECTIONS_POLL_MS,
+  KILL_AFTER_MS,
+  QUIET_POLLS,
+  SLOT_ANSWER_MS,
+  STANDBY_LOOK_MS,
+  VERIFY_LOCK_MS,
+} from "../model/timing.ts";
+import { handOverPredecessor, killThirdGenerations } from "../drain/draining.ts";
+import { drainBoundMs, endChild, exited, killChild } from "../envoys/termination.ts";
+import { NOTHING, toEnd } from "../envoys/running.ts";
+import { hasPeerSuccessor, leaves, observePeers, successorBoundMs } from "../coordination/coordination.ts";
+import { abandon, becomeStop, startAfterDrain } from "./cold_restart.ts";
+import { handoffFailed } from "./handoff_outcome.ts";
+import { beginEndingOrphans, endingOrphans, hurry, mayLeaveOrphans } from "../drain/orphans.ts";
+import { refusal } from "../model/refusal.ts";
+import { dropPending } from "../triggers/triggers.ts";
+
+/** Nothing lives any more. */
+export function end(b: StepBuilder, exitCode: ExitCode, reason: string): void {
+  dropPending(b, refusal("stopping", `supervisor ends: ${reason}`));
+  b.say({ kind: "ended", exitCode, reason });
+  b.to({ kind: "ended", exitCode, reason });
+}
+
+/** SIGTERM or SIGINT, the first or one more. */
+export function stopAsked(b: StepBuilder, source: string): void {
+  const { phase } = b.state;
+  if (phase.kind === "ended") return;
+  abandon(b, phase, "stopping");
+  if (phase.kind === "stopping" && phase.after !== undefined) {
+    b.say({ kind: "stop_asked", source, times: 1 });
+    b.to(becomeStop(phase, `stopped by ${source}`));
+    return dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+  }
+  if (phase.kind === "stopping") return askedAgain(b, phase, source);
+  if (phase.kind === "handing_over") {
+    // Its protocol ends it, however often one asks; kubelet bounds the wait.
+    const times = (phase.stop?.times ?? 0) + 1;
+    b.say({ kind: "stop_asked", source, times });
+    return b.to({ ...phase, stop: { reason: `stopped by ${source}`, times } });
+  }
+  b.say({ kind: "stop_asked", source, times: 1 });
+  if (phase.kind === "replacing") handoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
+  const isPreparing = (phase.kind === "replacing" && phase.step.kind === "preflight") ||
+    (phase.kind === "joining" && phase.step.kind === "preflight") ||
+    (phase.kind === "standing_by" && checkAttempt(phase.check) !== undefined) ||
+    (phase.kind === "starting" && (phase.step.kind === "preflight" || phase.step.kind === "diagnosing"));
+  if (isPreparing) b.do({ kind: "cancel_preflight", attempt: b.state.attempts });
+  enterStopping(b, {
+    kind: "stopping",
+    exitCode: 0,
+    reason: `stopped by ${source}`,
+    times: 1,
+    ...toEnd(phase),
+    step: { kind: "ending_child" },
+  });
+}
+
+/** No new epoch from here on. The child goes first: until it is gone the serving epoch has a successor attached. */
+export function enterStopping(b: StepBuilder, stopping: Stopping): void {
+  if (stopping.after === undefined) {
+    dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+  }
+  b.set({ debouncing: undefined, retry: undefined });
+  b.to(stopping);
+  if (stopping.child !== undefined) killChild(b, stopping.child);
+  else childIsGone(b, stopping);
+}
+
+function childIsGone(b: StepBuilder, phase: Stopping): void {
+  const isDrained = phase.times > 1 || phase.exitCode !== 0;
+  if (isDrained) return terminate(b, phase);
+  const last = next(b, phase)?.epoch;
+  if (!b.settings.crossPod || last === undefined) return drain(b, phase);
+  b.to({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, told: false } });
+  observePeers(b, last);
+}
+
+/** The Envoy that is ended next: no living Envoy is attached to it. */
+function next(b: StepBuilder, phase: Stopping): { readonly epoch: Epoch; readonly role: Role } | undefined {
+  if (phase.newest !== undefined) return { epoch: phase.newest, role: "newest" };
+  const { predecessor } = b.state.envoys;
+  return predecessor && { epoch: predecessor.epoch, role: "predecessor" };
+}
+
+function askedAgain(b: StepBuilder, phase: Stopping, source: string): void {
+  const times = phase.times + 1;
+  b.say({ kind: "stop_asked", source, times });
+  const again = { ...phase, times };
+  b.to(again);
+  switch (phase.step.kind) {
+    case "pre_drain":
+    case "draining": {
+      const connections = phase.step.kind === "draining" ? phase.step.last?.active : undefined;
+      const epoch = next(b, phase)?.epoch.number;
+      if (epoch !== undefined) b.say({ kind: "drain_ended", epoch, connections, why: "asked_twice" });
+      return terminate(b, again);
+    }
+    case "awaiting_predecessor":
+    case "awaiting_successor":
+      return terminate(b, again);
+    case "verifying":
+      return;
+    case "ending_child":
+      if (phase.child !== undefined) killChild(b, phase.child);
+      return;
+    case "terminating":
+      return kill(b, phase);
+    case "ending_orphans":
+      return hurry(b, again, phase.step);
+  }
+}
+
+function kill(b: StepBuilder, phase: Stopping): void {
+  const last = next(b, phase);
+  if (last === undefined) return killThirdGenerations(b);
+  endChild(b, last.epoch, last.role, "SIGKILL", KILL_AFTER_MS);
+}
+
+function drain(b: StepBuilder, phase: Stopping): void {
+  const { newest } = phase;
+  const { predecessor } = b.state.envoys;
+  if (newest === undefined) {
+    if (predecessor === undefined) return finish(b, phase);
+    // Its dead successor took the admin along, so its admin can't be asked: it drains since then and gets its time.
+    b.to({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
+    b.timer("drain", b.settings.drainTimeMs);
+    const epoch = predecessor.epoch.number;
+    return b.say({ kind: "drain_began", epoch, boundMs: b.settings.drainTimeMs, form: "without_admin" });
+  }
+  const { attempt, number: epoch, plan: { admin } } = newest;
+  if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
+    b.to({ ...phase, step: { kind: "pre_drain" } });
+    b.do({ kind: "drain", attempt, admin, form: "fail_health" });
+    b.timer("pre_drain", b.settings.preDrainDelayMs);
+    return b.say({ kind: "drain_began", epoch, boundMs: b.settings.preDrainDelayMs, form: "fail_health" });
+  }
+  if (b.settings.onStop === "end" && phase.after === undefined) return terminate(b, phase);
+  b.to({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
+  b.do({ kind: "drain", attempt, admin, form: "listeners" });
+  const boundMs = drainBoundMs(b, newest);
+  b.timer("drain", boundMs);
+  b.timer("connections", CONNECTIONS_POLL_MS);
+  b.say({ kind: "drain_began", epoch, boundMs, form: "listeners" });
+}
+
+function terminate(b: StepBuilder, phase: Stopping): void {
+  const last = next(b, phase);
+  if (last === undefined) return finish(b, phase);
+  if (b.settings.crossPod && phase.step.kind !== "verifying") {
+    return verify(b, phase, last.epoch);
+  }
+  b.to({ ...phase, step: { kind: "terminating" } });
+  endChild(b, last.epoch, last.role, "SIGTERM", KILL_AFTER_MS);
+}
+
+function finish(b: StepBuilder, phase: Stopping): void {
+  if (b.state.envoys.thirdGenerations.length === 0) {
+    if (phase.after === "stand_by") {
+      // It is the way back if the other slot's Envoy does not start.
+      return b.next({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
+    }
+    if (phase.after !== undefined) return startAfterDrain(b, phase.after);
+    if (mayLeaveOrphans(b.settings, phase)) return beginEndingOrphans(b, phase);
+    return end(b, phase.exitCode, phase.reason);
+  }
+  b.to({ ...phase, ...NOTHING, step: { kind: "terminating" } });
+  killThirdGenerations(b);
+}
+
+/** The last third generation was reaped: where it was all that lived, that is the end. */
+export function lastLeft(b: StepBuilder): void {
+  const { phase } = b.state;
+  const isAlone = phase.kind === "stopping" && phase.child === undefined && next(b, phase) === undefined;
+  if (isAlone && b.state.envoys.thirdGenerations.length === 0) finish(b, phase);
+}
+
+function drained(b: StepBuilder, phase: Stopping, why: "quiet" | "time_over", last: Connections | undefined): void {
+  const epoch = next(b, phase)?.epoch.number;
+  if (epoch === undefined) return finish(b, phase);
+  b.say({ kind: "drain_ended", epoch, connections: last?.active, why });
+  // The newest is what ends the predecessor by protocol, so it must outlive it.
+  if (phase.newest !== undefined && !isLastToDrain(b.state.envoys)) {
+    return b.to({ ...phase, step: { kind: "awaiting_predecessor" } });
+  }
+  terminate(b, phase);
+}
+
+function isLastToDrain({ peerEpoch, predecessor }: Envoys): boolean {
+  return predecessor === undefined && peerEpoch === undefined;
+}
+
+/** The predecessor was reaped: the newest had to outlive it, or it was the last. */
+export function predecessorGone(b: StepBuilder, phase: Stopping): void {
+  if (phase.newest !== undefined) return phase.step.kind === "awaiting_predecessor" ? terminate(b, phase) : undefined;
+  if (phase.child === undefined) finish(b, phase);
+}
+
+/** Every event on the way out. */
+export function stopping(b: StepBuilder, phase: Stopping, event: Event): void {
+  if (phase.step.kind === "ending_orphans") {
+    if (endingOrphans(b, phase, phase.step, event)) finish(b, phase);
+    return;
+  }
+  switch (event.kind) {
+    case "child_exited":
+      return childExited(b, phase, event.attempt, event.exit);
+    case "peers_observed":
+      return peersObserved(b, phase, event.askedAtMs, event.observation);
+    case "handoff_lock":
+      if (phase.step.kind !== "verifying" || event.attempt !== next(b, phase)?.epoch.attempt) return;
+      b.to({ ...phase, step: { kind: "verifying", lockedAtMs: b.nowMs } });
+      return look(b, phase);
+    case "segment_repaired":
+      return b.to({ ...phase, isRepairing: false });
+    case "connections":
+      if (event.attempt === phase.newest?.attempt) counted(b, phase, event.connections);
+      return;
+    case "drain_answered":
+      if (event.attempt === phase.newest?.attempt && !event.ok) {
+        b.say({ kind: "drain_unanswered", epoch: phase.newest.number, detail: event.detail });
+      }
+      return;
+    case "timer":
+      return timer(b, phase, event.name);
+    default:
+      return;
+  }
+}
+
+function timer(b: StepBuilder, phase: Stopping, name: string): void {
+  const { step } = phase;
+  if (name === "observe_peers") return look(b, phase);
+  if (name === "pre_drain" && step.kind === "pre_drain") return drain(b, phase);
+  if (name === "drain" && step.kind === "draining") return drained(b, phase, "time_over", step.last);
+  if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
+    return b.do({ kind: "ask_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
+  }
+  if (name !== "kill") return;
+  if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);
+  else if (step.kind === "terminating") kill(b, phase);
+}
+
+/** Shared base id: a successor that is attached ends the newest by protocol, one that is on its way is waited for. */
+function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen: PeerObservation): void {
+  const { newest, step, reason, times, child } = phase;
+  const last = next(b, phase)?.epoch;
+  if (last === undefined || child !== undefined || step.kind === "terminating") return;
+  if (hasPeerSuccessor(b.state, last, seen)) {
+    const isDeaf = newest === undefined || step.kind !== "awaiting_successor";
+    abandon(b, phase, "superseded");
+    const stop = phase.after === undefined ? { reason, times } : undefined;
+    // Without a newest it is the predecessor that the other supervisor succeeds.
+    const drained = newest === undefined ? handOverPredecessor(b) : undefined;
+    return b.next({ kind: "hand_over", epoch: last, drained, stop, isDeaf });
+  }
+  if (step.kind === "verifying") {
+    if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminate(b, phase);
+    return;
+  }
+  if (step.kind === "awaiting_predecessor" && isLastToDrain(b.state.envoys)) return terminate(b, phase);
+  if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
+  const boundMs = successorBoundMs(b);
+  const waitedMs = b.nowMs - step.sinceMs;
+  // The other slot of the pod reads that this one leaves, and comes if it is not told to stop as well.
+  const mayCome = b.settings.slot?.failover === true && leaves({ phase }) && waitedMs < SLOT_ANSWER_MS;
+  if (seen.handoffUnderWay !== true && mayCome) return b.timer("observe_peers", STANDBY_LOOK_MS);
+  if (seen.handoffUnderWay !== true || waitedMs >= boundMs) return drain(b, phase);
+  if (step.told) return;
+  b.say({ kind: "successor_awaited", epoch: last.number, boundMs });
+  b.to({ ...phase, step: { ...step, told: true } });
+}
+
+/**
+ * One last observation, under handoff.lock: between it and the signal no successor can attach. A supervisor that holds the lock and
+ * has not attached in all the time before is not waited for again.
+ */
+function verify(b: StepBuilder, phase: Stopping, { attempt }: Epoch): void {
+  b.to({ ...phase, step: { kind: "verifying", lockedAtMs: undefined } });
+  b.do({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
+}
+
+function look(b: StepBuilder, phase: Stopping): void {
+  const last = next(b, phase)?.epoch;
+  if (b.settings.crossPod && last !== undefined) observePeers(b, last);
+}
+
+/** The successor that this stop waited for has vanished: an ordinary end. */
+export function resumeStop(
+  b: StepBuilder,
+  stop: Pick<Stopping, "reason" | "times" | "newest">,
+): void {
+  enterStopping(b, { kind: "stopping", exitCode: 0, child: undefined, ...stop, step: { kind: "ending_child" } });
+}
+
+/** Quiet is no open connection and no new one for several counts: a client that connects anew each time shows in the total. */
+function counted(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
+  const { step } = phase;
+  if (step.kind !== "draining") return;
+  const isSteady = step.last === undefined || step.last.total === connections?.total;
+  // No answer is no proof of quiet: the drain time bounds it.
+  const quietPolls = connections?.active === 0 && isSteady ? step.quietPolls + 1 : 0;
+  if (quietPolls >= QUIET_POLLS) return drained(b, phase, "quiet", connections);
+  b.timer("connections", CONNECTIONS_POLL_MS);
+  b.to({ ...phase, step: { kind: "draining", last: connections, quietPolls } });
+}
+
+function childExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exit): void {
+  if (attempt === phase.child?.attempt) {
+    b.say(exited(b, phase.child, exit, "child"));
+    // Another supervisor's epoch may come to this base id: it must not find the flag that this child left.
+    b.do({ kind: "repair_segment", attempt });
+    const rest = { ...phase, child: undefined, isRepairing: true };
+    b.to(rest);
+    return childIsGone(b, rest);
+  }
+  if (attempt !== phase.newest?.attempt) return;
+  b.say(exited(b, phase.newest, exit, "newest"));
+  const rest = { ...phase, newest: undefined };
+  b.to(rest);
+  // A child on its way out may still be attached to the predecessor of the one that died.
+  if (phase.child !== undefined) return;
+  // Its successor is gone, so nothing will end the predecessor by protocol any more, and ending it aborts no other.
+  terminate(b, rest);
+}

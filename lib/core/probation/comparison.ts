@@ -1,0 +1,118 @@
+// Owns: the comparison of an epoch's traffic with its predecessor's: numbers in, verdict out. Must not: know a state, or a time.
+
+import { formatDuration } from "../../base/duration.ts";
+import { NOTHING } from "./counting.ts";
+import {
+  type JudgedTraffic,
+  type Share,
+  type Signal,
+  SIGNALS,
+  type Traffic,
+  type Verdict,
+  type VerdictTerms,
+} from "../model/traffic.ts";
+
+/** In standard errors. Two windows of the same quality differ by so much once in a thousand times. */
+const CERTAIN = 3;
+
+const WORDS: Readonly<Record<Signal, string>> = {
+  requests: "requests failed (5xx, or no route)",
+  upstreamRequests: "answers of upstreams were 5xx",
+  handshakes: "TLS handshakes failed",
+  upstreamConnections: "connections to upstreams failed",
+};
+
+/** What a signal says; `unsure`: worse, but perhaps by chance. */
+type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why: string };
+
+/**
+ * Shares are compared, not numbers: load may change as it likes. The worst signal speaks. Without a `before` an epoch can only be shown to
+ * be good.
+ */
+export function compare(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictTerms): Verdict {
+  const findings = [
+    ...listeners(before, after),
+    ...SIGNALS.map((signal) => look(WORDS[signal], before?.[signal] ?? NOTHING, after[signal], terms)),
+    ...slowness(before?.slowRequests, after, terms),
+  ];
+  const speaks = (kind: Finding["kind"]) => findings.find((one) => one.kind === kind);
+  const bad = speaks("bad");
+  if (bad !== undefined) return { outcome: "bad", why: bad.why };
+  const unsure = speaks("unsure");
+  if (unsure !== undefined) return { outcome: "none", why: unsure.why };
+  const good = speaks("good");
+  if (good !== undefined) return { outcome: "good", why: good.why };
+  return { outcome: "none", why: `${after.requests.all} requests, expected at least ${terms.minRequests}` };
+}
+
+/** They are created before LIVE, so this is no matter of a window. One that its predecessor could not create either condemns nothing. */
+function listeners(before: Traffic | undefined, { failedListeners: failed }: Traffic): readonly Finding[] {
+  if (failed === 0 || before === undefined || before.failedListeners > 0) return [];
+  return [{
+    kind: "bad",
+    why: `${failed} ${failed === 1 ? "listener" : "listeners"} could not be created, before none`,
+  }];
+}
+
+/**
+ * Slow is no failure. It says nothing where there is nothing to compare with, and never that an epoch is good. It speaks against one if both halves
+ * of the window have it: after a handoff all connections to upstreams are new, and an upstream may pause.
+ */
+function slowness(
+  before: Traffic["slowRequests"],
+  { slowRequests: after, halves }: JudgedTraffic,
+  terms: VerdictTerms,
+): readonly Finding[] {
+  if (!before?.all || after?.boundMs !== before.boundMs) return [];
+  const isSlower = ({ slowRequests }: Traffic) => isWorse(before, slowRequests ?? NOTHING, terms);
+  if (!halves.every(isSlower)) return [];
+  return [look(`requests took ${formatDuration(after.boundMs)} or longer`, before, after, terms)];
+}
+
+function look(words: string, before: Share, after: Share, terms: VerdictTerms): Finding {
+  const why = `${told(after)} ${words}, before ${told(before)}`;
+  if (!isEnough(after, terms)) return { kind: "few", why };
+  if (!isWorse(before, after, terms)) return { kind: "good", why };
+  return { kind: before.all > 0 && isCertain(before, after) ? "bad" : "unsure", why };
+}
+
+function isWorse(before: Share, after: Share, { maxErrorRatio }: VerdictTerms): boolean {
+  return ratioOf(after) - ratioOf(before) > maxErrorRatio;
+}
+
+function isEnough({ all }: Share, { minRequests }: VerdictTerms): boolean {
+  return all > 0 && all >= minRequests;
+}
+
+/** At least one signal has enough for a verdict. */
+export function tells(traffic: Traffic, terms: VerdictTerms): boolean {
+  return SIGNALS.some((signal) => isEnough(traffic[signal], terms));
+}
+
+/** Agresti and Caffo's interval for the difference of two shares: one more of each kind makes it hold for a handful of requests too. */
+function isCertain(before: Share, after: Share): boolean {
+  const [p, q] = [before, after].map(({ all, bad }) => ({ share: (bad + 1) / (all + 2), of: all + 2 })) as [One, One];
+  const error = Math.sqrt(p.share * (1 - p.share) / p.of + q.share * (1 - q.share) / q.of);
+  return q.share - p.share > CERTAIN * error;
+}
+
+type One = { readonly share: number; readonly of: number };
+
+function told(share: Share): string {
+  return `${share.bad} of ${share.all} (${Number((ratioOf(share) * 100).toFixed(1))} %)`;
+}
+
+function ratioOf({ all, bad }: Share): number {
+  return all === 0 ? 0 : bad / all;
+}
+
+/**
+ * What an epoch has to stand up to: the whole time before it, or the end of that where it was certainly worse. An upstream that fell ill just
+ * before a handoff is not the new epoch's fault.
+ */
+export function hardestOf(whole: Traffic, end: Traffic): Traffic {
+  const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>
+    isCertain(whole[signal] ?? NOTHING, end[signal] ?? NOTHING)
+  );
+  return { ...whole, ...Object.fromEntries(harder.map((signal) => [signal, end[signal]])) };
+}

@@ -1,0 +1,189 @@
+// Owns: the way of one epoch to its verdict: from LIVE, over a window of its traffic, to a word, and what may come in its place.
+// Must not: compare (comparison.ts does), or start anything (handoff/beginning.ts does).
+
+import { backoffMs, PREDECESSOR_MARGIN_MS, RECOVERY_TRIES } from "../model/timing.ts";
+import { type Epoch, type Exit, exitText, type Plan } from "../model/epoch.ts";
+import { type Handoff, isOwn } from "../model/envoys.ts";
+import { refusal } from "../model/refusal.ts";
+import type { Settings } from "../model/settings.ts";
+import type { State } from "../model/state.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import { keepPlace, notJudged } from "../gate/gate.ts";
+import { forgetRefused } from "../gate/taken_back.ts";
+import { keepRefused, refuseServed } from "./refused_plans.ts";
+import { catchUp } from "../triggers/triggers.ts";
+import { newestEpoch } from "../envoys/running.ts";
+import { compare } from "./comparison.ts";
+import { isHidden, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
+import type { Judgement, Traffic, Verdict, VerdictTerms } from "../model/traffic.ts";
+
+/** As much of an epoch as its verdict is about. */
+export type Judged = Pick<Epoch, "number" | "plan">;
+
+/** Of a handoff that is LIVE: how long its verdict takes at least, where one follows. */
+export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
+  return verdict === undefined || isOwn(handoff) ? {} : { verdictInMs: verdict.windowMs };
+}
+
+/** `to` serves. `from` served before it; undefined where that was another supervisor's epoch, of which there may be the `traffic` alone. */
+export function beginVerdict(
+  b: StepBuilder,
+  handoff: Handoff,
+  from: Epoch | undefined,
+  to: Judged,
+  traffic?: Traffic,
+): void {
+  const { settings: { verdict: terms }, state: { verdict: last } } = b;
+  if (isOwn(handoff)) return last && goOn(b, last, to);
+  if (last?.step.kind === "window") {
+    speak(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
+  }
+  if (terms === undefined) return b.set({ verdict: undefined });
+  // One that has not stood the test is nothing to be measured by, or to go back to.
+  const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasStood(last);
+  const good = handoff.drained ? undefined : isOpen ? last.back ?? from?.plan : from?.plan;
+  b.set({
+    verdict: {
+      epoch: to.number,
+      plan: to.plan,
+      handoff: handoff.id,
+      requests: handoff.requests,
+      before: isOpen ? last.before : from === undefined ? traffic : trafficBefore(b, from),
+      back: good?.key === to.plan.key ? undefined : good,
+      step: { kind: "window", untilMs: b.nowMs + terms.windowMs },
+    },
+  });
+}
+
+/** A recovery, or the way back, is LIVE. */
+function goOn(b: StepBuilder, last: Judgement, { number }: Judged): void {
+  const { step } = last;
+  if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
+  if (step.kind !== "going_back") return;
+  const { verdict, atMs } = step;
+  const terms = b.settings.verdict;
+  const review = terms === undefined ? {} : { reviewAtMs: b.nowMs + terms.windowMs };
+  b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, ...review } } });
+}
+
+function hasStood({ step }: Judgement): boolean {
+  return step.kind === "over" && step.verdict.outcome !== "bad";
+}
+
+/** Its window is over. It goes on where a parent's counters hide what the epoch did: a late verdict is better than none. */
+export function judge(b: StepBuilder): void {
+  const { settings: { verdict: terms }, state: { verdict } } = b;
+  if (terms !== undefined && verdict?.step.kind === "over") return review(b, terms, verdict, verdict.step);
+  if (terms === undefined || verdict?.step.kind !== "window" || b.nowMs < verdict.step.untilMs) return;
+  const sinceMs = verdict.step.untilMs - terms.windowMs;
+  const spoken = compare(verdict.before, trafficSince(b.state, sinceMs), terms);
+  if (spoken.outcome === "none" && isHidden(b, sinceMs, terms)) {
+    return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlow(verdict.before) } });
+  }
+  speak(b, verdict, spoken, drainLeftMs(b));
+  const { back, plan, epoch } = verdict;
+  if (spoken.outcome !== "bad" || back === undefined) return;
+  const step = { kind: "going_back", verdict: spoken, atMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
+  b.set({ verdict: { ...verdict, step } });
+  refuseServed(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
+}
+
+/**
+ * What served before is back. If that does as badly now, an upstream has fallen ill, and the bootstrap was condemned for it: it comes again, and is
+ * measured by what is so now.
+ */
+function review(
+  b: StepBuilder,
+  terms: VerdictTerms,
+  verdict: Judgement,
+  step: Extract<Judgement["step"], { kind: "over" }>,
+): void {
+  const { reviewAtMs, ...over } = step;
+  if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return;
+  const sinceMs = reviewAtMs - terms.windowMs;
+  const { outcome, why } = compare(verdict.before, trafficSince(b.state, sinceMs), terms);
+  if (outcome === "none" && isHidden(b, sinceMs, terms)) return;
+  b.set({ verdict: { ...verdict, step: over } });
+  const { epoch, handoff, plan } = verdict;
+  const serving = newestEpoch(b.state);
+  if (outcome !== "bad" || serving === undefined) return;
+  b.say({ kind: "verdict_withdrawn", epoch, handoff, why });
+  forgetRefused(b, plan.bootstrapDigest);
+  keepRefused(b, serving.plan);
+  catchUp(b);
+}
+
+/** It died before its verdict was spoken: there is no worse one. What follows is an answer of the death policy. */
+export function judgedDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
+  const { verdict } = b.state;
+  if (verdict?.plan.key !== plan.key) return;
+  if (verdict.step.kind === "window") {
+    speak(b, verdict, { outcome: "bad", why: `epoch ${number} died: ${exitText(exit)}` });
+  } else if (verdict.step.kind === "going_back") over(b, verdict, verdict.step.verdict, verdict.step.atMs);
+}
+
+/** Called after every step: an epoch that serves no more, or that is not to be judged any more, gets no verdict. */
+export function settleVerdict(b: StepBuilder): void {
+  const { settings, state: { phase, verdict } } = b;
+  if (verdict === undefined || verdict.step.kind === "over") return;
+  const isServing = phase.kind === "serving" || phase.kind === "replacing";
+  if (isServing && settings.verdict !== undefined) return;
+  if (verdict.step.kind === "going_back") return over(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  const why = isServing ? "verdict_window is 0s by now" : `epoch ${verdict.epoch} serves no more`;
+  speak(b, verdict, { outcome: "none", why });
+}
+
+/** `waitMs`: how long what served before takes to come back, where this is bad. */
+function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
+  const { epoch, handoff, requests, back } = verdict;
+  const goesBack = spoken.outcome === "bad" && back !== undefined;
+  b.say({
+    kind: "epoch_judged",
+    epoch,
+    handoff,
+    requests,
+    ...spoken,
+    ...(goesBack ? { backInMs: waitMs } : {}),
+  });
+  over(b, verdict, spoken, b.nowMs);
+  if (spoken.outcome === "bad") keepPlace(b, refusal("verdict_bad", spoken.why));
+  if (spoken.outcome === "none") notJudged(b);
+}
+
+/** How long the way back waits for a predecessor, which a third generation would end at once. */
+function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
+  const { predecessor } = state.envoys;
+  if (predecessor === undefined || settings.verdict?.interruptDrain === true) return 0;
+  return Math.max(0, predecessor.drainsSinceMs + predecessor.boundMs - PREDECESSOR_MARGIN_MS - nowMs);
+}
+
+function over(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs: number): void {
+  b.set({ verdict: { ...verdict, step: { kind: "over", verdict: spoken, atMs } } });
+}
+
+/** What has to come in place of the epoch that serves; undefined: the epoch may stay, or nothing has come of it. */
+export function wayBack({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
+  if (verdict?.step.kind !== "going_back" || verdict.back === undefined) return undefined;
+  const { tries, notBeforeMs } = verdict.step;
+  return tries < RECOVERY_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
+}
+
+/** What may still come in place of the epoch that is judged. */
+export function mayComeBack({ verdict }: State): Plan | undefined {
+  return verdict?.step.kind === "over" ? undefined : verdict?.back;
+}
+
+/** What comes back if this epoch dies: it has not stood the test, or has failed it. */
+export function untested(state: State, { plan }: Judged): Plan | undefined {
+  return state.verdict?.plan.key === plan.key ? mayComeBack(state) : undefined;
+}
+
+/** One more handoff on the way back begins; if it fails, the next one follows after a growing pause. */
+export function countWayBack(b: StepBuilder): void {
+  const { verdict } = b.state;
+  if (verdict?.step.kind !== "going_back") return;
+  const { tries } = verdict.step;
+  b.set({
+    verdict: { ...verdict, step: { ...verdict.step, tries: tries + 1, notBeforeMs: b.nowMs + backoffMs(tries) } },
+  });
+}

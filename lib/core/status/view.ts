@@ -1,0 +1,234 @@
+// Owns: the status of a service, derived from its state. Must not: hold or change anything.
+
+import { intakeProblem } from "../envoys/listener_health.ts";
+import { addressText } from "../../base/address.ts";
+import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
+import { inventoryOf } from "../envoys/inventory.ts";
+import type { Content } from "../model/event.ts";
+import type { Role } from "../model/fact.ts";
+import type { StandIn } from "../model/envoys.ts";
+import type { StandingBy } from "../model/peer_phases.ts";
+import type { Pending, Refused, State } from "../model/state.ts";
+import type { EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
+import { livingEnvoys } from "../envoys/running.ts";
+import { isReady } from "./readiness.ts";
+import { wayBack } from "../probation/judgement.ts";
+
+/** The status at `nowMs`, a time of the clock that the events had. */
+export function view(state: State, nowMs: number): ServiceStatus {
+  const { phase, pending } = state;
+  const step = stepOf(state);
+  const note = noteOf(state);
+  return {
+    phase: phase.kind,
+    ...(step === undefined ? {} : { step }),
+    ready: isReady(state),
+    ...(note === undefined ? {} : { note }),
+    epochs: epochStatuses(state, nowMs),
+    ...standInOf(state, nowMs),
+    ...drainOf(state),
+    ...(state.verdict === undefined ? {} : { verdict: verdictOf(state, state.verdict, nowMs) }),
+    ...gateOf(state, nowMs),
+    ...loadedOf(state, nowMs),
+    handoffs: state.handoffs - state.refusals,
+    refusals: state.refusals,
+    ...(pending === undefined ? {} : { waiting: waitingOf(state, pending, nowMs) }),
+    refused: state.refused.map((refused) => ({
+      refusal: refused.refusal,
+      ...(refused.bootstrapDigest === undefined ? {} : { bootstrapDigest: refused.bootstrapDigest }),
+      ...(refused.binaryDigest === undefined ? {} : { binaryDigest: refused.binaryDigest }),
+      ...(refused.mark === undefined ? {} : { mark: refused.mark }),
+      agoMs: nowMs - refused.atMs,
+      ...(isStanding(state, refused) ? {} : { stands: false as const }),
+    })),
+    watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
+      const mode = state.watch[subject];
+      if (mode === undefined) return [];
+      const seen = state.seen[subject];
+      const content = seen === undefined ? "not read yet" : seen.kind === "usable" ? seen.digest : seen.problem;
+      return [{ subject, mode, content }];
+    }),
+    ...(phase.kind === "ended" ? { exitCode: phase.exitCode } : {}),
+  };
+}
+
+/** Until an epoch that was asked for is LIVE, or the watched file holds something else: put back, or mended and on its way. */
+function isStanding({ wishedLiveAtMs, seen }: State, { atMs, bootstrapDigest, binaryDigest }: Refused): boolean {
+  const isGone = (digest: string | undefined, content: Content | undefined) =>
+    digest !== undefined && content?.kind === "usable" && content.digest !== digest;
+  return atMs >= wishedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
+}
+
+function stepOf({ phase, envoys }: State): string | undefined {
+  switch (phase.kind) {
+    case "starting":
+    case "replacing":
+    case "stopping":
+    case "joining":
+      return phase.step.kind;
+    case "handing_over":
+      return phase.mending ?? (phase.vanishedSinceMs === undefined ? "successor_attached" : "successor_vanished");
+    case "superseded":
+      return phase.markerHeld ? "awaiting_ready" : undefined;
+    case "serving":
+      return envoys.predecessor === undefined && envoys.peerEpoch === undefined ? undefined : "predecessor_drains";
+    case "standing_by":
+      return phase.drained?.plan === undefined ? phase.check.kind : "awaiting_end";
+    case "pausing":
+      return phase.goal.cause;
+    case "idle":
+    case "ended":
+      return undefined;
+  }
+}
+
+function waitingOf(state: State, pending: Pending, nowMs: number): NonNullable<ServiceStatus["waiting"]> {
+  const { phase } = state;
+  const { sources, sinceMs, told: reason, untilMs } = pending;
+  const told = {
+    sources,
+    forMs: nowMs - sinceMs,
+    ...(reason === undefined ? {} : { reason }),
+    ...(untilMs === undefined ? {} : { startsInMs: Math.max(0, untilMs - nowMs) }),
+    ...(state.earlyRefusal === undefined ? {} : { refusal: state.earlyRefusal.refusal }),
+  };
+  const trigger = state.gate?.trigger;
+  if (reason === "gate" && trigger !== undefined) {
+    const { why, goesAtMs } = trigger;
+    return {
+      ...told,
+      ...(why === undefined ? {} : { why }),
+      ...(goesAtMs === undefined ? {} : { startsInMs: Math.max(0, goesAtMs - nowMs) }),
+    };
+  }
+  if (reason === "handoff" && phase.kind === "replacing") return { ...told, handoff: phase.handoff.id };
+  if (reason !== "predecessor_drains" || phase.kind !== "serving") return told;
+  const predecessor = state.envoys.predecessor?.epoch.number ?? state.envoys.peerEpoch?.epoch;
+  const { liveAtMs, plan: { parentShutdownTimeMs: shutdownMs } } = phase.epoch;
+  return {
+    ...told,
+    // At the latest: it may end before.
+    ...(shutdownMs === undefined ? {} : { startsInMs: Math.max(0, liveAtMs + shutdownMs - nowMs) }),
+    ...(predecessor === undefined ? {} : { epoch: predecessor }),
+  };
+}
+
+function standInOf({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
+  if (standIn?.step.kind !== "standing" || standIn.isPrecaution) return {};
+  const { epoch, step: { pid, sinceMs } } = standIn;
+  return { standIn: { epoch, pid, forMs: nowMs - sinceMs } };
+}
+
+function drainOf({ phase, envoys: { predecessor } }: State): Pick<ServiceStatus, "drain"> {
+  const drains = phase.kind === "handing_over" ? phase : predecessor;
+  if (drains?.emptying === undefined || drains.emptying.isAsked) return {};
+  const { heldBy, connections, problem } = drains.emptying;
+  const why = problem === undefined ? {} : { problem };
+  return { drain: { epoch: drains.epoch.number, heldBy, connections, ...why } };
+}
+
+function verdictOf(
+  state: State,
+  { epoch, handoff, step }: NonNullable<State["verdict"]>,
+  nowMs: number,
+): VerdictStatus {
+  if (step.kind === "window") {
+    const inMs = step.untilMs - nowMs;
+    return { epoch, handoff, outcome: "awaited", ...(inMs < 0 ? {} : { inMs }) };
+  }
+  const { verdict: { outcome, why }, atMs } = step;
+  const told = { epoch, handoff, outcome, why, agoMs: nowMs - atMs };
+  if (step.kind === "over") {
+    return step.back === undefined ? told : { ...told, back: { kind: "serves", epoch: step.back } };
+  }
+  const isOnItsWay = wayBack(state) !== undefined || state.phase.kind === "replacing";
+  return isOnItsWay ? { ...told, back: { kind: "follows" } } : told;
+}
+
+function gateOf({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
+  if (gate === undefined) return {};
+  const { place } = gate;
+  if (!place?.isCertain) return { gate: { place: "none" } };
+  const forMs = nowMs - place.sinceMs;
+  const { keptFor: why } = place;
+  return { gate: why === undefined ? { place: "held", forMs } : { place: "kept", forMs, why } };
+}
+
+function loadedOf(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
+  const newest = livingEnvoys(state).find(([, role]) => role === "newest")?.[0];
+  const known = newest && inventoryOf(state, newest);
+  if (known === undefined) return {};
+  const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejected } = known;
+  const controlPlane = connected === undefined ? undefined : { connected, forMs: nowMs - controlPlaneSinceMs };
+  return { loaded: { listeners, clusters, rejected, ...(controlPlane === undefined ? {} : { controlPlane }) } };
+}
+
+function noteOf(state: State): string | undefined {
+  const { phase, markerProblem } = state;
+  if (phase.kind === "ended") return phase.reason;
+  if (phase.kind === "stopping" && phase.after === "stand_by") return "drains, then the other slot starts";
+  if (phase.kind === "stopping" && phase.after !== undefined) return "drains, then starts afresh";
+  if (phase.kind === "serving" || phase.kind === "replacing") {
+    if (phase.health.kind === "hung") return "newest epoch does not answer";
+    if (phase.health.kind === "admin_lost") return "a failed successor took the admin, requests go on";
+  }
+  if (phase.kind === "serving") {
+    const problem = intakeProblem(state, phase.epoch);
+    if (problem === "listeners_closed") return "another program closed its listeners, connections are refused";
+    if (problem === "listeners_awaited") return "its control plane has not sent a listener yet";
+    if (problem === "listeners_removed") return "its control plane removed all listeners, connections are refused";
+    if (problem === "health_failed") return "another program failed its health check";
+  }
+  const { peerEpoch } = state.envoys;
+  if (phase.kind === "serving" && peerEpoch !== undefined && !isReady(state)) {
+    return `epoch ${peerEpoch.epoch} of another supervisor drains, ready when it is gone`;
+  }
+  const { standIn } = state.envoys;
+  const isAsPlanned = standIn?.early !== undefined && standIn.step.kind !== "given_up";
+  if (standIn !== undefined && !standIn.isPrecaution && !isAsPlanned) return standInNote(standIn);
+  if (phase.kind === "handing_over") return `epoch ${phase.epoch.number + 1} of another supervisor takes over`;
+  if (phase.kind === "superseded") return `epoch ${phase.epoch.number + 1} of another supervisor serves`;
+  if (phase.kind === "standing_by") return standbyNote(phase);
+  return markerProblem === undefined ? undefined : `ready marker: ${markerProblem}`;
+}
+
+function standbyNote({ isServed, epoch, check, drained }: StandingBy): string {
+  if (!isServed) return "no Envoy serves, the other slot comes first";
+  const serves = `${epoch === undefined ? "an epoch" : `epoch ${epoch}`} of the other slot serves`;
+  if (drained?.plan !== undefined) return `${serves} until it has drained, then this slot starts`;
+  if (check.kind === "able") return `${serves}, this slot can take over`;
+  return check.kind === "unable" ? `${serves}, this slot can't take over: ${check.refusal.detail}` : serves;
+}
+
+function standInNote({ epoch, step }: StandIn): string {
+  const died = `epoch ${epoch} died before its time`;
+  if (step.kind === "given_up") return `${died} and has no stand-in: epoch ${epoch + 1} will abort`;
+  return `${died}, a stand-in answers epoch ${epoch + 1} in its place`;
+}
+
+function epochStatuses(state: State, nowMs: number): readonly EpochStatus[] {
+  const all = livingEnvoys(state);
+  const serving = all.find(([child, role]) => role === "newest" && "liveAtMs" in child)?.[0];
+  const shutdownMs = serving?.plan.parentShutdownTimeMs;
+  // Its successor's flag counts, from LIVE of that successor.
+  const endsInMs = shutdownMs === undefined ? undefined : (serving as Epoch).liveAtMs + shutdownMs - nowMs;
+  return all.map(([child, role]) => ({
+    ...epochStatus(child, role, nowMs),
+    ...(role === "predecessor" && endsInMs !== undefined ? { endsInMs: Math.max(0, endsInMs) } : {}),
+  }));
+}
+
+function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStatus {
+  const { plan } = child;
+  return {
+    epoch: child.number,
+    attempt: child.attempt,
+    role,
+    ...(child.pid === undefined ? {} : { pid: child.pid }),
+    ...("version" in child ? { version: envoyVersion(child.version), liveForMs: nowMs - child.liveAtMs } : {}),
+    bootstrapDigest: plan.bootstrapDigest,
+    binaryDigest: plan.binaryDigest,
+    admin: addressText(plan.admin),
+    ageMs: nowMs - child.spawnedAtMs,
+  };
+}
