@@ -1,7 +1,7 @@
 // Owns: what a binary says about itself and about a bootstrap, run once for each content. Must not: start an epoch.
 
 import type { Plan } from "../../core/model/epoch.ts";
-import { AtMost } from "../../base/at_most.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { type Ran, type Run, runBounded } from "../processes/bounded_run.ts";
 import { argsIdentity, type EpochFlags, validateArgs } from "./argv.ts";
@@ -27,7 +27,7 @@ export interface EnvoyChecksOptions {
 export class EnvoyChecks {
   readonly #versions: Remembered<Printed>;
   readonly #verdicts: Remembered<Refusal | undefined>;
-  readonly #runs = new AtMost(AT_ONCE);
+  readonly #runs = new TaskQueue(AT_ONCE);
 
   constructor(private readonly options: EnvoyChecksOptions = {}) {
     this.#versions = new Remembered(options.kept ?? 64);

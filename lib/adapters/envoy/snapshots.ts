@@ -5,6 +5,7 @@ import { basename, dirname, extname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { type Read, readContent } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export type Taken =
   | { readonly kind: "taken"; readonly path: string }
@@ -16,7 +17,8 @@ const YOUNG_MS = 60_000;
 export class Snapshots {
   readonly #directory: string;
   readonly #isShared: boolean;
-  #turn: Promise<unknown> = Promise.resolve();
+  /** Serializes file operations, so that pruning cannot remove a snapshot that was just found to exist. */
+  readonly #queue = new TaskQueue();
   /** Taken last: an epoch may be about to start from them although no effect has asked to keep them yet. */
   #recent: readonly string[] = [];
   /** What was taken and is not pruned, by digest: another supervisor of the same state directory prunes what it doesn't know. */
@@ -35,7 +37,7 @@ export class Snapshots {
   take(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<Taken> {
     this.#recent = [digest, ...this.#recent.filter((other) => other !== digest)].slice(0, 2);
     this.#kept.set(digest, bytes);
-    return this.#inTurn(() => this.#takeNow(digest, originalPath, bytes));
+    return this.#queue.run(() => this.#takeNow(digest, originalPath, bytes));
   }
 
   /** Of another file than the one that is configured. */
@@ -57,7 +59,7 @@ export class Snapshots {
   prune(keepDigests: readonly string[]): Promise<void> {
     const keep = new Set([...keepDigests, ...this.#recent]);
     for (const digest of this.#kept.keys()) if (!keep.has(digest)) this.#kept.delete(digest);
-    return this.#inTurn(() => this.#pruneNow(keep));
+    return this.#queue.run(() => this.#pruneNow(keep));
   }
 
   /** Right before an epoch starts from it, and so without a turn: a copy that was removed or changed is put back. */
@@ -83,13 +85,6 @@ export class Snapshots {
     } catch {
       // A missing copy is written next.
     }
-  }
-
-  /** One after the other: a copy that was just found to be there must not be removed. */
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(act);
-    this.#turn = result;
-    return result;
   }
 
   async #takeNow(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<Taken> {

@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { sha256, statKey } from "../../base/content.ts";
 import { ELF_HEADER_BYTES, elfSize } from "../binary_store/elf.ts";
 import { isMissing, reason } from "../../base/errors.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export type Look =
   | { readonly kind: "usable"; readonly digest: string }
@@ -34,7 +35,7 @@ const RACY_MS = 100;
  */
 export class BinaryDigests {
   readonly #known: Known[] = [];
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
   /** Files hashed so far. */
   hashed = 0;
 
@@ -42,9 +43,7 @@ export class BinaryDigests {
 
   /** Looks at the file now; calls wait for each other, so that no content is hashed twice. */
   look(path: string): Promise<Look> {
-    const look = this.#turn.then(() => this.#lookNow(path));
-    this.#turn = look;
-    return look;
+    return this.#queue.run(() => this.#lookNow(path));
   }
 
   /** Whether the file is, by its stat alone, the one that this digest names. */
@@ -61,9 +60,7 @@ export class BinaryDigests {
    * refuses that (ETXTBSY) as long as an Envoy runs them.
    */
   settle(): Promise<void> {
-    const settled = this.#turn.then(() => this.#hashAllHeld());
-    this.#turn = settled;
-    return settled;
+    return this.#queue.run(() => this.#hashAllHeld());
   }
 
   /** The sha256 of what has this name, once it is known; else the name itself. */

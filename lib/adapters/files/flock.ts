@@ -1,5 +1,7 @@
 // Owns: one flock(2) lock file with bounded waits, shared with other programs. Must not: hold it longer than it is asked to.
 
+import { TaskQueue } from "../../base/task_queue.ts";
+
 /** `tryLock` came with Deno 2.7; on 2.6.10 a waiting lock can't be cancelled, so one that comes too late is let go at once. */
 interface TryLock {
   tryLock(exclusive: boolean): Promise<boolean>;
@@ -21,7 +23,7 @@ export class FileLock {
   #held: Deno.FsFile | undefined;
   /** Counts releases: an attempt that has waited since before a release waits in vain. */
   #releases = 0;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
   /** A lock that was waited for in vain and is still under way (2.6.10): the next attempt takes it over. */
   #late: { readonly file: Deno.FsFile; readonly granted: Promise<boolean> } | undefined;
 
@@ -38,9 +40,7 @@ export class FileLock {
   take(waitMs: number): Promise<boolean> {
     const deadline = performance.now() + waitMs;
     const releases = this.#releases;
-    const taken = this.#turn.then(() => this.#takeNow(deadline, releases));
-    this.#turn = taken.catch(() => {});
-    return taken;
+    return this.#queue.run(() => this.#takeNow(deadline, releases));
   }
 
   /** Lets it go, and ends every wait for it. */

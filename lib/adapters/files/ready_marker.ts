@@ -5,6 +5,7 @@ import type { ReadyMarker } from "../../runtime/service/ports.ts";
 import { ageMs, type ProcState, readProcStat } from "../processes/proc_stat.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 /** A living supervisor refreshes its marker several times within this. */
 const FRESH_MS = 10_000;
@@ -25,7 +26,7 @@ export class FileReadyMarker implements ReadyMarker {
   readonly #wallMs: () => number;
   readonly #isPodLocal: boolean;
   #written = "";
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
 
   constructor(readonly path: string, options: FileReadyMarkerOptions = {}) {
     this.#pid = options.pid ?? Deno.pid;
@@ -78,13 +79,16 @@ export class FileReadyMarker implements ReadyMarker {
 
   /** One at a time, so that the last asked for is the last done. */
   #inTurn(act: () => Promise<void>, verb: string): Promise<string | undefined> {
-    const result = this.#turn.then(act).then(() => undefined, async (error) => {
-      if (error instanceof Deno.errors.NotFound && verb !== "write") return undefined;
-      await this.#removeTemporary();
-      return `${verb} ready marker ${this.path}: ${reason(error)}`;
+    return this.#queue.run(async () => {
+      try {
+        await act();
+        return undefined;
+      } catch (error) {
+        if (error instanceof Deno.errors.NotFound && verb !== "write") return undefined;
+        await this.#removeTemporary();
+        return `${verb} ready marker ${this.path}: ${reason(error)}`;
+      }
     });
-    this.#turn = result;
-    return result;
   }
 
   async #removeTemporary(): Promise<void> {

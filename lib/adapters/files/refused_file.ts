@@ -7,6 +7,7 @@ import { replaceFile } from "../../base/sync_directory.ts";
 import { firstStart } from "../../core/gate/first_start.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { RefusedBootstraps } from "../../runtime/service/ports.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 /** `first`: the snapshot to start with, since the configured bootstrap is one of them: `configured`. */
 export interface RefusedFound {
@@ -26,7 +27,7 @@ const NOTHING: Recorded = { refused: [], starts: 0 };
 
 export class RefusedFile implements RefusedBootstraps {
   readonly #path: string;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
 
   constructor(stateDir: string) {
     this.#path = join(stateDir, "refused.json");
@@ -46,14 +47,12 @@ export class RefusedFile implements RefusedBootstraps {
   }
 
   async all(): Promise<readonly RefusedBootstrap[]> {
-    await this.#turn;
+    await this.#queue.flush();
     return (await this.#read()).refused;
   }
 
   keep(refused: readonly RefusedBootstrap[], good: string): Promise<void> {
-    const kept = this.#turn.then(() => this.#write({ refused, good, starts: 0 }));
-    this.#turn = kept;
-    return kept;
+    return this.#queue.run(() => this.#write({ refused, good, starts: 0 }));
   }
 
   /** What a full disk does not take is known to this supervisor alone. */

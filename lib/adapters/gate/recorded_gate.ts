@@ -10,6 +10,7 @@ import type { FleetGate } from "../../runtime/service/ports.ts";
 import { reason } from "../../base/errors.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import type { Taken } from "../envoy/snapshots.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface GateBackend {
   /** Otherwise there is nothing to give back. */
@@ -37,7 +38,7 @@ export class RecordedGate implements FleetGate {
   /** Of this supervisor: another one of the same state directory has its own. */
   #place: GateRecord["place"];
   #hasRequestedLock = false;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
 
   constructor(
     stateDir: string,
@@ -66,7 +67,7 @@ export class RecordedGate implements FleetGate {
   }
 
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer> {
-    return this.#inTurn(async () => {
+    return this.#queue.run(async () => {
       const { backend } = this;
       const isFirstRequest = backend.hasPlaces && this.#place === undefined;
       if (isFirstRequest) {
@@ -83,7 +84,7 @@ export class RecordedGate implements FleetGate {
   }
 
   leave(): Promise<string | undefined> {
-    return this.#inTurn(async () => {
+    return this.#queue.run(async () => {
       const problem = await this.backend.leave();
       if (problem === undefined) await this.#record(undefined);
       return problem;
@@ -91,27 +92,21 @@ export class RecordedGate implements FleetGate {
   }
 
   keepPlace(keptFor: string): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue.run(async () => {
       await this.#record({ keptFor });
     });
   }
 
   keepAdmitted(admitted: string): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue.run(async () => {
       await this.#write({ admitted, starts: 0 });
     });
   }
 
   /** At a clean end: a place whose answer came too late goes back as well; one that is kept stays. */
   async close(): Promise<void> {
-    await this.#turn;
+    await this.#queue.flush();
     if (this.#hasRequestedLock && this.#place !== undefined && this.#place.keptFor === undefined) await this.leave();
-  }
-
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(act);
-    this.#turn = result.catch(() => {});
-    return result;
   }
 
   async #record(place: GateRecord["place"]): Promise<string | undefined> {

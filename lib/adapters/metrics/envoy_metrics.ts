@@ -16,6 +16,7 @@ import { parseServerInfo } from "../envoy/admin.ts";
 import { HttpStatusError, type KeptConnection } from "../http/kept_connection.ts";
 import { openAdmin, readText } from "./own_admin.ts";
 import type { KeptSums, SumsFile } from "./sums_file.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 const TARGET = "/stats/prometheus";
 /** Envoy builds the whole text before it sends any: 1 to 3 s for 5,000 clusters. This is Prometheus' default timeout. */
@@ -41,14 +42,14 @@ export interface EnvoyMetricsOptions {
 export class EnvoyMetrics {
   #counted: Counted | undefined;
   /** One at a time: what is seen of a counter must not be older than what was seen before. */
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
 
   constructor(private readonly options: EnvoyMetricsOptions) {}
 
   /** Reads the whole text at Envoy's pace, so that no client can hold the connection. Never rejects. */
   async scrape(newest: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
     try {
-      const gzipChunks = await this.#inTurn(async () => {
+      const gzipChunks = await this.#queue.run(async () => {
         const counted = this.#counted ??= await this.#begin(newest);
         if (!counted.connection.isOpen) await this.#connectAgain(counted, newest);
         return await compress(readContinued(counted, query));
@@ -63,7 +64,7 @@ export class EnvoyMetrics {
 
   /** This epoch is LIVE. */
   entered(epoch: Epoch): void {
-    void this.#inTurn(async () => {
+    void this.#queue.run(async () => {
       const before = this.#counted;
       this.#counted = undefined;
       if (before === undefined) return await this.options.file.remove();
@@ -82,7 +83,7 @@ export class EnvoyMetrics {
 
   /** The first epoch here may succeed another supervisor's: epochd asks the peer's epoch as long as it has its admin. */
   joins(): void {
-    void this.#inTurn(async () => {
+    void this.#queue.run(async () => {
       const kept = this.#counted === undefined ? await this.options.file.read() : undefined;
       if (kept === undefined) return;
       const connection = await openAdmin(this.options.holder, kept.admin, undefined);
@@ -144,12 +145,6 @@ export class EnvoyMetrics {
   async #keep(counted: Counted): Promise<void> {
     const problem = await this.options.file.write(counted);
     if (problem !== undefined) this.options.problem(problem);
-  }
-
-  #inTurn<T>(action: () => Promise<T>): Promise<T> {
-    const done = this.#turn.then(action);
-    this.#turn = done.catch(() => {});
-    return done;
   }
 }
 

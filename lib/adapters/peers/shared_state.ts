@@ -11,6 +11,7 @@ import type { LaunchRecords } from "../processes/launch_records.ts";
 import { OwnerFile } from "./owner_file.ts";
 import type { HotRestartSocket } from "../envoy/hot_restart_sockets.ts";
 import { reason } from "../../base/errors.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 /** As long as the other slot may take for a look at it, on a busy machine. */
 const ASK_MS = 5_000;
@@ -50,7 +51,7 @@ export class SharedPodState implements PodState {
   readonly #wallMs: () => number;
   /** Known from the first publication on. */
   #succeeds: readonly string[] | undefined;
-  #publishing: Promise<unknown> = Promise.resolve();
+  readonly #publishQueue = new TaskQueue();
   #releasing: Promise<unknown> = Promise.resolve();
 
   constructor(private readonly options: SharedPodStateOptions) {
@@ -107,7 +108,7 @@ export class SharedPodState implements PodState {
   }
 
   publish(told: Published): Promise<string | undefined> {
-    const published = this.#publishing.then(async () => {
+    return this.#publishQueue.run(async () => {
       let owner: string | undefined;
       const beat = { epoch: told.epoch, unixMs: Math.round(this.#wallMs()) };
       const problem = await this.#heartbeat.write(beat, async () => {
@@ -117,8 +118,6 @@ export class SharedPodState implements PodState {
       });
       return problem ?? owner;
     });
-    this.#publishing = published;
-    return published;
   }
 
   /** The pod whose owner.json is about to be replaced, and those before it. */
@@ -141,7 +140,7 @@ export class SharedPodState implements PodState {
   releaseHandoffLock(): void {
     let timer: ReturnType<typeof setTimeout>;
     const late = new Promise((resolve) => timer = setTimeout(resolve, PUBLISH_MS));
-    this.#releasing = Promise.race([this.#publishing, late]).then(() => {
+    this.#releasing = Promise.race([this.#publishQueue.flush(), late]).then(() => {
       clearTimeout(timer);
       this.#handoff.release();
     });
@@ -185,10 +184,10 @@ async function isWritten(path: string): Promise<boolean> {
 /** Whether another supervisor holds this lock. One file for all probes: on 2.6.10 each unanswered one would keep a thread. */
 function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): () => Promise<boolean> {
   const probe = new FileLock(own.path, { shared: true });
-  let turn: Promise<unknown> = Promise.resolve();
+  const queue = new TaskQueue();
   return () => {
     // One after the other: letting go ends every wait for the same lock.
-    const probed = turn.then(async () => {
+    return queue.run(async () => {
       if (own.held) return false;
       try {
         if (!await probe.take(waitMs)) return true;
@@ -200,8 +199,6 @@ function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): (
         probe.release();
       }
     });
-    turn = probed;
-    return probed;
   };
 }
 

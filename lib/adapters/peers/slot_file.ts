@@ -3,6 +3,7 @@
 import type { PodSlot } from "../../core/model/peer_observation.ts";
 import { readContent } from "../../base/content.ts";
 import { ContentWatch } from "../files/file_watch.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export type Named =
   | { readonly kind: "named"; readonly slot: PodSlot }
@@ -28,9 +29,9 @@ export function watchSlotFile(
 ): { readonly first: Promise<void>; close(): void } {
   let seen: () => void;
   const first = new Promise<void>((resolve) => seen = resolve);
-  let turn: Promise<unknown> = Promise.resolve();
+  const queue = new TaskQueue();
   const { close } = new ContentWatch().watch(path, () => {
-    turn = turn.then(() => readSlotFile(path)).then(report).then(seen);
+    void queue.run(() => readSlotFile(path).then(report).then(seen));
   }, () => {});
   return { first, close };
 }

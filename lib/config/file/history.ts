@@ -5,6 +5,7 @@ import { readText } from "../../base/content.ts";
 import type { Sections } from "../load.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import { reason } from "../../base/errors.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 /** Where a configuration came from. */
 export type ConfigSource = "start" | "signal" | "file" | "reload" | "put" | "patch" | "rollback";
@@ -32,7 +33,7 @@ const FILE_NAME = "config-history.json";
 export class ConfigHistory {
   readonly #path: string;
   #entries: readonly HistoryEntry[] | undefined;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
 
   constructor(stateDir: string) {
     this.#path = join(stateDir, FILE_NAME);
@@ -40,24 +41,18 @@ export class ConfigHistory {
 
   /** Newest first. */
   entries(): Promise<readonly HistoryEntry[]> {
-    return this.#inTurn(() => this.#read());
+    return this.#queue.run(() => this.#read());
   }
 
   /** Resolves to the problem, or undefined; the entry counts in memory all the same. */
   add(entry: Omit<HistoryEntry, "id">): Promise<string | undefined> {
-    return this.#inTurn(async () => {
+    return this.#queue.run(async () => {
       const before = await this.#read();
       // What runs now is at the top already: a supervisor that starts again adds nothing.
       if (entry.source === "start" && before[0]?.digest === entry.digest) return undefined;
       this.#entries = [{ id: (before[0]?.id ?? 0) + 1, ...entry }, ...before].slice(0, KEPT_ENTRIES);
       return await this.#write(this.#entries);
     });
-  }
-
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(act);
-    this.#turn = result.catch(() => {});
-    return result;
   }
 
   async #read(): Promise<readonly HistoryEntry[]> {

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { LedgerEntry } from "./ledger.ts";
 import { reason } from "../../base/errors.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface LedgerFileOptions {
   readonly directory: string;
@@ -20,7 +21,7 @@ const DEFAULT_MAX_BYTES = 262_144;
 export class LedgerFile {
   readonly #path: string;
   readonly #older: string;
-  #turn: Promise<void> = Promise.resolve();
+  readonly #queue = new TaskQueue();
   #told = false;
 
   constructor(private readonly options: LedgerFileOptions) {
@@ -29,7 +30,7 @@ export class LedgerFile {
   }
 
   append(entry: LedgerEntry): Promise<void> {
-    return this.#turn = this.#turn.then(() => this.#write(entry));
+    return this.#queue.run(() => this.#write(entry));
   }
 
   /** Newest first, at most `limit`; lines that a crash cut off are passed over. */

@@ -5,10 +5,11 @@ import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { BinaryLinks } from "../service/ports.ts";
 import type { Slots, SlotTrial } from "./slots_port.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export class SwitchedLinks implements BinaryLinks {
   #trial: SlotTrial | undefined;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
   #writes = 0;
   #isReserved = false;
   #wentBack: string | undefined;
@@ -33,7 +34,7 @@ export class SwitchedLinks implements BinaryLinks {
   async reserve(): Promise<string | undefined> {
     this.#isReserved = true;
     this.#wentBack = undefined;
-    await this.#turn;
+    await this.#queue.flush();
     return this.#trial === undefined ? await this.slots.take() : undefined;
   }
 
@@ -101,7 +102,7 @@ export class SwitchedLinks implements BinaryLinks {
 
   /** Resolves when what was begun is on the disk. */
   async close(): Promise<void> {
-    await this.#turn;
+    await this.#queue.flush();
     if (!this.#isReserved) this.slots.release();
   }
 
@@ -116,12 +117,14 @@ export class SwitchedLinks implements BinaryLinks {
 
   #write<T>(act: () => Promise<T>): Promise<T> {
     this.#writes++;
-    const turn = this.#turn.then(act).finally(() => {
-      this.#writes--;
-      this.#rest();
+    return this.#queue.run(async () => {
+      try {
+        return await act();
+      } finally {
+        this.#writes--;
+        this.#rest();
+      }
     });
-    this.#turn = turn.catch(() => {});
-    return turn;
   }
 
   #rest(): void {

@@ -15,6 +15,7 @@ import { type ConfigSummary, differences, digestOf, summaryOf } from "./config_s
 import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
 import type { RunningServices } from "./running_services.ts";
 import { isGated, triggerOf } from "./source_of_change.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface ChangeOptions {
   /** For history and log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
@@ -54,7 +55,7 @@ export class Configuration {
   #file: KnownFile | undefined;
   #refusedFile: (NonNullable<ConfigSummary["refused"]> & { readonly digest: string }) | undefined;
   readonly #refusals = new RefusedChanges();
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new TaskQueue();
   readonly #origin: ConfigOrigin;
 
   constructor(readonly options: ConfigurationOptions, written: WrittenConfig) {
@@ -147,8 +148,7 @@ export class Configuration {
   }
 
   #change(ask: Ask, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
-    const result = this.#turn.then(() => this.#changeNow(ask, options, restartAll));
-    this.#turn = result.catch(() => {});
+    const result = this.#queue.run(() => this.#changeNow(ask, options, restartAll));
     return result.then((outcome) => {
       if (options.dryRun !== true && outcome.kind === "refused") this.#tellRefused(outcome, options);
       return outcome;
