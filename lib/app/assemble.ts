@@ -280,12 +280,12 @@ export function assemble(
 }
 
 function backendOf(
-  { gateUrl: url, gateGroup: group, gateId, gateAdmitted }: ServiceConfig,
+  { gateUrl: url, gateGroup: group, gateId, gateApproved }: ServiceConfig,
   { node }: Self,
   bootstrapPath: () => string,
 ): GateBackend | undefined {
   if (url !== undefined) return new FleetLock({ url, group, id: gateId ?? node });
-  return gateAdmitted === undefined ? undefined : new AdmittedFile(gateAdmitted, bootstrapPath);
+  return gateApproved === undefined ? undefined : new AdmittedFile(gateApproved, bootstrapPath);
 }
 
 function launchRecords(stateDir: string, bootId: string, segment: SharedMemory): LaunchRecords {

@@ -200,7 +200,7 @@ function absoluteService(service: ServiceFields, envoyPath: string | undefined):
     ready_marker,
     binary_dir,
     admin_address,
-    gate_admitted,
+    gate_approved,
     gate_bootstrap,
   } = service;
   return {
@@ -209,7 +209,7 @@ function absoluteService(service: ServiceFields, envoyPath: string | undefined):
     envoy_config: absolutePath(envoy_config),
     ...(state_dir === undefined ? {} : { state_dir: absolutePath(state_dir) }),
     ...(ready_marker === undefined ? {} : { ready_marker: absolutePath(ready_marker) }),
-    ...(gate_admitted === undefined ? {} : { gate_admitted: absolutePath(gate_admitted) }),
+    ...(gate_approved === undefined ? {} : { gate_approved: absolutePath(gate_approved) }),
     ...(gate_bootstrap === undefined ? {} : { gate_bootstrap: absolutePath(gate_bootstrap) }),
     ...(binary_dir === undefined ? {} : { binary_dir: absolutePath(binary_dir) }),
     ...(admin_address?.kind === "unix"

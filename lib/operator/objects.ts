@@ -93,7 +93,7 @@ export function bootstrapPlace({ containers, volumes = [] }: V1PodSpec): Bootstr
     const place = placeOf(container, volumes, "--envoy-config", "-c");
     if (place === undefined) continue;
     const forNewPods = placeOf(container, volumes, "--gate-bootstrap");
-    const isGated = container.args?.includes("--gate-admitted") === true;
+    const isGated = container.args?.includes("--gate-approved") === true;
     return { ...place, isGated, ...(forNewPods === undefined ? {} : { forNewPods }) };
   }
   return undefined;

@@ -107,7 +107,7 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
   const admitted = here.directory.write("admitted", "*");
-  const epochd = await here.start({ extraArguments: ["--cross-pod", "--gate-admitted", admitted] });
+  const epochd = await here.start({ extraArguments: ["--cross-pod", "--gate-approved", admitted] });
   epochd.signal("SIGHUP");
   await handoff(epochd, 1, "done");
   assert.match(String((await epochd.waitForEvent("ledger_failed")).problem), /is not a regular file/);

@@ -18,7 +18,7 @@ export const DEFAULTS: Settings = {
   onLostAdmin: "handoff",
   onHang: "report",
   gateWaitMs: 300_000,
-  gateWhenAway: "wait",
+  gateWhenUnreachable: "wait",
   readyWhen: "listeners",
   preDrainDelayMs: 0,
   onStop: "drain",

@@ -22,7 +22,7 @@
 - wait
 {{- end }}
 {{- if .Values.operator.enabled }}
-- --gate-admitted
+- --gate-approved
 - /etc/epochd/pod/admitted-bootstrap
 - --gate-bootstrap
 - {{ printf "/etc/epochd/admitted/%s" .Values.envoy.configMapKey | quote }}

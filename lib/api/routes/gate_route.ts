@@ -18,7 +18,7 @@ async function releasePlace({ control }: ApiContext, { name: service, gone }: As
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
   if (services[service]!.gate === undefined) {
-    const detail = `service ${service} has no gate, expected one by --gate-url or --gate-admitted`;
+    const detail = `service ${service} has no gate, expected one by --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
   const answer = answerOf(control, service, gone);

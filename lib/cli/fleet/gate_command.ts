@@ -53,7 +53,7 @@ async function status(flags: GateFlags, terminal: Terminal): Promise<number> {
 }
 
 function gateText({ gate, waiting }: ServiceStatus, paint: Paint): string {
-  if (gate === undefined) return "has no gate (--gate-url, --gate-admitted)";
+  if (gate === undefined) return "has no gate (--gate-url, --gate-approved)";
   const place = placeText(gate, paint);
   if (waiting?.reason !== "gate") return `${place}, nothing waits`;
   const { sources, forMs } = waiting;

@@ -89,7 +89,7 @@ export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
     onLostAdmin: config.onLostAdmin,
     onHang: config.onHang,
     gateWaitMs: config.gateWaitMs,
-    gateWhenAway: config.gateWhenAway,
+    gateWhenUnreachable: config.gateWhenUnreachable,
     readyWhen: config.readyWhen,
     preDrainDelayMs: config.preDrainDelayMs,
     onStop: config.onStop,

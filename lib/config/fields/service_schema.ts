@@ -207,7 +207,7 @@ export const serviceFields = {
       defaultText: `the host's name, with /NAME for a service of another name than ${onlyService}`,
     },
   ),
-  gate_admitted: field(z.optional(path()), {
+  gate_approved: field(z.optional(path()), {
     description:
       "File that names the digests of the bootstraps that this node may hot restart into, `*` for all: an annotation of the pod, by a downward API volume",
     lifecycle: "static",
@@ -224,12 +224,12 @@ export const serviceFields = {
     defaultText: "none",
   }),
   gate_wait: field(z.prefault(duration(), "5m"), {
-    description: "How long the gate of the fleet may be silent before --gate-when-away counts",
+    description: "How long the gate of the fleet may be silent before --gate-when-unreachable counts",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
-  gate_when_away: field(z.prefault(oneOf("wait", "go"), "wait"), {
+  gate_when_unreachable: field(z.prefault(oneOf("wait", "go"), "wait"), {
     description: "When the gate of the fleet stays silent: keep a hot restart waiting, or go on without it",
     lifecycle: "dynamic",
     placeholder: "ANSWER",

@@ -43,15 +43,15 @@ export function checkRules(config: ConfigFields, nameOf: Namer): readonly Proble
 }
 
 function gateProblems(
-  { gate_url, gate_admitted, gate_bootstrap }: ServiceFields,
+  { gate_url, gate_approved, gate_bootstrap }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
-  if (gate_url !== undefined && gate_admitted !== undefined) {
+  if (gate_url !== undefined && gate_approved !== undefined) {
     const expected = `a fleet has one gate, expected this or ${nameOf("gate_url")}`;
-    return [{ where: nameOf("gate_admitted"), value: gate_admitted, expected }];
+    return [{ where: nameOf("gate_approved"), value: gate_approved, expected }];
   }
-  if (gate_bootstrap === undefined || gate_url !== undefined || gate_admitted !== undefined) return [];
-  const expected = `expected a gate beside it, ${nameOf("gate_admitted")} or ${nameOf("gate_url")}`;
+  if (gate_bootstrap === undefined || gate_url !== undefined || gate_approved !== undefined) return [];
+  const expected = `expected a gate beside it, ${nameOf("gate_approved")} or ${nameOf("gate_url")}`;
   return [{ where: nameOf("gate_bootstrap"), value: gate_bootstrap, expected }];
 }
 

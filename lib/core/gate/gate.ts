@@ -109,7 +109,7 @@ function open(b: StepBuilder, isAway: boolean): void {
 
 /** A gate that does not answer is waited for; after `gate_wait` that is worth an alarm, or the handoff goes on without it. */
 function away(b: StepBuilder, trigger: AtGate, problem: string): void {
-  const { gateWaitMs, gateWhenAway: policy } = b.settings;
+  const { gateWaitMs, gateWhenUnreachable: policy } = b.settings;
   const awaySinceMs = trigger.awaySinceMs ?? b.nowMs;
   const awayMs = b.nowMs - awaySinceMs;
   const isOver = awayMs >= gateWaitMs;

@@ -24,9 +24,9 @@ export interface Settings {
   readonly crashWindowMs: number;
   readonly onLostAdmin: "handoff" | "keep";
   readonly onHang: "report" | "kill";
-  /** How long a gate of the fleet may be silent before `gateWhenAway` counts. */
+  /** How long a gate of the fleet may be silent before `gateWhenUnreachable` counts. */
   readonly gateWaitMs: number;
-  readonly gateWhenAway: "wait" | "go";
+  readonly gateWhenUnreachable: "wait" | "go";
   /** `listeners`: where they come by xDS, not before the epoch has one or has been told that there is none. */
   readonly readyWhen: "listeners" | "live";
   readonly preDrainDelayMs: number;

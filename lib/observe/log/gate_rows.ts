@@ -18,7 +18,7 @@ export const gateRows: Pick<Rows<Fact>, GateFact> = {
     fields: { problem: "text", awayMs: "ms", policy: "text" },
     message: ({ problem, awayMs, policy }) => {
       const what = awayMs === 0 ? "the gate of the fleet does not answer" : `no answer for ${showMs(awayMs)}`;
-      return `${what}, gate_when_away is ${policy}: ${problem}`;
+      return `${what}, gate_when_unreachable is ${policy}: ${problem}`;
     },
   },
   gate_passed: {

@@ -65,7 +65,7 @@ Deno.test("a file that names bootstraps + another one waits until it is named, a
   await using node = scene();
   const file = node.directory.at("admitted");
   Deno.writeTextFileSync(file, "");
-  const epochd = await node.start({ extraArguments: ["--gate-admitted", file] });
+  const epochd = await node.start({ extraArguments: ["--gate-approved", file] });
   node.edit({ generation: "second" });
   const why = await until("the edit waits", async () => (await statusOf(epochd)).waiting?.why);
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
@@ -89,7 +89,7 @@ Deno.test("a node without a state + starts with what the fleet had last, and tak
     await answer.body?.cancel();
     return answer.headers.get("x-generation");
   };
-  const extraArguments = ["--gate-admitted", admitted, "--gate-bootstrap", fleets];
+  const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleets];
   const epochd = await node.start({ extraArguments });
   await epochd.waitForEvent("fleet_bootstrap_taken");
   const why = await until("the edit waits", async () => (await statusOf(epochd)).waiting?.why);
@@ -104,7 +104,7 @@ Deno.test("a node without a state + starts with what the fleet had last, and tak
 Deno.test("a node of a new fleet, which has no bootstrap yet + starts with the configured one, and says so", async () => {
   await using node = scene();
   const fleets = node.directory.at("fleets.yaml");
-  const extraArguments = ["--gate-admitted", node.directory.at("admitted"), "--gate-bootstrap", fleets];
+  const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleets];
   const epochd = await node.start({ extraArguments });
   const { why } = await epochd.waitForEvent("started_unadmitted");
   assert.match(String(why), new RegExp(`^read ${fleets}: no such file`, "i"));
@@ -113,7 +113,7 @@ Deno.test("a node of a new fleet, which has no bootstrap yet + starts with the c
 Deno.test("a gate that stays silent + the handoff goes on without it where that is asked for", async () => {
   await using server = new FleetLockServer(1);
   await using node = scene();
-  const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-away", "go"];
+  const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
   const epochd = await node.start({ extraArguments: away });
   server.trouble = "loses_answers";
   node.edit({ generation: "second" });

@@ -47,7 +47,7 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
     parentShutdownTimeMs: 2_000,
     extraArguments: [
       ...["--verdict-window", "6s", "--verdict-min-requests", "20", "--verdict-max-error-ratio", "20%"],
-      ...["--gate-admitted", admitted],
+      ...["--gate-approved", admitted],
     ],
   });
   const traffic = here.traffic({ requestsPerSecond: 150 });

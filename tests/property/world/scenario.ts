@@ -113,7 +113,7 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   onLostAdmin: fc.constantFrom("handoff" as const, "handoff" as const, "keep" as const),
   onHang: fc.constantFrom("report" as const, "kill" as const),
   gateWaitMs: fc.constantFrom(0, 20_000),
-  gateWhenAway: fc.constantFrom("wait" as const, "go" as const),
+  gateWhenUnreachable: fc.constantFrom("wait" as const, "go" as const),
   readyWhen: fc.constant("listeners" as const),
   preDrainDelayMs: fc.constantFrom(0, 0, 2_000),
   onStop: fc.constantFrom("drain" as const, "drain" as const, "end" as const),

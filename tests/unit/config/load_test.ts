@@ -246,10 +246,10 @@ Deno.test("load refuses a gate that is no address or holds a password, a group o
   }
   const group = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-group": "edge nodes" }));
   assert.deepEqual(group, ['--gate-group "edge nodes": expected letters, digits, `.` and `-`']);
-  const two = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-admitted": "/run/admitted" }));
-  assert.deepEqual(two, ["--gate-admitted /run/admitted: a fleet has one gate, expected this or --gate-url"]);
+  const two = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-approved": "/run/admitted" }));
+  assert.deepEqual(two, ["--gate-approved /run/admitted: a fleet has one gate, expected this or --gate-url"]);
   const alone = await problems(flagsIn(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
   assert.deepEqual(alone, [
-    "--gate-bootstrap /run/fleets.yaml: expected a gate beside it, --gate-admitted or --gate-url",
+    "--gate-bootstrap /run/fleets.yaml: expected a gate beside it, --gate-approved or --gate-url",
   ]);
 });

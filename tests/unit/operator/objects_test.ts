@@ -11,7 +11,7 @@ import {
   pullContainer,
 } from "../../../lib/operator/objects.ts";
 
-const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-admitted", "/x"];
+const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-approved", "/x"];
 const slot = (name: string, image = "envoy:1") => ({
   name,
   image,
