@@ -21,7 +21,7 @@ import { Launcher, withChildFallback } from "../adapters/processes/launched_proc
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { fingerprint } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
-import { BinarySlots } from "../adapters/binary_store/slots.ts";
+import { BinarySlots, MAX_BINARY_BYTES } from "../adapters/binary_store/slots.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { readHotRestartSockets, socketPathIn } from "../adapters/envoy/hot_restart_sockets.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
@@ -112,7 +112,7 @@ export function assemble(
   const snapshots = new Snapshots(config.stateDir, { isShared: config.crossPod });
   const slots = config.binaryDir === undefined ? undefined : new BinarySlots(config.binaryDir, () => ({
     publicKeys: config.binaryPublicKeys,
-    maxBytes: config.binaryMaxBytes,
+    maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
   const generation = (by: ServiceConfig, executable?: string): Generation => {
@@ -267,7 +267,6 @@ export function assemble(
     shownDigest: (digest) => binaries.sha256Of(digest),
     watchOf: (subject) =>
       new ContentWatch({
-        pollMs: config.pollMs,
         ...(subject === "binary" ? { binaries } : {}),
         ...(subject === "binary" && slots !== undefined ? { fallback: config.envoyPath } : {}),
       }),

@@ -59,7 +59,7 @@ export class Watches {
     const path = this.#pathOf(watched, config);
     if (path === undefined) return undefined;
     const more = { bootstrap: [], binary: [config.envoyPath], files: config.envoyArgs }[watched];
-    return JSON.stringify([path, config.pollMs, more]);
+    return JSON.stringify([path, more]);
   }
 
   #pathOf(watched: Watched, config: ServiceConfig): string | undefined {
@@ -86,7 +86,6 @@ export class Watches {
       ? new NamedFilesWatch({
         bootstrapPath: path,
         configYaml: flagValue(config.envoyArgs, "--config-yaml"),
-        pollMs: config.pollMs,
         watching: (files) => this.tell({ kind: "named_files_watched", service: service.name, files }),
         changed: (path) => {
           service.submit({ kind: "named_file_changed", path, jitter: Math.random() });

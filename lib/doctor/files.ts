@@ -7,10 +7,11 @@ import { isMountPoint } from "../adapters/system/mounts.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
+import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
 
 export function checkWatch({ root, config }: CheckedService): readonly Found[] {
-  const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir, pollMs } = config;
+  const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir } = config;
   const slots = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
   const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...slots] : [])];
   if (watched.length === 0) return [ok("nothing is watched")];
@@ -30,7 +31,9 @@ export function checkWatch({ root, config }: CheckedService): readonly Found[] {
       hearOf([directory], () => {}).close();
     } catch (error) {
       findings.push(warn(
-        `${directory} can't be watched (${reason(error)}): epochd looks at its files every ${pollMs / 1000} s instead`,
+        `${directory} can't be watched (${reason(error)}): epochd looks at its files every ${
+          FILE_POLL_MS / 1000
+        } s instead`,
         "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches, or check the directory's permissions",
       ));
     }

@@ -65,7 +65,7 @@ export function valuesSchema(): string {
       periodSeconds: atLeast(1),
       timeoutSeconds: atLeast(1),
       failureThreshold: atLeast(1),
-      maxAge: inputOf(serviceFields.poll),
+      maxAge: inputOf(serviceFields.watchdog),
     }),
     plainReadinessProbe: map,
     shareProcessNamespace: flag,

@@ -30,6 +30,9 @@ import {
 import { reason } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
+/** Size limit of a pushed binary: 1 GiB. */
+export const MAX_BINARY_BYTES = 1_073_741_824;
+
 export interface SlotRules {
   readonly publicKeys: readonly string[];
   readonly maxBytes: number;
@@ -51,11 +54,12 @@ const RACY_MS = 100;
 export function slotsOf(config: {
   readonly binaryDir?: string | undefined;
   readonly binaryPublicKeys: readonly string[];
-  readonly binaryMaxBytes: number;
   readonly envoyPath: string;
 }): BinarySlots | undefined {
-  const { binaryDir, binaryPublicKeys: publicKeys, binaryMaxBytes: maxBytes, envoyPath: installed } = config;
-  return binaryDir === undefined ? undefined : new BinarySlots(binaryDir, () => ({ publicKeys, maxBytes, installed }));
+  const { binaryDir, binaryPublicKeys: publicKeys, envoyPath: installed } = config;
+  return binaryDir === undefined
+    ? undefined
+    : new BinarySlots(binaryDir, () => ({ publicKeys, maxBytes: MAX_BINARY_BYTES, installed }));
 }
 
 export class BinarySlots implements Slots {

@@ -126,7 +126,7 @@ export async function writeWhole(path: string, text: string): Promise<void> {
 
 function tooLarge(bytes: number, { maxBytes }: UploadRules): Refusal | undefined {
   if (bytes <= maxBytes) return undefined;
-  return refusal("binary_too_large", `the binary has ${bytes} bytes or more, binary_max_bytes allows ${maxBytes}`);
+  return refusal("binary_too_large", `the binary has ${bytes} bytes or more, the limit is ${maxBytes}`);
 }
 
 /** Else it would be taken in, and refused wherever it is read again. */

@@ -42,6 +42,9 @@ function largeFile(binaries: BinaryDigests): Subject {
   };
 }
 
+/** Interval at which a watched file is polled, in case inotify is unavailable or misses a change. */
+export const FILE_POLL_MS = 10_000;
+
 export interface ContentWatchOptions {
   /** Stands in for the path where that is not there. */
   readonly fallback?: string;
@@ -66,7 +69,7 @@ export class ContentWatch implements WatchedContent {
     const options = given;
     this.#subject = options.binaries === undefined ? smallFile : largeFile(options.binaries);
     this.#settings = {
-      pollMs: options.pollMs ?? 10_000,
+      pollMs: options.pollMs ?? FILE_POLL_MS,
       settleMs: options.settleMs ?? 200,
       hearOf: options.hearOf ?? hearOf,
     };

@@ -7,7 +7,7 @@ export interface NamedFilesOptions {
   readonly bootstrapPath: string;
   /** Of `--config-yaml`. */
   readonly configYaml?: string | undefined;
-  readonly pollMs: number;
+  readonly pollMs?: number;
   /** Changes of these are noticed from now on. */
   readonly watching: (paths: readonly string[]) => void;
   readonly changed: (path: string) => void;

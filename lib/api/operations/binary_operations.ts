@@ -67,7 +67,7 @@ export const binaryOperations: readonly Operation[] = [
     stream: { type: "application/octet-stream" },
     answers: {
       ...switched,
-      413: problem("it is larger than binary_max_bytes"),
+      413: problem("the binary is larger than 1 GiB"),
       422: problem("size, digest or signature are wrong"),
       507: problem("the disk has no room for it"),
     },

@@ -2,7 +2,7 @@
 
 import * as z from "zod/mini";
 import { field } from "./field.ts";
-import { duration, integer, path } from "./scalars.ts";
+import { duration, path } from "./scalars.ts";
 
 export const binaryFields = {
   binary_dir: field(z.optional(path()), {
@@ -24,11 +24,6 @@ export const binaryFields = {
       defaultText: "none",
     },
   ),
-  binary_max_bytes: field(z.prefault(integer(1, 1_099_511_627_776), 1_073_741_824), {
-    description: "Largest executable that a push may bring, in bytes",
-    lifecycle: "dynamic",
-    placeholder: "NUMBER",
-  }),
   binary_trial: field(z.prefault(duration(), "5m"), {
     description:
       "How long after LIVE a new executable from --binary-dir is on trial: if it crashes in this window, epochd reverts to the previous executable",

@@ -111,12 +111,6 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  poll: field(z.prefault(duration({ minMs: 100 }), "10s"), {
-    description: "How often epochd checks a file that the kernel can't watch",
-    lifecycle: "dynamic",
-    placeholder: "DURATION",
-    unit: "ms",
-  }),
   cross_pod: field(z.prefault(flagSwitch(), false), {
     description:
       "Share base id, state directory, /dev/shm and network with another pod's supervisor and hand over to it",

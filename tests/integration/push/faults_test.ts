@@ -112,7 +112,6 @@ Deno.test("--binary-dir and --binary-public-key: what can't be trusted or read i
     [["--binary-dir", ""], /binary-dir.*expected a path/],
     [["--binary-public-key", "RWnonsense"], /binary-public-key.*expected a minisign public key/],
     [["--binary-public-key", here.directory.at("key")], /holds no minisign public key/],
-    [["--binary-max-bytes", "0"], /binary-max-bytes.*expected a whole number/],
     [["--binary-trial", "soon"], /binary-trial.*expected a duration/],
   ];
   for (const [args, why] of cases) {

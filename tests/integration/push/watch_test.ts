@@ -9,7 +9,7 @@ import { linkOf, startWithSlots } from "./push_scene.ts";
 import { assertUnhurt, eventsOf, handoff, installByRename, type Scene, scene } from "../scene.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
-const WATCH = ["--watch-binary", "--poll", "500ms"];
+const WATCH = ["--watch-binary"];
 
 function digestOf(version: EnvoyVersion): string {
   return createHash("sha256").update(Deno.readFileSync(envoyPath(version))).digest("hex");

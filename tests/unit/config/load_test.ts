@@ -59,7 +59,7 @@ Deno.test("load takes the API socket from flag, environment, file and default, i
 Deno.test("load takes every setting from its variable: over the file, under the flag", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
-  const file = dir.write("epochd.yaml", "services: {edge: {drain_time: 2s, poll: 1s}}\nlog: {level: warn}\n");
+  const file = dir.write("epochd.yaml", "services: {edge: {drain_time: 2s, debounce: 1s}}\nlog: {level: warn}\n");
   const config = await loaded({ "drain-time": "4s" }, {
     EPOCHD_CONFIG: file,
     EPOCHD_ENVOY_CONFIG: bootstrap,
@@ -70,15 +70,15 @@ Deno.test("load takes every setting from its variable: over the file, under the 
     EPOCHD_DRAIN_TIME: "3s",
     EPOCHD_LOG_LEVEL: "error",
   });
-  const { envoyArgs, baseId, watchConfig, drainTimeMs, pollMs } = config.services.edge!;
+  const { envoyArgs, baseId, watchConfig, drainTimeMs, debounceMs } = config.services.edge!;
   assert.deepEqual(
-    { envoyArgs, baseId, watchConfig, drainTimeMs, pollMs, level: config.log.level },
+    { envoyArgs, baseId, watchConfig, drainTimeMs, debounceMs, level: config.log.level },
     {
       envoyArgs: ["--log-level", "error"],
       baseId: 7,
       watchConfig: false,
       drainTimeMs: 4_000,
-      pollMs: 1_000,
+      debounceMs: 1_000,
       level: "error",
     },
   );
@@ -137,7 +137,7 @@ Deno.test("load names flag, value and remedy for every wrong flag at once", asyn
     concurrency: "many",
     debounce: "6s",
     watchdog: "0",
-    poll: "10",
+    jitter: "10",
     "on-crash": "die",
     "min-gap": "soon",
     "crash-budget": "5",
@@ -152,7 +152,7 @@ Deno.test("load names flag, value and remedy for every wrong flag at once", asyn
     "--parent-shutdown-time 1500ms: expected whole seconds, as Envoy counts it",
     "--admin-address 9901: expected an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock",
     "--debounce 6s: expected at most 5s (a change never waits longer than that)",
-    "--poll 10: expected a duration such as 500ms, 10s or 1m30s",
+    "--jitter 10: expected a duration such as 500ms, 10s or 1m30s",
     "--watchdog 0: expected at least 100ms",
     "--min-gap soon: expected `parent_shutdown_time` or a duration such as 10s",
     "--on-crash die: expected exit or restart",

@@ -42,7 +42,6 @@ Deno.test("schema has the defaults of the design", () => {
     onSupervisorDeath: "end",
   });
   const config = toServiceConfig(onlyService, serviceSchema.parse(least));
-  assert.equal(config.pollMs, 10_000);
   assert.equal(config.baseId, 0);
   assert.equal(config.watchConfig, true);
   assert.equal(config.watchBinary, false);
@@ -80,10 +79,8 @@ Deno.test("schema carries every value into what code reads, none under a name of
     watch_binary: true,
     binary_dir: "/var/lib/epochd",
     binary_public_keys: ["RWkey"],
-    binary_max_bytes: 1_000,
     binary_trial: "90s",
     debounce: "20ms",
-    poll: "1s",
     cross_pod: true,
     slot: "b",
     slot_file: "/run/slot",
@@ -137,10 +134,8 @@ Deno.test("schema carries every value into what code reads, none under a name of
     watchBinary: true,
     binaryDir: "/var/lib/epochd",
     binaryPublicKeys: ["RWkey"],
-    binaryMaxBytes: 1_000,
     binaryTrialMs: 90_000,
     debounceMs: 20,
-    pollMs: 1_000,
     crossPod: true,
     slot: "b",
     slotFile: "/run/slot",

@@ -87,7 +87,6 @@ export const scenarios: readonly Scenario[] = [{
   async run(stage) {
     let mounted = false;
     const scene = await stage.serve({
-      extraArguments: ["--poll", "1s"],
       baseId: freeBaseId(),
       before: ({ directory }) => {
         const path = directory.at("envoy.yaml");

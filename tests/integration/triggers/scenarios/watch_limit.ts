@@ -11,15 +11,24 @@ const canLimit = await canRun("unshare", "--user", "--map-root-user", "true");
 
 const limits = ["max_inotify_instances", "max_inotify_watches"] as const;
 
+/** Runs about a hundred polls of `path` under the shell script `wrapper`. epochd itself polls too rarely to show a leak. */
+async function assertPollingDoesNotLeak(wrapper: string, path: string): Promise<void> {
+  const poller = `${import.meta.dirname}/../support/fast_poller.ts`;
+  const args = ["-c", wrapper, "sh", Deno.execPath(), "run", "-A", "--no-check", poller, path];
+  const { stdout } = await new Deno.Command("sh", { args, stderr: "inherit" }).output();
+  const { mode, threads, files } = JSON.parse(new TextDecoder().decode(stdout));
+  assert.equal(mode, "polling");
+  assert.ok(threads <= 5 && files <= 5, `polling leaked ${threads} threads and ${files} files`);
+}
+
 export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
   name: `${limit} is used up: falls back to polling and says so, changes are still seen, events come back`,
   skipReason: canLimit ? undefined : "needs user namespaces",
   async run(stage) {
     const file = `/proc/sys/user/${limit}`;
-    const program = behind(
-      `exec unshare --user --map-root-user sh -c 'echo 0 > ${file}; exec "$@"' sh "$@"`,
-    );
-    const scene = await stage.serve({ program, extraArguments: ["--poll", "100ms"] });
+    const limited = `exec unshare --user --map-root-user sh -c 'echo 0 > ${file}; exec "$@"' sh "$@"`;
+    const program = behind(limited);
+    const scene = await stage.serve({ program });
     const { pid } = scene.epochd;
     const told = await scene.event("watch_changed", (event) => event.mode === "polling", 0);
     assert.equal(told.level, "warn");
@@ -28,8 +37,8 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
     const before = counts();
     assert.equal(await scene.goodChange(), 1);
     assert.equal(await scene.goodChange(), 2);
-    // A leak grows with each poll, so waiting does not hide it.
     await until(`threads and files are near ${before}`, () => counts().every((count, at) => count <= before[at]! + 5));
+    await assertPollingDoesNotLeak(limited, scene.directory.write("polled", "content"));
     const since = scene.mark();
     await mustRun("nsenter", "--target", String(pid), "--user", "sh", "-c", `echo 1000 > ${file}`);
     await scene.event("watch_changed", (event) => event.mode === "events", since);
