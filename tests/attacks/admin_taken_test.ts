@@ -1,10 +1,14 @@
-// Owns: attacks on the address of Envoy's admin. Real Envoys, the attacker is another user where the tests run as root.
+/**
+ * Attacks on Envoy's admin port. When the tests run as root, the attacker is another user.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { until } from "../support/until.ts";
 import { assertUnhurt, eventsOf, scene } from "../integration/scene.ts";
 
-/** Takes the port in the moment when it is free, and answers as the epoch that is awaited. */
+/** Python script that binds the admin port while it is free during a handoff, then impersonates the new epoch. */
 const THIEF = `
 port, epoch = int(sys.argv[1]), int(sys.argv[2])
 body = json.dumps({"version": "f00/1.40.0/Clean/RELEASE/BoringSSL", "state": "LIVE", "hot_restart_version": "11.104",
@@ -32,24 +36,24 @@ while True:
   c.close()
 `;
 
-Deno.test("another user answers on the admin port during a handoff: not LIVE, and no request is lost", async () => {
+Deno.test("a process that hijacks the admin port during a handoff is not mistaken for the new epoch", async () => {
   await using here = scene();
   const epochd = await here.start();
   const traffic = here.traffic();
   const port = (here.admin as { port: number }).port;
-  // Where the child is faster, the next handoff is the next chance.
+  // If the new Envoy wins the race for the port, try again with the next handoff.
   for (let epoch = 1;; epoch++) {
     assert.ok(epoch < 10, "the attacker never got the port");
     await using thief = asOtherUser(THIEF, [String(port), String(epoch)]);
-    await until("the attacker waits", () => thief.output());
+    await until("the attacker is ready", () => thief.output());
     assert.match(thief.output(), /^waits/);
     epochd.signal("SIGHUP");
     const isDecided = () => eventsOf(epochd, "handoff_live", "handoff_failed").length >= epoch;
-    await until("the handoff is decided", isDecided);
+    await until("the handoff succeeds or fails", isDecided);
     const decided = eventsOf(epochd, "handoff_live", "handoff_failed").at(-1);
     const tookIt = () => thief.output().includes("took it");
-    // The child that finds the port taken may end before the attacker's word is here.
-    if (decided?.event === "handoff_failed") await until("the attacker says that it has the port", tookIt);
+    // The new Envoy can exit with a bind error before the attacker's output arrives.
+    if (decided?.event === "handoff_failed") await until("the attacker reports that it has bound the port", tookIt);
     if (!tookIt()) {
       await epochd.waitForEvent("handoff_done", ({ handoff }) => handoff === epoch);
       continue;
@@ -58,7 +62,7 @@ Deno.test("another user answers on the admin port during a handoff: not LIVE, an
     assert.equal(decided.refusal, "child_died");
     break;
   }
-  // The port is free again: the epoch that serves without an admin is replaced, and by an Envoy.
+  // The port is free again, so epochd replaces the serving epoch, which has lost its admin listener.
   await epochd.waitForEvent("handoff_live");
   assertUnhurt(await traffic.stop());
   assert.ok(epochd.envoyPids().length >= 1);

@@ -1,5 +1,9 @@
-// Owns: an Envoy whose descriptors its own supervisor can't read, as one with file capabilities (cap_net_bind_service): the kernel lists
-// them and does not say what they are. A real Envoy, as another user.
+/**
+ * Tests an Envoy with file capabilities (cap_net_bind_service). The kernel lists its file descriptors but does not let
+ * even the same user resolve them.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -18,11 +22,11 @@ const mayRun = Deno.uid() === 0 &&
   })
     .outputSync().success;
 
-/** As setcap writes it: revision 2, effective, cap_net_bind_service. */
+/** Python equivalent of `setcap cap_net_bind_service=+ep` (a revision 2 capability attribute). */
 const SETCAP =
   'import os,struct,sys\nos.setxattr(sys.argv[1],"security.capability",struct.pack("<IIIII",0x02000001,1<<10,0,0,0))';
 
-Deno.test("descriptors that can't be read prove nothing, and deny nothing: the socket's user counts", {
+Deno.test("admin socket ownership is checked by uid when Envoy's file descriptors are unreadable", {
   ignore: !mayRun,
 }, async () => {
   await using dir = tempDir();
@@ -40,7 +44,7 @@ Deno.test("descriptors that can't be read prove nothing, and deny nothing: the s
   }).spawn();
   try {
     const isUp = () => fetch(`http://127.0.0.1:${port}/ready`).then((answer) => answer.text()).then(() => true);
-    await until("its admin answers", isUp);
+    await until("Envoy's admin responds", isUp);
     const lib = new URL("../../lib/adapters/sockets/", import.meta.url).href;
     const program = dir.write(
       "look.ts",

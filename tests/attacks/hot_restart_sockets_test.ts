@@ -1,4 +1,8 @@
-// Owns: attacks on the sockets by which epochs hand over. Real Envoys, the attacker is another user where the tests run as root.
+/**
+ * Attacks on Envoy's hot restart sockets. When the tests run as root, the attacker is another user.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { socketNumber } from "../support/envoy/base_ids.ts";
@@ -7,7 +11,7 @@ import { assertUnhurt, handoff, scene } from "../integration/scene.ts";
 
 const numbers = (baseId: number) => [0, 1, 2].map((slot) => String(socketNumber(baseId, slot)));
 
-/** Asks each socket of the base id that the kernel lists for the listen socket, then tells it to terminate. */
+/** Python script that sends a PassListenSocket and a Terminate request to every hot restart socket of the base id. */
 const SAY = `
 port, numbers = sys.argv[1], sys.argv[2:]
 def say(name, body):
@@ -32,7 +36,7 @@ for line in open("/proc/net/unix"):
 print("over")
 `;
 
-/** Takes every abstract name of the base id that is free, and keeps it. */
+/** Python script that binds and holds every free abstract socket name of the base id. */
 const TAKE = `
 held = []
 for number in sys.argv[1:]:
@@ -47,45 +51,49 @@ print("took", len(held))
 time.sleep(600)
 `;
 
-Deno.test("another user can neither end Envoy, nor have its listen socket, nor keep the next epoch from its names", {
-  // Its own user may do all that.
-  ignore: Deno.uid() !== 0,
-}, async () => {
-  await using here = scene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
-  const { port } = here.listener;
-  await using attacker = asOtherUser(SAY, [String(port), ...numbers(epochd.baseId)]);
-  await until("it has tried", () => attacker.output().includes("over"));
-  const said = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
-  assert.equal(said.length, 8, attacker.output());
-  for (const line of said) assert.match(line, /Permission denied$/);
-  await using squatter = asOtherUser(TAKE, numbers(epochd.baseId));
-  await until("it has the names", () => /took \d+/.test(squatter.output()));
-  assert.match(squatter.output(), /took 11/);
-  // Through all three names, and back to the first.
-  for (let at = 1; at <= 3; at++) {
-    epochd.signal("SIGHUP");
-    await handoff(epochd, at, "done");
-  }
-  assertUnhurt(await traffic.stop());
-});
+Deno.test(
+  "another user cannot terminate Envoy, steal its listen socket or block a handoff through the hot restart sockets",
+  {
+    // Needs root to switch users: Envoy's own user is allowed to do all of this.
+    ignore: Deno.uid() !== 0,
+  },
+  async () => {
+    await using here = scene();
+    const epochd = await here.start();
+    const traffic = here.traffic();
+    const { port } = here.listener;
+    await using attacker = asOtherUser(SAY, [String(port), ...numbers(epochd.baseId)]);
+    await until("the attacker has sent its requests", () => attacker.output().includes("over"));
+    const said = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
+    assert.equal(said.length, 8, attacker.output());
+    for (const line of said) assert.match(line, /Permission denied$/);
+    await using squatter = asOtherUser(TAKE, numbers(epochd.baseId));
+    await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
+    assert.match(squatter.output(), /took 11/);
+    // Three handoffs use all three socket indexes and return to the first.
+    for (let at = 1; at <= 3; at++) {
+      epochd.signal("SIGHUP");
+      await handoff(epochd, at, "done");
+    }
+    assertUnhurt(await traffic.stop());
+  },
+);
 
-Deno.test("with abstract names the same attacks work, and the process that has the next epoch's name is named", async () => {
+Deno.test("with abstract sockets the attacks succeed, and the failure names the process that holds the socket name", async () => {
   await using here = scene();
   const abstract = ["--hot-restart-sockets", "abstract"];
-  // The child of a retry could come up alone, in the place of the Envoy that the attack ends.
+  // Disable retries: a retried Envoy could start without a parent and replace the one that the attack terminates.
   const epochd = await here.start({ extraArguments: [...abstract, "--retry-limit", "0"] });
   {
     await using squatter = asOtherUser(TAKE, numbers(epochd.baseId));
-    await until("it has the names", () => /took \d+/.test(squatter.output()));
+    await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     epochd.signal("SIGHUP");
     const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
     assert.equal(refusal, "child_died");
     assert.match(String(detail), /exit code 1: process \d+ has its name envoy_domain_socket_(child|parent)_\d+$/);
   }
   await using attacker = asOtherUser(SAY, [String(here.listener.port), ...numbers(epochd.baseId)]);
-  await until("it has tried", () => attacker.output().includes("over"));
+  await until("the attacker has sent its requests", () => attacker.output().includes("over"));
   await epochd.waitForEvent("newest_died");
-  assert.equal((await within("the end of epochd", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });

@@ -1,24 +1,28 @@
-// What a file or a request may contain: nothing of it freezes epochd, changes its bounds, or is dropped in silence.
+/**
+ * Hostile files and requests must not freeze epochd, bypass its limits or be ignored silently.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
 import { scene, under } from "../integration/scene.ts";
 import { ask, attacked } from "./scene.ts";
 
-Deno.test("an epochd.yaml of many keys is refused in the time of its size, with the first of its problems", async () => {
+Deno.test("an epochd.yaml with thousands of keys is rejected in linear time, listing the first 50 problems", async () => {
   await using here = scene();
   const fields = Array.from({ length: 14_000 }, (_, i) => `    field${i}: 1\n`).join("");
   const many = here.directory.write("many.yaml", `services:\n  a:\n${fields}`);
   const wide = here.directory.write("wide.yaml", `services:\n  a: {${"k".repeat(200_000)}: 1}\n`);
   const large = here.directory.write("large.yaml", `# ${"x".repeat(300_000)}\n`);
   const ask = async (file: string) => {
-    // Twelve times the CPU time that it takes; by the square of the keys it was 25 s.
+    // The CPU limit is 12 times the normal cost. A quadratic implementation took 25 s.
     const limited = under(["sh", "-c", 'ulimit -t 20; exec "$@"', "sh"], epochdCommand());
     const { code, stdout, stderr } = await runEpochd(["config", "validate", file], limited);
     assert.notEqual(code, 0);
     return stdout + stderr;
   };
-  // Each of them is right by itself; what it names is not there.
+  // These services match the schema, but their bootstrap files do not exist.
   const services = Array.from({ length: 3_000 }, (_, i) => `  a${i}: {envoy_config: /no/such, base_id: ${i}}\n`).join(
     "",
   );
@@ -30,19 +34,19 @@ Deno.test("an epochd.yaml of many keys is refused in the time of its size, with 
   assert.match(await ask(large), /is larger than 262144 bytes/);
 });
 
-Deno.test("a head of blanks from a client without a key keeps the only thread for no time", async () => {
+Deno.test("a header with 12,000 spaces from an unauthenticated client does not block the event loop", async () => {
   await using here = scene();
   const { port, keys } = await attacked(here);
   for (const end of ["", "x", "\x01"]) {
-    // With 4,000 it was 85 s, by the cube of their number.
+    // A cubic-time parser took 85 s for 4,000 spaces.
     const headers = { x: `${" ".repeat(12_000)}${end}` };
-    const { status } = await within("an answer", ask({ port }, "GET /v1/status", { headers }));
+    const { status } = await within("a response", ask({ port }, "GET /v1/status", { headers }));
     assert.equal(status, end === "\x01" ? 400 : 401);
   }
   assert.equal((await ask({ port }, "GET /v1/status", { key: keys.read })).status, 200);
 });
 
-Deno.test("a path that resolves to another one has the other's bounds, and a fragment or a backslash is no path", async () => {
+Deno.test("body size limits apply to the normalised path, and paths with a fragment or backslash are rejected", async () => {
   await using here = scene();
   const { epochd, port, keys } = await attacked(here);
   const body = "x".repeat(300_000);
@@ -55,7 +59,7 @@ Deno.test("a path that resolves to another one has the other's bounds, and a fra
   for (const path of ["/v1/services/..\\config#/binary", "/v1/services/x/../../config#/binary", "/v1\\config"]) {
     assert.equal((await ask({ port }, `PUT ${path}`, large)).status, 400, path);
   }
-  // Not a stream to the route, so not a stream to the connection either: /v1/binary is nothing.
+  // This resolves to /v1/binary, which is not an upload route, so the normal body size limit applies.
   assert.equal((await ask({ port }, "PUT /v1/services/../binary", large)).status, 413);
   assert.equal((await ask({ port }, "PUT /v1/services/%2e%2E/binary", { key: keys.admin, body: "x" })).status, 404);
   assert.equal((await ask({ port }, "GET /v1/%73tatus", { key: keys.read })).status, 200);
@@ -63,7 +67,7 @@ Deno.test("a path that resolves to another one has the other's bounds, and a fra
   assert.equal((await ask({ path: epochd.apiSocket }, "GET /v1/services/../status")).status, 200);
 });
 
-Deno.test("__proto__ is refused as a name, in a file and by the API", async () => {
+Deno.test("__proto__ is rejected as a key in epochd.yaml and in the API", async () => {
   await using here = scene();
   const file = here.directory.write("epochd.yaml", "services:\n  __proto__: {envoy_config: /etc/hostname}\n");
   const validated = await runEpochd(["config", "validate", file]);
@@ -78,7 +82,7 @@ Deno.test("__proto__ is refused as a name, in a file and by the API", async () =
   }
 });
 
-Deno.test("a keys file that others may write to adds no key, and keeps the keys of before", async () => {
+Deno.test("a world-writable keys file is ignored and the previous keys stay in effect", async () => {
   await using here = scene();
   const { epochd, port, keys, keysFile } = await attacked(here);
   Deno.chmodSync(keysFile, 0o666);
@@ -89,7 +93,7 @@ Deno.test("a keys file that others may write to adds no key, and keeps the keys 
   Deno.chmodSync(keysFile, 0o600);
   Deno.writeTextFileSync(keysFile, `${Deno.readTextFileSync(keysFile)}# mended\n`);
   await until(
-    "it is read again",
+    "the keys file is reloaded",
     async () => (await ask({ port }, "POST /v1/config/rollback", restart)).status !== 403,
   );
 });

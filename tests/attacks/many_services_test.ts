@@ -1,4 +1,8 @@
-// Owns: a supervisor of many services whose Envoys are all silent for a moment, as on a machine without CPU to spare. Real Envoys.
+/**
+ * Tests a supervisor whose Envoys all stop responding at the same time, as on a CPU-starved machine.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
@@ -15,7 +19,7 @@ interface Status {
   readonly services: Readonly<Record<string, { readonly ready: boolean; readonly handoffs: number }>>;
 }
 
-Deno.test("many Envoys that are silent at once are Ready again when they answer, and the API answers all the time", async () => {
+Deno.test("12 services become ready again after all their Envoys were paused, and the API keeps responding", async () => {
   await using dir = tempDir();
   const ports = freePorts(2 * COUNT);
   const baseIds = Array.from({ length: COUNT }, () => freeBaseId());
@@ -35,16 +39,16 @@ Deno.test("many Envoys that are silent at once are Ready again when they answer,
     return Object.values(status.services).every(({ ready }) => ready === wanted);
   };
   try {
-    await until("all are Ready", () => all(true));
+    await until("all services are ready", () => all(true));
     const envoys = baseIds.flatMap((baseId) => processesWithArgument("--base-id", String(baseId)));
     assert.equal(envoys.length, COUNT);
     for (const pid of envoys) Deno.kill(pid, "SIGSTOP");
     try {
-      await until("none is Ready", () => all(false));
+      await until("no service is ready", () => all(false));
     } finally {
       for (const pid of envoys) Deno.kill(pid, "SIGCONT");
     }
-    await until("all are Ready again", () => all(true));
+    await until("all services are ready again", () => all(true));
   } finally {
     epochd.signal("SIGTERM");
     await epochd.exit;

@@ -1,4 +1,8 @@
-// Owns: a next epoch that takes more memory than there is. Real Envoys, in a cgroup whose limit is real.
+/**
+ * Tests a new epoch that exceeds the memory limit of epochd's cgroup.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import type { Json } from "../support/envoy/listeners.ts";
@@ -7,7 +11,7 @@ import { assertUnhurt, handoff, scene, under } from "../integration/scene.ts";
 
 const MIB = 1_048_576;
 
-/** Lua code runs when a bootstrap is loaded, and so when it is checked. */
+/** Adds a Lua filter that allocates gigabytes. Envoy runs the code on load, including in `--mode validate`. */
 function greedy(bootstrap: Json): void {
   const [manager] = bootstrap.static_resources.listeners[0].filter_chains[0].filters;
   const code = "hold = {} for i = 1, 1000 do hold[i] = string.rep(tostring(i), 500000) end";
@@ -19,7 +23,7 @@ function greedy(bootstrap: Json): void {
 const probe = memoryGroup();
 await probe?.[Symbol.asyncDispose]();
 
-Deno.test("a bootstrap that takes more memory than there is ends with its check; what serves and epochd live", {
+Deno.test("a bootstrap that exhausts memory fails validation without affecting epochd or the serving epoch", {
   ignore: probe === undefined,
 }, async () => {
   await using limited = memoryGroup()!;
@@ -36,7 +40,7 @@ Deno.test("a bootstrap that takes more memory than there is ends with its check;
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("an epoch that is LIVE counts as much as epochd where memory runs out", async () => {
+Deno.test("a LIVE epoch has the same oom_score_adj as epochd", async () => {
   await using here = scene();
   const epochd = await here.start();
   const rank = (pid: number) => Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`);

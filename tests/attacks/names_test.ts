@@ -1,4 +1,8 @@
-// Who a client or a socket seems to be: a name that is not plain is no name, and a socket is private from its first moment.
+/**
+ * Tests spoofed names in client certificates, and the API socket's permissions between bind and chmod.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { certificateNames } from "../../lib/api/auth/certificate.ts";
@@ -9,14 +13,14 @@ import { tempDir } from "../support/tempdir.ts";
 const disguises = [
   ["a byte order mark", "\uFEFFalice"],
   ["a zero width space", "al\u200bice"],
-  ["a change of direction", "\u202ealice"],
+  ["a right-to-left override", "\u202ealice"],
   ["a no-break space", "alice\u00a0"],
   ["a line separator", "alice\u2028"],
 ] as const;
 
 for (const [what, name] of disguises) {
   Deno.test({
-    name: `a client certificate whose name has ${what} in it has no role, as a subject and as an alternative name`,
+    name: `a client certificate is rejected if its subject or alternative name contains ${what}`,
     ignore: !hasOpenssl,
     fn: async () => {
       await using dir = tempDir();
@@ -33,13 +37,13 @@ for (const [what, name] of disguises) {
   });
 }
 
-Deno.test("the API's socket is its owner's alone before its mode is set, whatever the umask", async () => {
+Deno.test("the API socket is private from the moment it is bound, regardless of the umask", async () => {
   await using dir = tempDir();
   const path = dir.at("api.sock");
   const { chmodSync } = Deno;
   const before = Deno.umask(0);
   let seen: number | undefined;
-  // Between bind and chmod there is nothing to wait for: the chmod itself is the one place to look from.
+  // Intercept chmod, because it is the only point at which the test can see the mode left by bind.
   Deno.chmodSync = (path, mode) => {
     seen ??= (Deno.lstatSync(path).mode ?? 0) & 0o777;
     chmodSync(path, mode);
@@ -49,7 +53,7 @@ Deno.test("the API's socket is its owner's alone before its mode is set, whateve
     assert.ok(!("problem" in listening));
     listening.close();
     assert.equal(seen, 0o700);
-    assert.equal(Deno.umask(0), 0, "the umask is as it was");
+    assert.equal(Deno.umask(0), 0, "the umask must be restored");
   } finally {
     Deno.chmodSync = chmodSync;
     Deno.umask(before);

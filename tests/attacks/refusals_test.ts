@@ -1,4 +1,8 @@
-// Owns: what a refusal shows of a bootstrap to those who may only read. Real Envoys, random secrets.
+/**
+ * Refusal messages must not leak secrets from the bootstrap to read-only API users.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { EnvoyChecks } from "../../lib/adapters/envoy/checks.ts";
 import { parseBootstrap } from "../../lib/adapters/envoy/bootstrap.ts";
@@ -10,7 +14,7 @@ import { tempDir } from "../support/tempdir.ts";
 
 const API = "type.googleapis.com/envoy.extensions.filters.http";
 
-/** Has a string in every kind of field that Envoy says something about. */
+/** Returns a bootstrap with a string in each kind of field that Envoy quotes in error messages. */
 function rich(): Json {
   const made = bootstrap({ adminPort: 9901, listenPort: 8080, upstreamPort: 8081, tcpProxyPort: 8082 });
   made.node.metadata = { token: "metadata-value" };
@@ -37,7 +41,7 @@ function filter(name: string, type: string, config: Json): Json {
   return { name, typed_config: { "@type": `${API}.${name}.v3.${type}`, ...config } };
 }
 
-/** Each string that is not the name of something, by how it is set. */
+/** Yields a setter for each string field that could hold a secret, which excludes `SHOWN_FIELDS`. */
 function* strings(tree: Json, field = ""): Generator<(value: string) => void> {
   for (const [key, value] of Object.entries(tree)) {
     const name = Array.isArray(tree) ? field : key;
@@ -56,13 +60,13 @@ const SHAPES = [
   (secret: string) => secret,
 ];
 
-Deno.test("a secret in any string of a bootstrap, of any form, is in no refusal", async () => {
+Deno.test("validation errors never contain a secret from any string field of the bootstrap", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
   const count = [...strings(rich())].length;
   assert.ok(count > 20, `${count} fields`);
   const cases = Array.from({ length: count }, (_, field) => SHAPES.map((shape) => ({ field, shape }))).flat();
-  // Equal keys: Envoy names the value.
+  // Special case: for duplicate API keys, Envoy's error message quotes the key.
   const doubled = { field: -1, shape: SHAPES[2]! };
   let refusals = 0;
   const one = async ({ field, shape }: typeof doubled, i: number) => {
@@ -93,10 +97,10 @@ Deno.test("a secret in any string of a bootstrap, of any form, is in no refusal"
   await Promise.all(Array.from({ length: 4 }, async () => {
     for (const [i, item] of waiting) await one(item, i);
   }));
-  assert.ok(refusals > count / 2, `only ${refusals} were refused`);
+  assert.ok(refusals > count / 2, `only ${refusals} bootstraps were rejected`);
 });
 
-Deno.test("a bootstrap that can't be parsed is refused by the place, without the text that stands there", () => {
+Deno.test("a bootstrap parse error does not quote the offending text", () => {
   for (const name of ["envoy.json", "envoy.yaml"]) {
     const secret = randomSecret();
     for (
@@ -108,9 +112,9 @@ Deno.test("a bootstrap that can't be parsed is refused by the place, without the
   }
 });
 
-/** Not even a part of it. */
+/** Asserts that the message contains no six-character substring of the secret. */
 function assertHidden(said: string, secret: string): void {
   for (let at = 0; at + 6 <= secret.length; at++) {
-    assert.ok(!said.includes(secret.slice(at, at + 6)), `${secret} shows in: ${said}`);
+    assert.ok(!said.includes(secret.slice(at, at + 6)), `the secret ${secret} leaked in: ${said}`);
   }
 }

@@ -1,4 +1,8 @@
-// Owns: the stage of an attack: an epochd with a real Envoy, its API on TCP, and requests sent byte by byte. Must not: know the attack.
+/**
+ * Helpers for attack tests: start epochd with its API on TCP and send raw HTTP requests to it.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import net from "node:net";
 import { type Epochd, type EpochdOptions, runEpochd } from "../support/epochd.ts";
@@ -11,11 +15,11 @@ export interface Attacked {
   readonly epochd: Epochd;
   readonly port: number;
   readonly keysFile: string;
-  /** By role. */
+  /** One API key for each role. */
   readonly keys: Readonly<Record<"read" | "operate" | "admin", string>>;
 }
 
-/** Waits until TCP listens and knows its keys. */
+/** Starts epochd with a TCP API and one key per role. Resolves when the API is listening and has loaded the keys. */
 export async function attacked(here: Scene, options: Partial<EpochdOptions> = {}): Promise<Attacked> {
   const port = freePort();
   const keysFile = here.directory.at("keys");
@@ -40,13 +44,13 @@ export async function makeKey(file: string, id: string, role: string): Promise<s
 export type To = { readonly port: number; readonly localAddress?: string } | { readonly path: string };
 
 export interface Answer {
-  /** 0: the connection ended without one. */
+  /** HTTP status code, or 0 if the connection closed without a response. */
   readonly status: number;
   readonly head: string;
   readonly body: string;
 }
 
-/** One request as it is written, on a connection of its own; reads to the end. */
+/** Sends `text` verbatim on a new connection and reads the response until the connection closes. */
 export function raw(to: To, text: string): Promise<Answer> {
   return new Promise((resolve) => {
     const socket = "path" in to ? net.connect(to.path) : net.connect({ host: "127.0.0.1", ...to });
@@ -84,7 +88,7 @@ export function head(line: string, { key, host = "localhost", headers = {}, body
   return `${line} HTTP/1.1\r\n${lines.join("")}\r\n${body ?? ""}`;
 }
 
-/** `ask(to, "GET /v1/status", ...)`. */
+/** Sends one HTTP request on a new connection. `line` is the method and path, such as "GET /v1/status". */
 export function ask(to: To, line: string, what: Ask = {}): Promise<Answer> {
   return raw(to, head(line, what));
 }
@@ -97,7 +101,7 @@ export interface OverTls {
   readonly serverCa: string;
 }
 
-/** Its API asks for client certificates. */
+/** Starts epochd with an API that requires client certificates. The certificate `alice` has the operate role. */
 export async function overTls(here: Scene): Promise<OverTls> {
   const dir = here.directory;
   const ca = makeAuthority(dir);

@@ -1,5 +1,5 @@
 /**
- * Clients without a login that scrape the metrics of a large Envoy.
+ * Tests unauthenticated clients that scrape the metrics of a large Envoy.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { until } from "../support/until.ts";
 const SCRAPE = "/v1/services/envoy/envoy/metrics";
 const timeoutMs = 120_000;
 
-/** Each cluster adds 12 kB to a scrape. */
+/** Creates a fixture whose bootstrap has `count` extra clusters. Each cluster adds 12 kB to a scrape. */
 function sceneWithClusters(count: number): Scene {
   const clusters = Array.from({ length: count }, (_, at) => ({ name: `cluster-${at}` }));
   return scene({
@@ -54,7 +54,7 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
       stalled.push(clients.use(await sendWithoutReading(metrics.port, `${method} ${SCRAPE}`)));
     }
     assert.ok(await countScrapedSeries() > 100_000);
-    // Had they held the scrape up, they would have been cut off first.
+    // If the stalled clients had blocked that scrape, epochd would have disconnected them before it completed.
     const rest = await new Response(stalled[1]!.readable).text();
     assert.ok(rest.endsWith("\r\n0\r\n\r\n"), "the stalled client still gets its whole response");
   });
@@ -105,6 +105,6 @@ Deno.test("the counters of two clusters that Envoy prints under one name both co
   await handoff(epochd, 1, "done");
   await send("/x.v-1", 2);
   await send("/x.v_1", 1);
-  await until("both have continued", async () => await readCounters() === "22,4");
+  await until("both counters include the requests of both epochs", async () => await readCounters() === "22,4");
   assert.equal(await readCounters(), "22,4");
 });

@@ -1,4 +1,8 @@
-// Owns: a /dev/shm that another program has filled. A real Envoy, in a mount namespace of its own.
+/**
+ * Tests starting Envoy when /dev/shm is full or read-only. Each test uses its own mount namespace.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
@@ -11,7 +15,9 @@ const mayMount = Deno.uid() === 0 &&
   new Deno.Command("unshare", { args: ["-m", "mount", "-t", "tmpfs", "-o", "size=16k", "tmpfs", "/dev/shm"] })
     .outputSync().success;
 
-/** epochd with an Envoy, and in front of them what `prepare` makes of /dev/shm; its files are listed at the end. */
+/**
+ * Runs the shell command `prepare` and then epochd in a new mount namespace. Appends a listing of /dev/shm to stderr.
+ */
 async function startWith(prepare: string) {
   await using dir = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -24,7 +30,7 @@ async function startWith(prepare: string) {
   ], ["unshare", "-m", "sh", "-c", script, "sh", ...epochdCommand()]);
 }
 
-Deno.test("a full /dev/shm is named, and nothing is left that keeps the next start from going on", {
+Deno.test("a full /dev/shm is reported and no partial segment is left behind", {
   ignore: !mayMount,
 }, async () => {
   const { code, stderr } = await startWith(
@@ -36,7 +42,7 @@ Deno.test("a full /dev/shm is named, and nothing is left that keeps the next sta
   assert.doesNotMatch(stderr, /SIGBUS/);
 });
 
-Deno.test("a /dev/shm that is read-only is named, instead of an Envoy that aborts", { ignore: !mayMount }, async () => {
+Deno.test("a read-only /dev/shm is reported before Envoy can abort", { ignore: !mayMount }, async () => {
   const { code, stderr } = await startWith("mount -t tmpfs -o ro tmpfs /dev/shm");
   assert.equal(code, 3, stderr);
   assert.match(stderr, /shared_memory_unusable.*make a file in \/dev\/shm.*read-only file system/);

@@ -1,4 +1,8 @@
-// Owns: attacks on the state directory, where what Envoy loads and runs from lies. Real Envoys; other users where the tests run as root.
+/**
+ * Attacks on the state directory, which holds files that Envoy loads. Tests with another user need root.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { lchownSync } from "node:fs";
@@ -10,7 +14,7 @@ import { OTHER_UID } from "../support/system/other_user.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { assertUnhurt, handoff, scene } from "../integration/scene.ts";
 
-Deno.test("a state directory of another user, or below one, is refused by root and left as it is", {
+Deno.test("root refuses a state directory that is, or is inside, another user's directory", {
   ignore: Deno.uid() !== 0,
 }, async () => {
   await using dir = tempDir();
@@ -29,7 +33,7 @@ Deno.test("a state directory of another user, or below one, is refused by root a
   assert.deepEqual([...Deno.readDirSync(theirs)], []);
 });
 
-Deno.test("a preloaded library that was replaced is not what the next Envoy loads", async () => {
+Deno.test("a tampered preload library is restored before the next Envoy starts", async () => {
   await using here = scene();
   const epochd = await here.start({ extraArguments: ["--cross-pod"] });
   const traffic = here.traffic();
@@ -45,7 +49,7 @@ Deno.test("a preloaded library that was replaced is not what the next Envoy load
   assertUnhurt(await traffic.stop());
 });
 
-/** Another user's link in a directory like /tmp, which leads to a private directory of root's. */
+/** Creates another user's symlink in a world-writable sticky directory, pointing to a private directory of root. */
 function foreignLinkIn(dir: TempDir): { readonly link: string; readonly target: string } {
   const [link, target] = [dir.at("link"), dir.at("target")];
   Deno.chmodSync(dir.path, 0o1777);
@@ -92,7 +96,7 @@ Deno.test("the drop-in writes nothing through another user's link", { ignore: De
     args: ["--config-yaml", "{}", "--use-dynamic-base-id", "--base-id-path", `${target}/id`],
     environment: { EPOCHD_STATE_DIR: link },
   });
-  assert.equal((await within("its exit", dropIn.exit)).code, 1);
+  assert.equal((await within("the drop-in's exit", dropIn.exit)).code, 1);
   assert.match(dropIn.log.lines.join("\n"), new RegExp(`${link} belongs to uid ${OTHER_UID}`));
   assert.deepEqual(Deno.statSync(target).mtime, modifiedAt);
 });

@@ -1,4 +1,8 @@
-// Owns: a standard error that no process reads, as of `epochd run 2>&1 | sleep 100`. Real Envoys.
+/**
+ * Tests a stderr pipe that nobody reads, as in `epochd run 2>&1 | sleep 100`.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -6,7 +10,7 @@ import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
 import { assertUnhurt, probe, scene } from "../integration/scene.ts";
 
-Deno.test("a stderr that is not read is named as the reason, and the epoch that serves stays Ready", async () => {
+Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the serving epoch stays ready", async () => {
   await using here = scene();
   const fifo = here.directory.at("stderr");
   await new Deno.Command("mkfifo", { args: [fifo] }).output();
@@ -29,7 +33,7 @@ Deno.test("a stderr that is not read is named as the reason, and the epoch that 
   const service = async () => JSON.parse((await command("status", "--json")).stdout).services.envoy;
   try {
     await until("the epoch is LIVE", async () => (await service())?.ready === true);
-    // Not from the start: the first epoch may take longer on a busy machine.
+    // Shorten live_timeout only now, because the first epoch may need longer on a busy machine.
     const short = await command("config", "set", "services.envoy.live_timeout=3s", "--no-persist");
     assert.equal(short.code, 0, short.stderr);
     const traffic = here.traffic();
@@ -37,21 +41,21 @@ Deno.test("a stderr that is not read is named as the reason, and the epoch that 
     const restart = await command("restart", "--wait");
     assert.notEqual(restart.code, 0);
     assert.match(restart.stdout + restart.stderr, /process \d+ waits to write to its stderr, which is not read/);
-    // Its admin is silent as well, for longer than the watchdog waits.
+    // The serving epoch's admin has also been unresponsive for longer than the watchdog timeout.
     const { ready, lastRefusal } = await service();
     assert.equal(ready, true, JSON.stringify(lastRefusal));
     assert.equal((await probe({ readyMarker })).code, 0);
     assertUnhurt(await traffic.stop());
   } finally {
-    // Read again, so that everything can end.
+    // Drain the pipe so that the blocked processes can exit.
     await reader.read();
     epochd.kill("SIGTERM");
-    await within("the end of epochd", epochd.status);
+    await within("epochd's exit", epochd.status);
     removeSegment(baseId);
   }
 });
 
-/** To the last byte: a reader that stopped long ago. */
+/** Writes to the FIFO until its buffer is completely full. */
 async function fill(fifo: string): Promise<void> {
   const program =
     "import os,sys\nf=os.open(sys.argv[1],os.O_WRONLY|os.O_NONBLOCK)\ntry:\n  while os.write(f,b'x'): pass\nexcept BlockingIOError: pass";
@@ -59,7 +63,7 @@ async function fill(fifo: string): Promise<void> {
   assert.ok(success);
 }
 
-/** Holds the pipe open for both, so that it has a reader that never reads until it is told to. */
+/** Keeps a FIFO open for reading and writing, but does not read from it until `read()` is called. */
 class Reader implements AsyncDisposable {
   readonly #child: Deno.ChildProcess;
 

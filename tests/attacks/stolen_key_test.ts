@@ -1,4 +1,8 @@
-// What a stolen credential can't do: switch off the signatures that contain it, outlive its revocation, or shut others out.
+/**
+ * A stolen API key must not be able to disable signature checks, outlive its revocation or lock out others.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import net from "node:net";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
@@ -9,7 +13,7 @@ import { runEpochd } from "../support/epochd.ts";
 import { scene } from "../integration/scene.ts";
 import { type Ask, ask, attacked, head, raw } from "./scene.ts";
 
-Deno.test("an admin key can't switch off the signature that a push needs, nor go round it", async () => {
+Deno.test("an admin key cannot disable or bypass signature checks for pushed binaries", async () => {
   await using here = scene();
   const { publicKey } = signer();
   const configPath = here.directory.write(
@@ -36,7 +40,7 @@ Deno.test("an admin key can't switch off the signature that a push needs, nor go
     });
     return [status, body] as const;
   };
-  assert.equal((await patch({ binary_public_keys: [publicKey] }))[0], 200, "to ask for signatures is no attack");
+  assert.equal((await patch({ binary_public_keys: [publicKey] }))[0], 200, "enabling signature checks must be allowed");
   const other = {
     envoy_path: envoyPath(),
     envoy_config: here.bootstrapPath,
@@ -60,10 +64,10 @@ Deno.test("an admin key can't switch off the signature that a push needs, nor go
   assert.deepEqual([back.status, /asks for signatures/.test(back.body)], [409, true], back.body);
   const pushed = await ask({ port }, "PUT /v1/services/envoy/binary", { key: keys.admin, body: "\x7fELF" });
   assert.deepEqual([pushed.status, /signature_missing/.test(pushed.body)], [422, true], pushed.body);
-  assert.equal((await patch({ live_timeout: "50s" }))[0], 200, "everything else goes on");
+  assert.equal((await patch({ live_timeout: "50s" }))[0], 200, "other settings must stay writable");
 });
 
-Deno.test("a setting that names a FIFO or an endless device is refused, and keeps nothing waiting", async () => {
+Deno.test("a setting that points to a FIFO or /dev/zero is rejected without blocking the API", async () => {
   await using here = scene();
   const { port, keys } = await attacked(here);
   const fifo = here.directory.at("fifo");
@@ -72,7 +76,7 @@ Deno.test("a setting that names a FIFO or an endless device is refused, and keep
   for (const path of [fifo, "/dev/zero"]) {
     const body = JSON.stringify({ binary_public_keys: [path] });
     const asked = ask({ port }, "PATCH /v1/config/services/envoy?dry_run=true", { key: keys.admin, headers, body });
-    const { status, body: said } = await within(`an answer about ${path}`, asked);
+    const { status, body: said } = await within(`a response for ${path}`, asked);
     assert.deepEqual([status, /is not a regular file/.test(said)], [422, true], said);
   }
   assert.equal((await ask({ port }, "GET /healthz", { key: keys.read })).status, 200);
@@ -100,14 +104,14 @@ function stream(port: number, what: Ask, line = "GET /v1/events"): Stream {
   return { opened, ended, close: () => socket.destroy() };
 }
 
-Deno.test("event streams and waits end with the key that opened them, and those of another key go on", async () => {
+Deno.test("revoking a key closes its event streams but not those of other keys", async () => {
   await using here = scene();
   const { epochd, port, keys, keysFile } = await attacked(here);
   const [gone, stays] = [stream(port, { key: keys.read }), stream(port, { key: keys.admin })];
-  for (const { opened } of [gone, stays]) assert.match(await within("the stream", opened), / 200 /);
+  for (const { opened } of [gone, stays]) assert.match(await within("the stream's response headers", opened), / 200 /);
   const revoked = await runEpochd(["key", "revoke", "read", "--file", keysFile]);
   assert.equal(revoked.code, 0, revoked.stderr);
-  await within("the end of the revoked stream", gone.ended);
+  await within("the revoked key's stream to close", gone.ended);
   let isOver = false;
   void stays.ended.then(() => isOver = true);
   assert.equal((await ask({ port }, "GET /healthz", { key: keys.admin })).status, 200);
@@ -116,26 +120,26 @@ Deno.test("event streams and waits end with the key that opened them, and those 
   assert.ok(epochd.pid > 0);
 });
 
-Deno.test("a read key that opens every stream it can leaves the host's, and those of other keys", async () => {
+Deno.test("one key cannot use up the event streams available to other keys and to the unix socket", async () => {
   await using here = scene();
   const { epochd, port, keys } = await attacked(here);
   const streams = Array.from({ length: 40 }, () => stream(port, { key: keys.read }));
-  const heads = await Promise.all(streams.map(({ opened }) => within("an answer", opened)));
-  assert.equal(heads.filter((line) => / 200 /.test(line)).length, 16, "half of the listener's");
+  const heads = await Promise.all(streams.map(({ opened }) => within("a response", opened)));
+  assert.equal(heads.filter((line) => / 200 /.test(line)).length, 16, "one key may use half of the listener's streams");
   const other = stream(port, { key: keys.operate });
-  assert.match(await within("another key's stream", other.opened), / 200 /);
+  assert.match(await within("the response to another key's stream request", other.opened), / 200 /);
   const restarted = await epochd.command("restart", "--wait");
   assert.equal(restarted.code, 0, restarted.stderr);
   for (const { close } of [...streams, other]) close();
-  await until("they are counted no more", async () => {
+  await until("the closed streams no longer count against the limit", async () => {
     const again = stream(port, { key: keys.read });
-    const line = await within("an answer", again.opened);
+    const line = await within("a response", again.opened);
     again.close();
     return / 200 /.test(line);
   });
 });
 
-Deno.test("a push that trickles is ended by a rollback", async () => {
+Deno.test("a rollback aborts a slow binary upload", async () => {
   await using here = scene();
   const { epochd, port, keys } = await attacked(here, { extraArguments: ["--binary-dir", here.directory.at("slots")] });
   const socket = net.connect({ host: "127.0.0.1", port });
@@ -151,19 +155,19 @@ Deno.test("a push that trickles is ended by a rollback", async () => {
   try {
     const incoming = () =>
       [...Deno.readDirSync(here.directory.at("slots/envoy"))].some(({ name }) => /incoming/.test(name));
-    await until("the push is taken in", incoming);
+    await until("the upload has started", incoming);
     const rolled = await ask({ path: epochd.apiSocket }, "POST /v1/services/envoy/binary/rollback");
     assert.doesNotMatch(rolled.body, /push_busy/);
     assert.match(rolled.body, /none before this one/);
-    assert.equal(incoming(), false, "nothing of it is left");
-    assert.match(await within("the end of the push", closed), /a rollback ended the push/);
+    assert.equal(incoming(), false, "the partial upload must be deleted");
+    assert.match(await within("the upload connection to close", closed), /a rollback ended the push/);
   } finally {
     clearInterval(trickle);
     socket.destroy();
   }
 });
 
-Deno.test("a page whose name is made to lead here reads nothing, on the socket and on a port in the clear", async () => {
+Deno.test("a foreign Host header (DNS rebinding) is rejected on the unix socket and on plaintext TCP", async () => {
   await using here = scene();
   const { epochd, port, keys } = await attacked(here);
   for (const line of ["GET /v1/config", "GET /", "GET /nothing", "POST /v1/services/envoy/restart", "GET /healthz"]) {

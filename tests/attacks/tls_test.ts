@@ -1,4 +1,8 @@
-// TLS: a session does not outlive the authority that it was verified by, and a half-open connection does not outlive its bound.
+/**
+ * Attacks on the TLS API: session resumption after the client CA changes, and half-open connections.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import net from "node:net";
 import tls from "node:tls";
@@ -11,7 +15,10 @@ import { type OverTls, overTls } from "./scene.ts";
 
 const ignore = !hasOpenssl;
 
-/** One request by openssl, which keeps its session in `save`, or takes it from `resume`, without a certificate. */
+/**
+ * Sends one request with `openssl s_client`. With `save`, it presents a certificate and saves the TLS session to that
+ * file. With `resume`, it resumes the saved session without a certificate.
+ */
 async function byOpenssl({ port, alice }: OverTls, session: { readonly save?: string; readonly resume?: string }) {
   const child = new Deno.Command("openssl", {
     args: [
@@ -27,14 +34,14 @@ async function byOpenssl({ port, alice }: OverTls, session: { readonly save?: st
   }).spawn();
   const writer = child.stdin.getWriter();
   await writer.write(new TextEncoder().encode("GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n")).catch(() => {});
-  const { stdout } = await within("openssl's end", child.output());
+  const { stdout } = await within("openssl's exit", child.output());
   await writer.close().catch(() => {});
   const text = new TextDecoder().decode(stdout);
   return { status: Number(/HTTP\/1\.1 (\d{3})/.exec(text)?.[1] ?? 0), isResumed: /^Reused, /m.test(text) };
 }
 
 Deno.test({
-  name: "a resumed session does not outlive the client CA, nor does a stream; the new CA's clients get in",
+  name: "replacing the client CA invalidates saved TLS sessions and closes open streams",
   ignore,
   fn: async () => {
     await using here = scene();
@@ -44,7 +51,7 @@ Deno.test({
     assert.deepEqual(
       await byOpenssl(over, { resume: save }),
       { status: 200, isResumed: true },
-      "resumption as such works",
+      "resumption must work before the CA changes",
     );
     const { port, alice } = over;
     const pair = { cert: Deno.readTextFileSync(alice.certPath), key: Deno.readTextFileSync(alice.keyPath) };
@@ -54,13 +61,17 @@ Deno.test({
     stream.on("error", () => {});
     stream.on("end", () => stream.destroy());
     stream.on("secureConnect", () => stream.write("GET /v1/events HTTP/1.1\r\nhost: localhost\r\n\r\n"));
-    await within("the stream", begun);
+    await within("the first data on the event stream", begun);
     const next = makeAuthority(here.directory, "next");
     Deno.copyFileSync(next.certPath, over.caPath);
     await over.epochd.waitForEvent("api_credentials_read", ({ what }) => what === "certificates");
-    await within("the end of the old authority's stream", ended);
-    assert.equal((await byOpenssl(over, { resume: save })).status, 0, "resumed, without any certificate");
-    assert.equal((await byOpenssl(over, { save: here.directory.at("other") })).status, 0, "a whole handshake");
+    await within("the stream authenticated by the old CA to close", ended);
+    assert.equal((await byOpenssl(over, { resume: save })).status, 0, "a resumed session must be rejected");
+    assert.equal(
+      (await byOpenssl(over, { save: here.directory.at("other") })).status,
+      0,
+      "a full handshake with the old certificate must be rejected",
+    );
     const fresh = makeCertificate(here.directory, "fresh", { subject: "/CN=alice", by: "next" });
     const saved = here.directory.at("fresh-session");
     assert.equal((await byOpenssl({ ...over, alice: fresh }, { save: saved })).status, 200);
@@ -69,7 +80,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "a half-open connection ends at its bound, although another client has the same port at another address",
+  name: "a half-open connection times out even if another client uses the same source port from another address",
   ignore,
   fn: async () => {
     await using here = scene();
@@ -83,21 +94,21 @@ Deno.test({
       const one = net.connect({ host: "127.0.0.1", port, localAddress: "127.0.0.1", localPort });
       one.on("error", () => {});
       silent.push(one);
-      await until("it is connected", () => one.readyState === "open");
+      await until("the half-open connection is established", () => one.readyState === "open");
       const other = net.connect({ host: "127.0.0.1", port, localAddress: "127.0.0.2", localPort });
       const secure = tls.connect({ socket: other, servername: "localhost", ca: over.serverCa, ...pair });
       secure.on("error", () => {});
-      await within("a handshake", new Promise<void>((resolve) => secure.on("secureConnect", () => resolve())));
+      await within("the TLS handshake", new Promise<void>((resolve) => secure.on("secureConnect", () => resolve())));
       secure.destroy();
       other.destroy();
     }
-    await until("all of them are ended", () => openFileCount(epochd.pid) <= before + 2);
+    await until("epochd has closed the half-open connections", () => openFileCount(epochd.pid) <= before + 2);
     for (const socket of silent) socket.destroy();
   },
 });
 
 Deno.test({
-  name: "eight hundred half-open connections leave descriptors, and room for others",
+  name: "800 half-open connections neither exhaust file descriptors nor lock out other clients",
   ignore,
   fn: async () => {
     await using here = scene();

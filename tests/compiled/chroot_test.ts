@@ -1,6 +1,8 @@
 /**
- * The executables start in a read-only root file system of glibc and Envoy alone, like Envoy's distroless image; the
- * probe needs nothing at all.
+ * The executables must start in a read-only root file system with only glibc and Envoy, like Envoy's distroless image.
+ * The native probe needs no other files.
+ *
+ * @module
  */
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
@@ -15,7 +17,7 @@ interface Ended {
 }
 
 const GLIBC = /\s(\/\S+\/(?:ld-linux-x86-64|lib(?:c|m|dl|rt|pthread))\.so\.\d)\s/g;
-// The mounts go with their namespace, however its last process ends.
+// The mounts disappear with the mount namespace, however its last process exits.
 const ENTER = [
   'PATH="$PATH:/usr/sbin:/sbin"',
   'mount --bind "$0" "$0"',
@@ -27,7 +29,7 @@ const ENTER = [
 const obstacle = await findObstacle();
 
 Deno.test({
-  name: `epochd and epochd-probe start beside glibc and Envoy alone${obstacle ? ` (${obstacle})` : ""}`,
+  name: `epochd and epochd-probe start in a chroot with only glibc and Envoy${obstacle ? ` (${obstacle})` : ""}`,
   ignore: obstacle !== undefined,
   async fn(t) {
     await compile();
@@ -35,7 +37,7 @@ Deno.test({
     try {
       await fillRoot(root);
 
-      await t.step("the root serves Envoy", async () => {
+      await t.step("Envoy runs in the chroot", async () => {
         const envoy = await runIn(root, "/usr/local/bin/envoy", "--version");
         assert.equal(envoy.code, 0, envoy.stderr);
       });
@@ -48,7 +50,7 @@ Deno.test({
       });
 
       for (const name of ["epochd-probe", "epochd-probe-portable"]) {
-        await t.step(`${name} with a marker that is absent`, async () => {
+        await t.step(`${name} reports a missing ready marker`, async () => {
           const ended = await runIn(root, `/opt/epochd/${name}`, "--ready-marker", "/x");
           assert.deepEqual(ended, { code: 1, stdout: "not ready: /x does not exist\n", stderr: "" });
         });
@@ -60,7 +62,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "epochd-probe answers in a root file system of itself and a marker alone",
+  name: "epochd-probe works in a chroot that contains only itself and a ready marker",
   ignore: Deno.uid() !== 0,
   async fn() {
     await compile();
@@ -81,7 +83,7 @@ Deno.test({
 async function findObstacle(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "chroot needs root";
   const { code, stderr } = await run("unshare", "--mount", "true");
-  return code === 0 ? undefined : `mount namespaces are out of reach: ${stderr.trim()}`;
+  return code === 0 ? undefined : `mount namespaces are unavailable: ${stderr.trim()}`;
 }
 
 async function fillRoot(root: string): Promise<void> {

@@ -1,4 +1,8 @@
-/** The compiled epochd under Envoy's name, where a launcher looks for `envoy`. */
+/**
+ * Tests the compiled epochd when it is symlinked as `envoy` on the PATH.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { compile, distDir } from "../../tools/compile.ts";
 import { startAsEnvoy } from "../support/envoy/as_envoy.ts";
@@ -9,7 +13,7 @@ import { freePorts } from "../support/ports.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { within } from "../support/until.ts";
 
-Deno.test("called `envoy` it finds the real one behind itself, hands over, and never takes another epochd for Envoy", async () => {
+Deno.test("epochd symlinked as `envoy` runs the real Envoy from later on the PATH and never runs itself as Envoy", async () => {
   await compile();
   await using directory = tempDir();
   const [link, real] = [directory.at("first/envoy"), directory.at("last")];
@@ -20,7 +24,7 @@ Deno.test("called `envoy` it finds the real one behind itself, hands over, and n
   const environment = { EPOCHD_ENVOY_PATH: "", PATH: `${directory.at("first")}:${real}:${Deno.env.get("PATH")}` };
 
   await using asked = startAsEnvoy({ program: [link], args: ["--version"], environment });
-  assert.equal((await within("its version", asked.exit)).code, 0);
+  assert.equal((await within("envoy --version to exit", asked.exit)).code, 0);
   assert.match(asked.stdout(), /^\s*\S+\/last\/envoy\s+version: \w+\/1\.40\.0\//);
 
   const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -32,15 +36,15 @@ Deno.test("called `envoy` it finds the real one behind itself, hands over, and n
   launched.signal("SIGHUP");
   await launched.log.waitFor("handoff_done");
   launched.signal("SIGTERM");
-  assert.equal((await within("its end", launched.exit)).code, 0);
+  assert.equal((await within("the drop-in's exit", launched.exit)).code, 0);
 
-  // Another file, so that it is known by what it does alone.
+  // A wrapper script is a different file, so epochd can detect the recursion only by running it.
   const copy = directory.at("copy/envoy");
   Deno.mkdirSync(directory.at("copy"));
   Deno.writeTextFileSync(copy, `#!/bin/sh\nexec ${distDir}/epochd envoy "$@"\n`, { mode: 0o755 });
   const circle = { ...environment, EPOCHD_ENVOY_PATH: copy };
   await using lost = startAsEnvoy({ program: [link], args: ["--version"], environment: circle });
-  assert.equal((await within("the end of the circle", lost.exit)).code, 1);
+  assert.equal((await within("the recursive invocation to exit", lost.exit)).code, 1);
   assert.match(
     lost.log.lines.join("\n"),
     /^error: EPOCHD_ENVOY_PATH \S+\/copy\/envoy: is epochd, expected Envoy's own executable$/m,

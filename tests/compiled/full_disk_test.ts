@@ -1,5 +1,5 @@
 /**
- * A state directory whose file system is full.
+ * Tests a state directory on a full file system.
  *
  * @module
  */
@@ -20,10 +20,10 @@ const ignore = namespaceSkipReason !== undefined;
 
 function untilServes(listener: Target, generation: string) {
   const served = async () => (await fetchOnce(listener, { path: "/direct" })).headers.get("x-generation");
-  return until(`${generation} serves`, async () => await served() === generation);
+  return until(`Envoy serves the bootstrap "${generation}"`, async () => await served() === generation);
 }
 
-Deno.test("on a full disk a crashed Envoy is restarted, and an edit follows once there is space", {
+Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is applied once there is space", {
   ignore,
 }, async () => {
   await using stack = new AsyncDisposableStack();
@@ -36,7 +36,7 @@ Deno.test("on a full disk a crashed Envoy is restarted, and an edit follows once
       ...["--on-crash", "restart", "--retry-limit", "0"],
     ],
   });
-  // A rename frees the page of the file that it replaces.
+  // Keep refilling the disk, because each rename frees the page of the file that it replaces.
   const keepFull = setInterval(() => disk.fill(), 5);
   stack.defer(() => clearInterval(keepFull));
   await epochd.waitForEvent("publish_failed");
@@ -54,7 +54,7 @@ Deno.test("on a full disk a crashed Envoy is restarted, and an edit follows once
   assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);
 });
 
-Deno.test("an edit of epochd.yaml that a full disk refused follows once there is space", { ignore }, async () => {
+Deno.test("an edit of epochd.yaml that failed on a full disk is applied once there is space", { ignore }, async () => {
   await using stack = new AsyncDisposableStack();
   const disk = smallFileSystem(stack, "256k")!;
   const here = stack.use(scene());

@@ -1,5 +1,5 @@
 /**
- * Commands that root runs against an API socket which epochd's user controls.
+ * Tests CLI commands that root runs against an API socket controlled by epochd's unprivileged user.
  *
  * @module
  */
@@ -42,7 +42,10 @@ Deno.test("upgrade does not replace the file that the socket reports as the supe
   assert.deepEqual(Array.from(Deno.readDirSync(dir.at("etc")), ({ name }) => name), ["shadow"]);
 });
 
-/** Runs doctor against settings whose "Envoy" creates a file, and returns its stderr and that file's owner. */
+/**
+ * Runs `epochd doctor` against a fake API whose configured "Envoy" only creates a file. Returns doctor's stderr and the
+ * owner of that file, which shows whether and as whom the binary ran.
+ */
 async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
   Deno.chmodSync(dir.path, 0o755);
   Deno.mkdirSync(dir.at("out"));
@@ -74,12 +77,12 @@ async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
   return { stderr, ranAs: ran && [ran.uid, ran.gid] };
 }
 
-Deno.test("doctor runs the executable that its own user's socket names", async () => {
+Deno.test("doctor runs the binary reported by a socket that belongs to the same user", async () => {
   await using dir = tempDir();
   assert.deepEqual((await runDoctor(dir, () => {})).ranAs, [Deno.uid(), Deno.gid()]);
 });
 
-Deno.test("doctor as root runs the executable that another user's socket names as that user", {
+Deno.test("doctor as root drops to the socket owner's uid to run the binary that the socket reports", {
   ignore: rootSkipReason !== undefined,
 }, async () => {
   await using dir = tempDir();
@@ -87,7 +90,7 @@ Deno.test("doctor as root runs the executable that another user's socket names a
   assert.deepEqual(ranAs, [OTHER_UID, OTHER_UID]);
 });
 
-Deno.test("doctor runs nothing that a socket in a world-writable directory names", async () => {
+Deno.test("doctor runs no binary reported by a socket in a world-writable directory", async () => {
   await using dir = tempDir();
   const { stderr, ranAs } = await runDoctor(dir, (socketDir) => Deno.chmodSync(socketDir, 0o777));
   assert.equal(ranAs, undefined);

@@ -1,4 +1,8 @@
-/** The compiled `epochd install` where only the real one will do: while it runs, on a full disk, as nobody. */
+/**
+ * Tests of `epochd install` that need the compiled binary: over a running copy, on a full disk, unprivileged.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { compile, distDir } from "../../tools/compile.ts";
@@ -22,7 +26,7 @@ async function run(command: string, ...args: string[]) {
 
 const listed = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
 
-Deno.test("what is installed runs, checks by sha256sum, and is a source itself", async () => {
+Deno.test("an installed copy runs, passes sha256sum and can install itself again", async () => {
   await compile();
   await using directory = tempDir();
   const [first, second] = [directory.at("first"), directory.at("second")];
@@ -37,12 +41,12 @@ Deno.test("what is installed runs, checks by sha256sum, and is a source itself",
   assert.match((await run(`${second}/epochd-probe`, "--version")).stdout, /^epochd-probe \d/);
 });
 
-Deno.test("a version that runs is replaced, and runs on", async () => {
+Deno.test("install replaces a running epochd without disturbing it", async () => {
   await compile();
   await using directory = tempDir();
   const target = directory.at("to");
   await run(epochd, "install", "--to", target);
-  // Another version: the same program, but for a byte of its ELF header that no program reads.
+  // Simulate another version by changing an unused padding byte in the ELF header.
   const file = await Deno.open(`${target}/epochd`, { write: true });
   await file.seek(15, Deno.SeekMode.Start);
   await file.write(new Uint8Array([1]));
@@ -59,12 +63,12 @@ Deno.test("a version that runs is replaced, and runs on", async () => {
   assert.equal(code, 0, stderr);
   assert.match(stdout, /1 file written, checksums verified/);
   assert.equal((await running.command("status")).code, 0);
-  // The process of before still hot restarts.
+  // The process started from the replaced binary can still hot restart Envoy.
   running.signal("SIGHUP");
   await running.waitForEvent("handoff_live");
 });
 
-Deno.test("from source there is nothing to install", async () => {
+Deno.test("install fails when epochd runs from source", async () => {
   const main = join(distDir, "../main.ts");
   const { code, stderr } = await run(Deno.execPath(), "run", "-A", "--quiet", main, "install", "--to", "/nonexistent");
   assert.equal(code, 1);
@@ -75,13 +79,13 @@ Deno.test("from source there is nothing to install", async () => {
 });
 
 Deno.test({
-  name: `a full disk changes nothing and is named${suffix}`,
+  name: `install reports a full disk and changes nothing${suffix}`,
   ignore: needsRoot,
   async fn() {
     await compile();
     await using directory = tempDir();
     Deno.mkdirSync(directory.at("small"));
-    // The mount goes with its namespace.
+    // The tmpfs disappears with the mount namespace.
     const script = [
       'mount -t tmpfs -o size=8m small "$1"',
       'echo old >"$1/epochd"',
@@ -100,7 +104,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: `a directory of another user is refused, with its path${suffix}`,
+  name: `install reports the path of a directory that it cannot write to${suffix}`,
   ignore: needsRoot,
   async fn() {
     await compile();
@@ -110,7 +114,7 @@ Deno.test({
     const setpriv = ["setpriv", "--reuid", "65532", "--regid", "65532", "--clear-groups"];
     const as = async (...args: string[]) => await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
     const reachable = await as("--help");
-    // The work tree may lie where other users may not go.
+    // Skip the rest if the checkout is in a directory that other users cannot enter.
     if (reachable.code !== 0) return;
     const { code, stderr } = await as("--to", directory.at("to"));
     assert.equal(code, 1);

@@ -1,5 +1,8 @@
 /**
- * Random arguments and markers: the C of the probe answers as the TypeScript does, and no sanitizer has anything to say.
+ * Differential fuzz test: for random arguments and ready markers, the C probe must behave like the TypeScript probe and
+ * trigger no sanitizer.
+ *
+ * @module
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
@@ -8,7 +11,7 @@ import { probe } from "../../lib/native/probe/main.ts";
 import { compileProbe, zig } from "../../tools/native/probe.ts";
 import { tempDir } from "../support/tempdir.ts";
 
-// With a trap, undefined behaviour ends the process by a signal; with ASan, a finding stands on stderr.
+// UBSan in trap mode kills the process with a signal. ASan prints its findings to stderr.
 const undefinedFlags = ["-fsanitize=undefined", "-fsanitize-trap=undefined", "-fno-sanitize-recover=undefined"];
 const builds: readonly { name: string; compiler: string; args: readonly string[] }[] = [
   { name: "undefined behaviour", compiler: zig, args: ["cc", "-O1", "-ffp-contract=off", ...undefinedFlags] },
@@ -24,7 +27,7 @@ const runs = Number(Deno.env.get("EPOCHD_FUZZ_RUNS") ?? 400);
 for (const { name, compiler, args } of builds) {
   const isMissing = !await exists(compiler);
   Deno.test({
-    name: `any arguments, any marker: C answers as TypeScript (${name}${isMissing ? `: no ${compiler}` : ""})`,
+    name: `the C probe matches the TypeScript probe on random input (${name}${isMissing ? `: no ${compiler}` : ""})`,
     ignore: isMissing,
     async fn() {
       await using dir = tempDir();
@@ -38,7 +41,7 @@ for (const { name, compiler, args } of builds) {
             .output();
           const after = probe(words, Date.now());
           const found = { exitCode: signal ?? code, stdout: text(stdout), stderr: text(stderr) };
-          // The marker may grow too old meanwhile: then C is right with either answer.
+          // The marker can expire while the C probe runs, so accept the expected result from before or after.
           const isAsBefore = isDeepStrictEqual(masked(found), masked(before));
           assert.deepEqual(masked(found), masked(isAsBefore ? before : after));
         }),
@@ -96,7 +99,7 @@ function text(bytes: Uint8Array): string {
 }
 
 async function exists(command: string): Promise<boolean> {
-  // Of zig, which the test's own set-up brings, absence is a failure to see.
+  // The test setup installs zig, so a missing zig should fail the test instead of skipping it.
   if (command === zig) return true;
   return await new Deno.Command(command, { args: ["--version"], stdin: "null" }).output().then(() => true, () => false);
 }

@@ -1,4 +1,8 @@
-/** Both forms of the probe, as executables: one table of answers, and the same words to the letter. */
+/**
+ * Runs the native and the portable probe executables against the same table of cases.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { compile, distDir } from "../../tools/compile.ts";
@@ -13,7 +17,7 @@ interface Answer {
 const forms = ["epochd-probe", "epochd-probe-portable"] as const;
 
 for (const form of forms) {
-  Deno.test(`${form} answers every case of the table`, async (test) => {
+  Deno.test(`${form} passes every case in the table`, async (test) => {
     await compile();
     await using copy = await copyForAll();
     await using table = probeCases();
@@ -27,7 +31,7 @@ for (const form of forms) {
           table.refresh();
           const { code, stdout, stderr } = await ask(copy.at(form), probeCase);
           if (isBeyondDeno && form === "epochd-probe-portable") {
-            assert.equal(code, 101, "the table can say that Deno has learnt it");
+            assert.equal(code, 101, "Deno now handles this case: remove isBeyondDeno from the table");
             return;
           }
           assert.equal(code, exitCode, `${stdout}${stderr}`);
@@ -42,7 +46,7 @@ for (const form of forms) {
   });
 }
 
-Deno.test("both forms say the same, but for milliseconds and the name of what they run on", async () => {
+Deno.test("both probes print the same output, apart from timings and the runtime name", async () => {
   await compile();
   await using copy = await copyForAll();
   await using table = probeCases();
@@ -55,7 +59,7 @@ Deno.test("both forms say the same, but for milliseconds and the name of what th
   }
 });
 
-Deno.test("the native probe is small and needs no library", async () => {
+Deno.test("the native probe is small and statically linked", async () => {
   await compile();
   const bytes = await Deno.readFile(join(distDir, "epochd-probe"));
   assert.ok(bytes.length < 200_000, `${bytes.length} bytes`);
@@ -70,7 +74,7 @@ Deno.test("the native probe is small and needs no library", async () => {
   assert.ok(kinds.length > 0 && !kinds.includes(interpreter) && !kinds.includes(dynamic), `segments: ${kinds}`);
 });
 
-/** Where another user may run it, too. */
+/** Copies both probes to a temporary directory from which any user can run them. */
 async function copyForAll() {
   const path = await Deno.makeTempDir({ prefix: "epd-" });
   await Deno.chmod(path, 0o755);

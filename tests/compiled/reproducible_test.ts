@@ -1,4 +1,3 @@
-/** Two builds of the same code in two folders, at two times: the same bytes. */
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { manifestName } from "../../lib/install/manifest.ts";
@@ -7,8 +6,9 @@ import { projectDir, toolsDir } from "../../tools/toolchain.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 /**
- * SHA256SUMS of a build in a folder of its own. Comments in the bundle name the packages by their way from the project, so both folders
- * are equally deep; a clone has its packages in .tools/, at the same place whatever its own.
+ * Builds epochd in a new temporary directory and returns its SHA256SUMS. Comments in the bundle contain package paths
+ * relative to the project, so both builds must be at the same directory depth. A normal clone keeps its packages in
+ * .tools/, so its location does not matter.
  */
 async function build(): Promise<string> {
   await using directory = tempDir();
@@ -28,6 +28,6 @@ async function run(command: string, args: readonly string[], env: Record<string,
   assert.ok(success, new TextDecoder().decode(stderr));
 }
 
-Deno.test("a second build in another folder is byte for byte the same", async () => {
+Deno.test("two builds in different directories are byte-identical", async () => {
   assert.equal(await build(), await build());
 });

@@ -1,4 +1,8 @@
-/** `epochd upgrade` when the new supervisor, the old one or the command is ended on the way. */
+/**
+ * Tests `epochd upgrade` when the new supervisor, the old supervisor or the CLI command is killed partway.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { assertUnhurt } from "../integration/scene.ts";
@@ -8,14 +12,14 @@ import { until, within } from "../support/until.ts";
 import { type BlackHole, blackHole } from "../support/xds/xds.ts";
 import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
 
-/** The new Envoy is not LIVE before the signal is there, however busy the machine is. */
+/** Bootstrap options that make Envoy wait for an unresponsive control plane, so it cannot be LIVE before the kill. */
 const waitsFor = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });
 
-/** The log events of an upgrade before the new Envoy is LIVE. At the last one it has taken over the admin address. */
+/** Log events of an upgrade before the new Envoy is LIVE. By the last one, it has taken over the admin address. */
 const STEPS_BEFORE_LIVE = ["upgrade_began", "preflight_passed", "predecessor_found", "epoch_spawned", "epoch_progress"];
 
 for (const moment of STEPS_BEFORE_LIVE) {
-  Deno.test(`the new one is killed (-9) at ${moment} + the old one serves on, says why, and the next upgrade goes through`, async () => {
+  Deno.test(`if the new supervisor is killed at ${moment}, the old one keeps serving and a later upgrade succeeds`, async () => {
     await using here = await upgradeScene();
     const epochd = await here.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
     const traffic = here.traffic();
@@ -29,21 +33,24 @@ for (const moment of STEPS_BEFORE_LIVE) {
       await until(moment, () => epochd.log.events.slice(since).some(({ event }) => event === moment), { everyMs: 1 });
     }
     Deno.kill(began.pid as number, "SIGKILL");
-    const { code, stderr } = await within("the command", command);
+    const { code, stderr } = await within("the upgrade command to exit", command);
     assert.equal(code, 1);
     assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
-    await until("the old one serves", async () => (await statusOf(epochd)).services.envoy!.phase === "serving");
+    await until(
+      "the old supervisor is serving",
+      async () => (await statusOf(epochd)).services.envoy!.phase === "serving",
+    );
     const now = await statusOf(epochd);
     assert.deepEqual([now.pid, now.upgrade?.phase], [old.pid, "failed"]);
     assert.deepEqual([...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
     here.edit({});
-    await until("another upgrade", async () => (await here.upgrade(here.other)).code === 0);
+    await until("a second upgrade succeeds", async () => (await here.upgrade(here.other)).code === 0);
     assertUnhurt(await traffic.stop());
     await here.stop();
   });
 }
 
-Deno.test("--on-supervisor-death serve: the new one is killed (-9) while its Envoy starts + nothing failed, the old one is served again", async () => {
+Deno.test("with --on-supervisor-death serve, killing the new supervisor while its Envoy starts drops no request", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start({ extraArguments: ["--on-supervisor-death", "serve"] });
   const traffic = here.traffic();
@@ -52,22 +59,22 @@ Deno.test("--on-supervisor-death serve: the new one is killed (-9) while its Env
   const command = here.upgrade(here.other);
   const began = await epochd.waitForEvent("upgrade_began");
   const isSpawned = () => epochd.log.events.slice(since).some(({ event }) => event === "epoch_spawned");
-  await until("its Envoy is started", isSpawned, { everyMs: 1 });
+  await until("the new supervisor has spawned Envoy", isSpawned, { everyMs: 1 });
   Deno.kill(began.pid as number, "SIGKILL");
-  const { code, stderr } = await within("the command", command);
+  const { code, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 1);
   assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
-  await until("the old supervisor serves", async () => {
+  await until("the old supervisor is serving", async () => {
     const { pid, services } = await statusOf(epochd);
     return pid === old.pid && services.envoy!.phase === "serving" && services.envoy!.ready;
   });
-  // What has attached may still be noticed: busy until it is over.
-  await until("another upgrade", async () => (await here.upgrade(here.other)).code === 0);
+  // The old supervisor may still be handling the orphaned Envoy, and refuses upgrades as busy until then.
+  await until("a second upgrade succeeds", async () => (await here.upgrade(here.other)).code === 0);
   assertUnhurt(await traffic.stop());
   await here.stop();
 });
 
-Deno.test("the new one is killed (-9) after it has taken over + the old one takes its place again, and its streams are whole", async () => {
+Deno.test("if the new supervisor is killed after taking over, the old one resumes and its streams complete", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
   const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
@@ -77,15 +84,22 @@ Deno.test("the new one is killed (-9) after it has taken over + the old one take
   const command = here.upgrade(here.other);
   const taken = await epochd.waitForEvent("upgrade_taken_over");
   Deno.kill(taken.pid as number, "SIGKILL");
-  // Whichever it sees first: the successor's sockets come and go, or its own admin gone where those were too quick for a look.
+  // The old supervisor either sees the successor's sockets disappear or, if they came and went between two polls,
+  // notices that its own admin is gone.
   const NOTICED = ["successor_vanished", "admin_lost"];
-  await until("the old one has noticed", () => epochd.log.events.some(({ event }) => NOTICED.includes(event)));
-  const { code, stderr } = await within("the command", command);
+  await until(
+    "the old supervisor has noticed the kill",
+    () => epochd.log.events.some(({ event }) => NOTICED.includes(event)),
+  );
+  const { code, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 1);
   assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
-  assert.deepEqual(await within("the stream", held.outcome), { kind: "complete", chunks: 60 });
+  assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 60 });
   const serves = async () => (await statusOf(epochd)).services.envoy!;
-  await until("the old one serves", async () => (await serves()).phase === "serving" && (await serves()).ready);
+  await until(
+    "the old supervisor is serving",
+    async () => (await serves()).phase === "serving" && (await serves()).ready,
+  );
   assert.deepEqual([(await statusOf(epochd)).pid, here.supervisors()], [old.pid, [old.pid]]);
   const { stdout } = await new Deno.Command(here.installed, { args: ["--version"] }).output();
   assert.equal(new TextDecoder().decode(stdout).split(" ")[1], version);
@@ -106,7 +120,7 @@ Deno.test("after the new supervisor is killed at LIVE, the old one accepts conne
   await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
   const since = epochd.log.mark();
   Deno.kill(pid as number, "SIGKILL");
-  assert.equal((await within("the command", command)).code, 1);
+  assert.equal((await within("the upgrade command to exit", command)).code, 1);
   await epochd.waitForEvent("epoch_live", undefined, { since });
   const { failuresByKind } = await during.stop();
   assert.deepEqual(Object.keys(failuresByKind).filter((kind) => !FAILURES_AFTER_LIVE.includes(kind)), []);
@@ -115,13 +129,13 @@ Deno.test("after the new supervisor is killed at LIVE, the old one accepts conne
   assertUnhurt(await afterwards.stop());
 });
 
-Deno.test("the old one is killed (-9) while its epochs drain + the new one goes on, the command ends well, the file is installed", async () => {
+Deno.test("the upgrade completes if the old supervisor is killed while its epochs drain", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const command = here.upgrade(here.other, "--json");
   const { pid } = await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGKILL");
-  const { code, stdout, stderr } = await within("the command", command);
+  const { code, stdout, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 0, stderr);
   assert.deepEqual([JSON.parse(stdout).outcome, JSON.parse(stdout).to.pid], ["upgraded", pid]);
   const now = await statusOf(epochd);
@@ -129,7 +143,7 @@ Deno.test("the old one is killed (-9) while its epochs drain + the new one goes 
   await here.stop();
 });
 
-Deno.test("the command is killed (-9) on the way + the new one serves, both files start, and the next upgrade tidies up", async () => {
+Deno.test("if the upgrade command is killed, the new supervisor serves and later upgrades remove the leftover files", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const traffic = here.traffic();
@@ -142,13 +156,13 @@ Deno.test("the command is killed (-9) on the way + the new one serves, both file
   await epochd.waitForEvent("upgrade_taken_over");
   child.kill("SIGKILL");
   await child.status;
-  assert.equal((await within("the old one's end", epochd.exit)).code, 0);
-  const now = await until("the new one answers", async () => await statusOf(epochd));
+  assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
+  const now = await until("the new supervisor responds", async () => await statusOf(epochd));
   assert.deepEqual([now.version, now.executable], [OTHER_VERSION, `${here.installed}.next-${child.pid}/epochd`]);
   const { code, stderr } = await here.upgrade(here.other, "--json");
   assert.equal(code, 0, stderr);
   assert.equal((await statusOf(epochd)).executable, here.installed);
-  // The one that ran was still running when the copy was made.
+  // The previous upgrade could not delete the staged binary, which was still running. This one does.
   const third = await here.upgrade(here.previous);
   assert.equal(third.code, 0, third.stderr);
   const left = [...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort();
@@ -157,17 +171,17 @@ Deno.test("the command is killed (-9) on the way + the new one serves, both file
   await here.stop();
 });
 
-Deno.test("SIGTERM to the old one while the new one takes over + both end, with 0", async () => {
+Deno.test("SIGTERM to the old supervisor during an upgrade makes both supervisors exit with 0", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const command = here.upgrade(here.other);
   await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGTERM");
-  assert.equal((await within("the old one's end", epochd.exit)).code, 0);
+  assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
   assert.deepEqual(here.supervisors(), []);
   const ends = () =>
     epochd.log.events.filter(({ event }) => event === "supervisor_ended").map(({ exitCode }) => exitCode);
-  await until("the last lines of both are read", () => ends().length >= 2);
+  await until("both supervisors have logged their exit", () => ends().length >= 2);
   assert.deepEqual(ends(), [0, 0]);
   await command;
 });

@@ -1,4 +1,8 @@
-/** `epochd upgrade` where it is refused: nothing has changed, and the reason has a name. */
+/**
+ * Tests the cases in which `epochd upgrade` is refused: each has a named reason and changes nothing.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
@@ -6,7 +10,7 @@ import { signatureOf } from "../../lib/install/succession.ts";
 import { signer } from "../support/minisign.ts";
 import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
 
-Deno.test("an executable of Envoy on trial + the upgrade is busy until it has proved itself", async () => {
+Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on probation", async () => {
   await using here = await upgradeScene();
   const slots = here.directory.at("slots");
   const epochd = await here.start({
@@ -18,7 +22,7 @@ Deno.test("an executable of Envoy on trial + the upgrade is busy until it has pr
   const refused = await here.upgrade(here.other);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /refused \(busy\): service envoy has an executable on trial/);
-  const upgraded = await until("the trial is over", async () => {
+  const upgraded = await until("the probation has ended", async () => {
     const result = await here.upgrade(here.other);
     return result.code === 0 && result;
   }, { everyMs: 500 });
@@ -27,7 +31,7 @@ Deno.test("an executable of Envoy on trial + the upgrade is busy until it has pr
   await here.stop();
 });
 
-Deno.test("what can't be upgraded is refused by name, and nothing has changed", async () => {
+Deno.test("an unusable upgrade target is refused with a specific reason and nothing changes", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start({ extraArguments: [] });
   const refused = async (to: string) => {
@@ -52,7 +56,7 @@ Deno.test("what can't be upgraded is refused by name, and nothing has changed", 
   assert.deepEqual(here.supervisors(), [epochd.pid]);
 });
 
-Deno.test("--upgrade-public-key + only what this key has signed takes over; signatures go with their files", async () => {
+Deno.test("--upgrade-public-key accepts only binaries signed by that key, including the previous binary", async () => {
   await using here = await upgradeScene();
   const [key, stranger] = [signer(), signer()];
   const signed = (path: string, by = key) =>
@@ -88,10 +92,14 @@ Deno.test("--upgrade-public-key + only what this key has signed takes over; sign
 for (
   const [what, options, expected] of [
     ["in a pod", { environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } }, /would_restart_container.*expected a roll/],
-    ["that stays", { extraArguments: ["--cross-pod", "--when-superseded", "wait"] }, /stays_when_superseded/],
+    [
+      "with --when-superseded wait",
+      { extraArguments: ["--cross-pod", "--when-superseded", "wait"] },
+      /stays_when_superseded/,
+    ],
   ] as const
 ) {
-  Deno.test(`a supervisor ${what} is not upgraded, and says what to do`, async () => {
+  Deno.test(`a supervisor ${what} refuses to upgrade and explains why`, async () => {
     await using here = await upgradeScene();
     const epochd = await here.start(options);
     const { code, stderr } = await here.upgrade(here.other);
@@ -101,7 +109,7 @@ for (
   });
 }
 
-Deno.test("a supervisor that systemd started without NOTIFY_SOCKET is not upgraded: its end would be that of the unit", async () => {
+Deno.test("a systemd service without NOTIFY_SOCKET refuses to upgrade, because its exit would stop the unit", async () => {
   await using here = await upgradeScene();
   await here.start({ program: ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$0" "$@"', here.installed] });
   const { code, stderr } = await here.upgrade(here.other);
@@ -109,7 +117,7 @@ Deno.test("a supervisor that systemd started without NOTIFY_SOCKET is not upgrad
   assert.match(stderr, /outlives_no_main_process.*expected Type=notify/);
 });
 
-Deno.test("a bootstrap that the new one would refuse stops the upgrade before it begins", async () => {
+Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor starts", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
   Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
@@ -120,12 +128,12 @@ Deno.test("a bootstrap that the new one would refuse stops the upgrade before it
 });
 
 Deno.test({
-  name: "a full disk stops the upgrade before it begins, and leaves nothing (needs root)",
+  name: "a full disk aborts the upgrade and leaves no files behind (needs root)",
   ignore: Deno.uid() !== 0,
   async fn() {
     await using here = await upgradeScene();
     const epochd = await here.start();
-    // The mount goes with its namespace; the supervisor, outside it, is found by its socket.
+    // The tmpfs disappears with the mount namespace. The command reaches the supervisor outside it by its socket.
     const script = [
       'dir=$(dirname "$1")',
       'mount -t tmpfs -o size=$(($(stat -c %s "$2") + 8000000)) small "$dir"',

@@ -1,5 +1,8 @@
-// Owns: the stage of an upgrade of epochd itself: an installed executable, another version of it, the supervisors that came of it.
-// Must not: judge.
+/**
+ * Fixture for `epochd upgrade` tests: an installed epochd, a second version, and the supervisors they start.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { version } from "../../lib/base/version.ts";
@@ -14,16 +17,16 @@ import { startTraffic, type Traffic, type TrafficOptions } from "../support/traf
 import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 
-/** As long as this one's own. */
+/** A different version string of the same length as the real one. */
 export const OTHER_VERSION = `${version.slice(0, -1)}${version.endsWith("9") ? "8" : "9"}`;
 const LIBRARY = "libgcc_s.so.1";
 
-/** The same program that says that it is another version: the text has the same length, so that nothing moves. */
+/** Writes a copy of the compiled epochd with its version string patched to `OTHER_VERSION`, and returns `to`. */
 export async function otherVersion(to: string): Promise<string> {
   const bytes = await Deno.readFile(join(distDir, "epochd"));
   const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`="${text}";`));
   const at = new TextDecoder("latin1").decode(bytes).indexOf(new TextDecoder().decode(from));
-  if (at < 0) throw new Error("the version stands nowhere in the executable");
+  if (at < 0) throw new Error("the version string was not found in the executable");
   bytes.set(replacement!, at);
   await Deno.writeFile(to, bytes, { mode: 0o755 });
   return to;
@@ -33,17 +36,17 @@ export interface UpgradeScene extends AsyncDisposable {
   readonly directory: TempDir;
   readonly installed: string;
   readonly previous: string;
-  /** Another version, elsewhere. */
+  /** Path of the epochd binary with `OTHER_VERSION`, outside the install directory. */
   readonly other: string;
   readonly bootstrapPath: string;
-  /** Replaces the bootstrap, with these changes to what the scene began with. */
+  /** Rewrites the bootstrap with `changes` applied to the fixture's initial options. */
   edit(changes: Partial<BootstrapOptions>): void;
   start(options?: Partial<EpochdOptions>): Promise<Epochd>;
   traffic(options?: Partial<TrafficOptions>): Traffic;
   upgrade(to: string, ...args: string[]): Promise<CommandResult>;
-  /** Supervisors of this scene that live. */
+  /** Returns the pids of this fixture's running supervisors. */
   supervisors(): number[];
-  /** SIGTERM to all of them, and their end. */
+  /** Sends SIGTERM to every supervisor and waits for them to exit. */
   stop(): Promise<void>;
 }
 
@@ -59,7 +62,7 @@ export async function statusOf(epochd: Epochd): Promise<Status> {
   return await epochd.status() as Status;
 }
 
-/** What is in the installed directory before an upgrade. */
+/** Files in the install directory before an upgrade. */
 export const INSTALLED: readonly string[] = ["epochd", "epochd-launch", LIBRARY];
 
 export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Promise<UpgradeScene> {
@@ -84,7 +87,7 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
   const supervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunning);
   const stop = async () => {
     for (const pid of supervisors()) Deno.kill(pid, "SIGTERM");
-    await until("every supervisor has ended", () => supervisors().length === 0);
+    await until("every supervisor has exited", () => supervisors().length === 0);
   };
   return {
     directory,
@@ -134,7 +137,10 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
   };
 }
 
-/** Commands have the same argument, and so has the shell above a supervisor that comes up. */
+/**
+ * Returns true for a live `epochd run` process. CLI commands and the wrapper shell of a starting supervisor have the
+ * same --api-socket argument and must be excluded.
+ */
 function isRunning(pid: number): boolean {
   if (!isAlive(pid)) return false;
   try {

@@ -1,4 +1,8 @@
-/** `epochd upgrade`: one executable after the other takes over a real Envoy under traffic. */
+/**
+ * Tests `epochd upgrade` with a real Envoy under traffic.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { assertUnhurt } from "../integration/scene.ts";
@@ -11,7 +15,7 @@ import { unbindable } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
 import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
 
-Deno.test("upgrade four times in a row, there and back + nothing failed, streams whole, the installed file follows", async () => {
+Deno.test("four upgrades and downgrades in a row drop no request and update the installed binary", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const traffic = here.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
@@ -39,17 +43,17 @@ Deno.test("upgrade four times in a row, there and back + nothing failed, streams
     const now = await statusOf(epochd);
     assert.deepEqual([now.pid, now.version, now.executable], [told.to.pid, expected, here.installed]);
     assert.deepEqual(here.supervisors(), [now.pid]);
-    assert.deepEqual(await within("the stream", held.outcome), { kind: "complete", chunks: 40 });
+    assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 40 });
     before = now;
   }
-  assert.equal((await within("the first one's end", epochd.exit)).code, 0);
+  assert.equal((await within("the first supervisor's exit", epochd.exit)).code, 0);
   const left = [...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
   assertUnhurt(await traffic.stop());
   await here.stop();
 });
 
-Deno.test("upgrade --no-install + the file stays; the same file again needs no copy", async () => {
+Deno.test("upgrade --no-install runs the new binary in place, and upgrading to it again copies nothing", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const traffic = here.traffic();
@@ -65,7 +69,7 @@ Deno.test("upgrade --no-install + the file stays; the same file again needs no c
   await here.stop();
 });
 
-Deno.test("one of two services can't come up at the new one + it stays with the old one, and the next upgrade brings both together", async () => {
+Deno.test("a service that fails to start under the new supervisor stays with the old one until the next upgrade", async () => {
   await using here = await upgradeScene();
   const [aAdmin, aListen, bAdmin, bListen] = freePorts(4) as [number, number, number, number];
   const bootstrap = (name: string, adminPort: number, listenPort: number, changes: Partial<BootstrapOptions> = {}) =>
@@ -100,7 +104,7 @@ Deno.test("one of two services can't come up at the new one + it stays with the 
   assert.match(stderr, /upgrade_failed\): service b was not taken over \(.*\); it keeps serving the others/);
   assert.equal(here.supervisors().length, 2);
   bootstrap("b.yaml", bAdmin, bListen);
-  await until("b is served as before, and a is let go", async () => {
+  await until("the old supervisor serves b and has released a", async () => {
     const { services } = await statusOf(epochd);
     return services.b!.phase === "serving" && services.b!.ready && services.a!.phase === "ended";
   });
@@ -114,7 +118,7 @@ Deno.test("one of two services can't come up at the new one + it stays with the 
   removeSegment(bBase);
 });
 
-Deno.test("two upgrades at once + one goes through, the other is refused (busy) or comes after it", async () => {
+Deno.test("of two concurrent upgrades, one succeeds and the other is refused as busy", async () => {
   await using here = await upgradeScene();
   await here.start();
   const traffic = here.traffic();
@@ -147,7 +151,7 @@ Deno.test("the new supervisor refuses another upgrade until the old one has exit
   await until("an upgrade is possible", async () => (await here.upgrade(here.other, "--dry-run")).code === 0);
 });
 
-Deno.test("SIGHUP again and again while the new one takes over + nothing failed, and the new one serves", async () => {
+Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort it", async () => {
   await using here = await upgradeScene();
   const epochd = await here.start();
   const traffic = here.traffic();

@@ -1,5 +1,8 @@
-// Owns: the API over TCP beside real Envoys: who gets in, whom it does not disturb. On a runtime that does not serve TLS right: that it
-// refuses TLS, and what needs none works all the same.
+/**
+ * Tests the API and the metrics listener over TCP: authentication, audit log, hostile clients, TLS support.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { compile } from "../../tools/compile.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
@@ -13,7 +16,7 @@ Deno.test("the compiled epochd refuses --api-client-ca exactly if its runtime ca
   await compile();
   await using here = scene();
   const { deno } = JSON.parse((await runEpochd(["version", "--json"], "dist")).stdout);
-  // The missing roles make every runtime exit with 2 before it starts anything.
+  // No client roles are given, so epochd exits with 2 on every runtime before it starts anything.
   const { code, stderr } = await runEpochd([
     ...["run", "--envoy-config", here.bootstrapPath, "--envoy-path", "/bin/true", "--api-listen", "127.0.0.1:9"],
     ...["--api-client-ca", "/ca", "--api-tls-cert", "/c", "--api-tls-key", "/k"],
@@ -42,7 +45,7 @@ async function makeKey(file: string): Promise<string> {
 }
 
 Deno.test(
-  "silent, half-open and garbage clients on socket and TCP delay neither a handoff nor a signal",
+  "idle, half-open and garbage API clients delay neither a handoff nor a shutdown",
   async () => {
     await using here = scene();
     const [port] = freePorts(1) as [number];
@@ -75,17 +78,17 @@ Deno.test(
     epochd.signal("SIGHUP");
     await handoff(epochd, 1, "done");
     assertUnhurt(await traffic.stop());
-    await until("a client with a key gets in again", async () => await statusOf(port, key) === 200);
+    await until("a client with a key gets a response again", async () => await statusOf(port, key) === 200);
     assert.equal(await statusOf(port, ""), 401);
     assert.deepEqual(eventsOf(epochd, "bug"), []);
     epochd.signal("SIGTERM");
-    assert.equal((await within("the end", epochd.exit)).code, 0);
+    assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     for (const connection of open) connection.close();
   },
 );
 
 Deno.test(
-  "of two supervisors that want one port, the newcomer is ready all the same and gets it when the other ends",
+  "a supervisor whose API port is in use becomes ready and binds the port once it is free",
   async () => {
     await using first = scene();
     await using second = scene();
@@ -101,13 +104,13 @@ Deno.test(
     assert.equal((await api(fresh, "GET", "/readyz")).status, 200);
     assert.equal(await statusOf(port, key), 200);
     old.signal("SIGTERM");
-    assert.equal((await within("the end", old.exit)).code, 0);
+    assert.equal((await within("the first supervisor's exit", old.exit)).code, 0);
     await fresh.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
     assert.equal(await statusOf(port, key), 200);
   },
 );
 
-Deno.test("what asks over TCP is in the audit log by its key, and so is who is not let in", async () => {
+Deno.test("the audit log records TCP requests by key name, including rejected ones", async () => {
   await using here = scene();
   const [port] = freePorts(1) as [number];
   const keys = here.directory.at("keys");
@@ -124,10 +127,10 @@ Deno.test("what asks over TCP is in the audit log by its key, and so is who is n
   await epochd.waitForEvent("api_audit", ({ who, status }) => who === "key test from 127.0.0.1" && status === 403);
   assert.equal(await statusOf(port, `${key}x`), 401);
   await epochd.waitForEvent("api_audit", ({ who }) => who === "an unknown key from 127.0.0.1");
-  assert.ok(!JSON.stringify(epochd.log.events).includes(key.slice(-30)), "no key may be in the log");
+  assert.ok(!JSON.stringify(epochd.log.events).includes(key.slice(-30)), "the log must not contain the key");
 });
 
-Deno.test("compiled: metrics.listen tells of a handoff over plain HTTP, and a PUT of the configuration can't get in there", async () => {
+Deno.test("compiled: metrics.listen serves handoff metrics over plain HTTP and does not expose the config API", async () => {
   await compile();
   await using here = scene();
   const [port] = freePorts(1) as [number];
@@ -146,9 +149,9 @@ Deno.test("compiled: metrics.listen tells of a handoff over plain HTTP, and a PU
   await put.body?.cancel();
 });
 
-// node:net of Deno 2.6.10 accepts 513.
+// Regression test: node:net in Deno 2.6.10 stops accepting after 513 connections.
 Deno.test(
-  "compiled: the API over TLS and metrics.listen each answer 600 connections in a row, and keep no descriptor of them",
+  "compiled: the TLS API and metrics.listen each serve 600 connections in a row without leaking descriptors",
   { ignore: !hasOpenssl },
   async () => {
     await compile();

@@ -1,4 +1,8 @@
-// Owns: what an epoch is started with: argv, environment, CPUs, admin address, bootstrap format.
+/**
+ * Tests how Envoy is started: arguments, environment, concurrency, admin address and bootstrap format.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
 import type { Epochd } from "../support/epochd.ts";
@@ -35,15 +39,15 @@ Deno.test("every epoch gets the same --concurrency, and its own RESTART_EPOCH in
     assert.deepEqual({ RESTART_EPOCH, MARK }, { RESTART_EPOCH: String(epoch), MARK: "from-outside" });
     const info = await serverInfo(here.admin);
     assert.deepEqual([info.epoch, info.concurrency], [epoch, 3]);
-    // Its parent may accept a connection more before it closes its listeners.
-    await until("new connections reach it", async () => {
+    // The parent may accept one more connection before it closes its listeners.
+    await until("new connections reach the new epoch", async () => {
       return (await fetchOnce(here.listener, { path: "/direct" })).headers.get("x-epoch") === String(epoch);
     });
     if (epoch > 0) await handoff(epochd, epoch, "done");
   }
 });
 
-Deno.test("without --concurrency every epoch gets the CPUs that epochd may use, by its affinity", async () => {
+Deno.test("the default concurrency follows epochd's CPU affinity", async () => {
   for (const cpus of ["0", undefined]) {
     await using here = scene();
     const command = cpus === undefined ? {} : { program: under(["taskset", "-c", cpus], epochdCommand()) };
@@ -61,7 +65,7 @@ Deno.test("without --concurrency every epoch gets the CPUs that epochd may use, 
   }
 });
 
-Deno.test("bootstrap in JSON, admin on a unix socket: an edit is handed over to", async () => {
+Deno.test("a handoff works with a JSON bootstrap and a unix admin socket", async () => {
   await using directory = tempDir();
   await using here = scene({ bootstrapName: "envoy.json", bootstrap: { adminPath: directory.at("admin.sock") } });
   const epochd = await here.start(SHORT);
@@ -70,15 +74,15 @@ Deno.test("bootstrap in JSON, admin on a unix socket: an edit is handed over to"
   await handoff(epochd, 1, "done");
   assert.equal((await serverInfo(here.admin)).epoch, 1);
   assert.equal((await fetchOnce(here.listener, { path: "/direct" })).headers.get("x-generation"), "second");
-  // The snapshot that runs is the file as it was, under a name that Envoy reads as JSON.
+  // Envoy runs from an exact snapshot of the file, whose extension makes Envoy parse it as JSON.
   const [config = ""] = valuesOf(argvOf(pidOf(epochd, 1)), "-c");
   assert.match(config, /\.json$/);
   assert.equal(Deno.readTextFileSync(config), Deno.readTextFileSync(here.bootstrapPath));
 });
 
-Deno.test("--admin-address wins over the bootstrap's, and admin is asked without the proxy of the environment", async () => {
+Deno.test("--admin-address overrides the bootstrap, and admin requests ignore HTTP_PROXY", async () => {
   const port = freePort();
-  // Bound on every address; epochd is told another one than the bootstrap says.
+  // Envoy binds 0.0.0.0, so epochd can reach it at an address that differs from the bootstrap's.
   await using here = scene({
     bootstrap: {
       change: (bootstrap) => bootstrap.admin.address.socket_address = { address: "0.0.0.0", port_value: port },
@@ -96,12 +100,12 @@ Deno.test("--admin-address wins over the bootstrap's, and admin is asked without
   assert.deepEqual(status.services.envoy.epochs[0]?.admin, `127.0.0.2:${port}`);
 });
 
-Deno.test("a bootstrap without admin is refused at the start with what to do, exit code 3", async () => {
+Deno.test("a bootstrap without an admin address fails the start with an explanation", async () => {
   await using here = scene({ bootstrap: { change: (bootstrap) => delete bootstrap.admin } });
   await assert.rejects(here.start(), /admin_address_missing.*expected an admin with a fixed address/s);
 });
 
-Deno.test("what runs is the snapshot that was checked, not the file as it is later", async () => {
+Deno.test("Envoy runs from the validated snapshot, which later edits do not change", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
   const text = Deno.readTextFileSync(here.bootstrapPath);
@@ -114,7 +118,7 @@ Deno.test("what runs is the snapshot that was checked, not the file as it is lat
 
 function pidOf(epochd: Epochd, epoch: number): number {
   const spawned = eventsOf(epochd, "epoch_spawned").findLast((event) => event.epoch === epoch);
-  assert.ok(spawned !== undefined, `epoch ${epoch} was spawned`);
+  assert.ok(spawned !== undefined, `epoch ${epoch} was never spawned`);
   return Number(spawned.pid);
 }
 

@@ -1,4 +1,8 @@
-// Owns: `epochd status` and `epochd restart` against a running supervisor, as an operator uses them.
+/**
+ * Tests `epochd status` and `epochd restart` against a running supervisor.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
@@ -9,10 +13,10 @@ import { eventsOf, handoff, scene } from "./scene.ts";
 await provideStandIn();
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
-/** Commands find the predecessor there, however long they take to start. No test waits for its end. */
+/** Keeps the predecessor draining for the whole test, however long the CLI commands take to start. */
 const LONG = { parentShutdownTimeMs: 50_000 };
 
-Deno.test("status shows the epochs to people and to programs, also while one drains", async () => {
+Deno.test("status lists the serving and the draining epoch, as text and as JSON", async () => {
   await using here = scene();
   const epochd = await here.start(LONG);
   epochd.signal("SIGHUP");
@@ -38,7 +42,7 @@ Deno.test("status shows the epochs to people and to programs, also while one dra
   ]);
 });
 
-Deno.test("restart --wait shows the phases in their order and returns when the old epoch has ended", async () => {
+Deno.test("restart --wait prints each phase in order and returns when the old epoch has exited", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const { code, stdout, stderr } = await epochd.command("restart", "--wait");
@@ -57,19 +61,19 @@ Deno.test("restart --wait shows the phases in their order and returns when the o
   const steps = lines.filter((line) => !/epoch 1 is (PRE_)?INITIALIZING/.test(line));
   assert.equal(steps.length, expected.length, stdout);
   steps.forEach((line, at) => assert.match(line, expected[at]!));
-  // Nothing of a terminal in what a pipe gets.
+  // Piped output must contain no terminal control characters.
   assert.ok(!stdout.includes("\r") && !stdout.includes("\u001b"), stdout);
   assert.equal(epochd.envoyPids().length, 1);
 });
 
-Deno.test("restart --wait=live returns while the old epoch drains, --json gives the outcome, without --wait it is only accepted", async () => {
+Deno.test("restart --wait=live returns while the old epoch drains, and later restarts are queued", async () => {
   await using here = scene();
   const epochd = await here.start(LONG);
   const live = await epochd.command("restart", "--wait=live");
   assert.equal(live.code, 0, live.stderr);
   assert.match(live.stdout, /^done: epoch 1 is LIVE after .*, epoch 0 drains$/m);
   assert.deepEqual(eventsOf(epochd, "handoff_done"), []);
-  // It comes while the first one's predecessor drains, and waits for its turn.
+  // This restart is queued, because the first handoff's predecessor is still draining.
   const second = epochd.command("restart", "--wait", "live", "--json");
   await epochd.waitForEvent("trigger_deferred");
   const asked = await epochd.command("restart");
@@ -81,7 +85,7 @@ Deno.test("restart --wait=live returns while the old epoch drains, --json gives 
   assert.deepEqual(eventsOf(epochd, "handoff_began").map((event) => event.handoff), [1, 2]);
 });
 
-Deno.test("restart --wait when preflight refuses: the reason, exit code 1, nothing was touched; the next good one goes through", async () => {
+Deno.test("restart --wait exits with 1 and the reason when preflight fails, and the next valid restart succeeds", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
   here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
@@ -100,7 +104,7 @@ Deno.test("restart --wait when preflight refuses: the reason, exit code 1, nothi
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
-Deno.test("an epoch that ends before LIVE: its own words are in the answer of restart --wait, in status, history and log", async () => {
+Deno.test("the last error of an Envoy that exits before LIVE appears in restart --wait, status, history and the log", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
   const change = unbindable();
@@ -109,14 +113,14 @@ Deno.test("an epoch that ends before LIVE: its own words are in the answer of re
   assert.equal(code, 1);
   const words = `cannot bind '192.0.2.1:${change.extraListenPorts![0]}': Cannot assign requested address`;
   assert.equal(stderr, `refused (child_died): epoch 1 ended before LIVE: exit code 1: ${words}\n`);
-  await until("its log goes where it always goes", () => epochd.log.envoyLines.includes(words));
+  await until("the error also appears in Envoy's log", () => epochd.log.envoyLines.includes(words));
   for (const command of ["status", "history"]) {
     const { stdout } = await epochd.command(command);
     assert.ok(stdout.includes(words), `${command}: ${stdout}`);
   }
 });
 
-Deno.test("the API's socket is 0600 in a folder of 0700, state and snapshots are for their owner alone", async () => {
+Deno.test("the API socket, the state directory and the snapshots are accessible only to their owner", async () => {
   await using here = scene();
   const run = here.directory.at("run");
   const epochd = await here.start({
@@ -139,7 +143,7 @@ Deno.test("the API's socket is 0600 in a folder of 0700, state and snapshots are
   assert.deepEqual(sockets, []);
 });
 
-Deno.test("commands without a supervisor, or about a service that is not there, end with 1 and say so", async () => {
+Deno.test("commands exit with 1 and an error if the supervisor or the service does not exist", async () => {
   await using here = scene();
   const socket = here.directory.at("none.sock");
   for (const command of [["status"], ["restart", "--wait"]]) {
@@ -154,7 +158,7 @@ Deno.test("commands without a supervisor, or about a service that is not there, 
   assert.match(unknown.stderr, /no service nginx, expected one of: envoy/);
 });
 
-Deno.test("restart --wait whose supervisor is stopped meanwhile ends with 1 and says so", async () => {
+Deno.test("restart --wait still succeeds if the supervisor is stopped while the old epoch drains", async () => {
   await using here = scene();
   const epochd = await here.start();
   const waiting = epochd.command("restart", "--wait");
@@ -162,8 +166,8 @@ Deno.test("restart --wait whose supervisor is stopped meanwhile ends with 1 and 
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   const { code, stdout, stderr } = await waiting;
-  // The predecessor ended by protocol before the supervisor did: what was asked for has happened.
+  // The predecessor exited normally before the supervisor did, so the requested handoff is complete.
   assert.deepEqual([code, stderr], [0, ""]);
   assert.match(stdout, /^done: epoch 1 serves, epoch 0 has ended$/m);
-  await until("nothing is left", () => epochd.envoyPids().length === 0);
+  await until("no Envoy is left", () => epochd.envoyPids().length === 0);
 });

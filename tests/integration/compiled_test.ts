@@ -1,4 +1,8 @@
-// Owns: the key scenarios once more with the compiled program, as people run it.
+/**
+ * Repeats the most important integration tests with the compiled binary.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { compile } from "../../tools/compile.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
@@ -21,13 +25,13 @@ import {
 
 const DIST = { program: "dist", drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 } as const;
 
-Deno.test("compiled: edit, SIGHUP, restart --wait and a new binary under traffic, marker and status, SIGTERM: nothing failed", async () => {
+Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new binary drop no request", async () => {
   await compile();
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
   const epochd = await here.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments: ["--watch-binary"] });
-  await until("the probe says ready", async () => (await probe(epochd, [], "dist")).code === 0);
+  await until("the probe reports ready", async () => (await probe(epochd, [], "dist")).code === 0);
   const traffic = here.traffic();
   const changes: readonly (readonly [source: string, change: () => unknown])[] = [
     ["bootstrap", () => here.edit({ generation: "second" })],
@@ -55,14 +59,14 @@ Deno.test("compiled: edit, SIGHUP, restart --wait and a new binary under traffic
   assertUnhurt(report);
   assert.deepEqual(report.generations, ["first", "second"]);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), changes.map(([source]) => source));
   assertEndedByProtocol(epochd, [0, 1, 2, 3]);
   const gone = await probe(epochd, [], "dist");
   assert.equal(gone.code, 1);
 });
 
-Deno.test("compiled: a refused bootstrap is told and touches nothing, SIGSTOP of epochd delays no request, a dead Envoy ends it with 1", async () => {
+Deno.test("compiled: Envoy keeps serving through an invalid bootstrap and a SIGSTOP of epochd, and its crash makes epochd exit with 1", async () => {
   await compile();
   await using here = scene({ bootstrap: { change: logRequests("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
@@ -75,36 +79,40 @@ Deno.test("compiled: a refused bootstrap is told and touches nothing, SIGSTOP of
   try {
     const traffic = here.traffic({ path: "/direct/while-stopped" });
     await until("requests", () => traffic.snapshot().requests > 100);
-    await until("access log", () => epochd.stdout().includes("/direct/while-stopped"));
+    await until("the request appears in the access log", () => epochd.stdout().includes("/direct/while-stopped"));
     assertUnhurt(await traffic.stop());
   } finally {
     epochd.signal("SIGCONT");
   }
   const [pid = 0] = epochd.envoyPids();
   Deno.kill(pid, "SIGKILL");
-  assert.equal((await within("its end", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   assert.deepEqual(epochd.envoyPids(), []);
   assert.throws(() => Deno.statSync(epochd.readyMarker), Deno.errors.NotFound);
 });
 
-Deno.test("compiled: SIGUSR1 opens Envoy's logs anew and no debugger of the runtime", async () => {
+Deno.test("compiled: SIGUSR1 reopens Envoy's logs and does not start Deno's inspector", async () => {
   await compile();
   await using here = scene();
   const epochd = await here.start(DIST);
   await epochd.waitForEvent("api_listening");
   const before = listeners(epochd.pid);
-  // `deno run` listens to it half a second after its start and later (2.9.2): by then the second one has come.
+  // `deno run` (2.9.2) only starts to handle SIGUSR1 about half a second after startup, so send it again after a
+  // second.
   for (let times = 1; times <= 2; times++) {
     epochd.signal("SIGUSR1");
-    await until("it is forwarded", () => eventsOf(epochd, "logs_reopened").length === times);
-    await until("a second has passed since LIVE", () => Date.now() - epochd.log.events[0]!.receivedAtMs > 1_000);
+    await until("the signal is forwarded to Envoy", () => eventsOf(epochd, "logs_reopened").length === times);
+    await until(
+      "a second has passed since epochd started",
+      () => Date.now() - epochd.log.events[0]!.receivedAtMs > 1_000,
+    );
   }
   assert.equal((await epochd.command("status")).code, 0);
   assert.deepEqual(listeners(epochd.pid), before);
   assert.deepEqual(before, []);
 });
 
-Deno.test("compiled: bad input ends with 2 and names flag, value and expectation", async () => {
+Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its value and what was expected", async () => {
   await compile();
   await using here = scene();
   const flags = ["--envoy-path", envoyPath(), "--envoy-config", here.bootstrapPath, "--base-id", String(freeBaseId())];
@@ -116,10 +124,10 @@ Deno.test("compiled: bad input ends with 2 and names flag, value and expectation
   assert.match(unknown.stderr, /Did you mean --drain-time\?/);
 });
 
-/** Inodes of the TCP sockets that this process listens on. */
+/** Returns the TCP listen sockets of a process, as `socket:[inode]` strings. */
 function listeners(pid: number): string[] {
   const tables = ["tcp", "tcp6"].map((name) => Deno.readTextFileSync(`/proc/net/${name}`)).join("");
-  // Fields 4 and 10 of a row: the state, 0A for LISTEN, and the inode.
+  // Column 4 is the socket state (0A means LISTEN) and column 10 is the inode.
   const rows = tables.split("\n").map((row) => row.trim().split(/\s+/)).filter((fields) => fields[3] === "0A");
   const listening = new Set(rows.map((fields) => `socket:[${fields[9]}]`));
   const open = [...Deno.readDirSync(`/proc/${pid}/fd`)].map(({ name }) => readLink(`/proc/${pid}/fd/${name}`));

@@ -1,4 +1,8 @@
-// Owns: `epochd envoy` beside the real Envoy, by one table of command lines, and what a launcher gets of it beyond that: handoffs.
+/**
+ * Compares the drop-in `epochd envoy` with the real Envoy, and tests the hot restarts that it adds.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { existsSync, globSync } from "node:fs";
@@ -14,11 +18,11 @@ import { assertUnhurt, logRequests, scene } from "./scene.ts";
 
 interface Case {
   readonly args: readonly string[];
-  /** Both say it on stderr. */
+  /** A pattern that the stderr of both programs must match. */
   readonly says?: RegExp;
 }
 
-Deno.test("a command line that serves nothing ends as Envoy's: exit code, stdout, and whether stderr says why", async (test) => {
+Deno.test("for command lines that do not serve, the drop-in has the same exit code and output as Envoy", async (test) => {
   await using directory = tempDir();
   const good = directory.write("good.yaml", "admin: {address: {pipe: {path: /tmp/epochd-never}}}\n");
   const bad = directory.write("bad.yaml", "no_such_field: 1\n");
@@ -46,9 +50,9 @@ Deno.test("a command line that serves nothing ends as Envoy's: exit code, stdout
       const baseId = freeBaseId();
       const own = args.includes("--disable-hot-restart") ? [] : ["--base-id", String(baseId)];
       const end = async (program: "envoy" | "epochd") => {
-        // Behind a flag without a value it would become the value.
+        // Put --base-id first, or a trailing flag without a value would consume it.
         await using process = startAsEnvoy({ program, args: [...own, ...args], baseId });
-        const { code, signal } = await within(`the end of ${program} ${line}`, process.exit);
+        const { code, signal } = await within(`the exit of ${program} ${line}`, process.exit);
         const stderr = process.log.lines.join("\n");
         if (says !== undefined) assert.match(stderr, says, program);
         return { code, signal, stdout: process.stdout(), saysSomething: stderr !== "" };
@@ -59,7 +63,7 @@ Deno.test("a command line that serves nothing ends as Envoy's: exit code, stdout
   }
 });
 
-Deno.test("what serves does so as Envoy: access log on stdout, files for the launcher, and the end by a signal", async (test) => {
+Deno.test("a serving drop-in matches Envoy in access log, output files and signal handling", async (test) => {
   await using here = scene({ bootstrap: { change: logRequests("stdout") } });
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     await test.step(signal, async () => {
@@ -75,9 +79,9 @@ Deno.test("what serves does so as Envoy: access log on stdout, files for the lau
         await process.serves(here.listener);
         await until("the request is logged", () => process.stdout().includes("request /direct"));
         const [written, admin] = ["base-id", "admin"].map((name) => Deno.readTextFileSync(`${files}/${name}`));
-        // A connection that stays open does not hold up Envoy's end, nor does epochd's default drain time.
+        // Envoy exits on a signal without draining, so the drop-in must not wait for its default drain time either.
         process.signal(signal);
-        const { code, signal: by } = await within("its end", process.exit);
+        const { code, signal: by } = await within("the process's exit", process.exit);
         seen.push({ code, by, ownId: written === String(baseId), admin, stderr: process.log.lines });
       }
       assert.deepEqual(seen[1], seen[0]);
@@ -86,12 +90,12 @@ Deno.test("what serves does so as Envoy: access log on stdout, files for the lau
   }
 });
 
-Deno.test("a launcher that gives the bootstrap on the command line and wants any admin port gets handoffs", async () => {
+Deno.test("the drop-in hot restarts with --config-yaml, a dynamic base id and admin port 0", async () => {
   await using here = scene();
   const [adminPath, idPath] = [here.directory.at("admin"), here.directory.at("id")];
   const { admin: _, ...rest } = parse(Deno.readTextFileSync(here.bootstrapPath));
   const admin = { address: { socket_address: { address: "127.0.0.1", port_value: 0 } } };
-  // As Envoy Gateway does it: flag and value in one argument, and no file.
+  // Like Envoy Gateway, pass the bootstrap inline and put flag and value in a single argument.
   const args = [
     `--config-yaml ${stringify({ ...rest, admin })}`,
     ...["--use-dynamic-base-id", "--base-id-path", idPath, "--admin-address-path", adminPath],
@@ -99,7 +103,7 @@ Deno.test("a launcher that gives the bootstrap on the command line and wants any
   ];
   await using launched = startAsEnvoy({ program: "epochd", args });
   await launched.log.waitFor("epoch_live");
-  const address = await until("Envoy has written its admin's address", () => Deno.readTextFileSync(adminPath));
+  const address = await until("Envoy has written its admin address", () => Deno.readTextFileSync(adminPath));
   const traffic = here.traffic();
   launched.signal("SIGHUP");
   await launched.log.waitFor("handoff_done");
@@ -111,7 +115,7 @@ Deno.test("a launcher that gives the bootstrap on the command line and wants any
   assert.equal(await endOf(launched), 0);
 });
 
-Deno.test("a bootstrap without an admin, and --disable-hot-restart: handed over where the user gives epochd a base id", async () => {
+Deno.test("with EPOCHD_BASE_ID the drop-in hot restarts despite --disable-hot-restart and a bootstrap without admin", async () => {
   await using here = scene();
   const { admin: _, ...rest } = parse(Deno.readTextFileSync(here.bootstrapPath));
   const path = here.directory.write("without.yaml", stringify(rest));
@@ -126,7 +130,7 @@ Deno.test("a bootstrap without an admin, and --disable-hot-restart: handed over 
   assert.equal(await endOf(launched), 0);
 });
 
-Deno.test("--disable-hot-restart alone: Envoy in the place of epochd, which says so", async () => {
+Deno.test("with --disable-hot-restart and no base id, the drop-in prints a notice and execs Envoy", async () => {
   await using here = scene();
   const args = ["-c", here.bootstrapPath, "--disable-hot-restart", "-l", "error"];
   await using launched = startAsEnvoy({ program: "epochd", args });
@@ -136,7 +140,7 @@ Deno.test("--disable-hot-restart alone: Envoy in the place of epochd, which says
   assert.equal(await endOf(launched), 0);
 });
 
-Deno.test("a second drop-in that is refused changes nothing for the first", async () => {
+Deno.test("a second drop-in on the same base id is refused and does not affect the first", async () => {
   await using here = scene();
   const [baseId, stateDir] = [freeBaseId(), here.directory.at("state")];
   const launch = (generation: string) =>
@@ -159,7 +163,7 @@ Deno.test("a second drop-in that is refused changes nothing for the first", asyn
     assert.equal(before.length, 2, before.join());
     for (const name of before) backdate(`${stateDir}/${name}`);
     await using second = launch("b");
-    assert.equal((await within("the second one's exit", second.exit)).code, 1);
+    assert.equal((await within("the second drop-in's exit", second.exit)).code, 1);
     assert.match(second.log.lines.join("\n"), /base_id_held/);
     assert.deepEqual(listBootstraps(), before);
     assert.equal(existsSync(here.directory.at("id-b")), false);
@@ -183,12 +187,12 @@ Deno.test("the drop-in does not run an envoy from the working directory, whateve
     const options = { cwd: dir.path, clearEnv: true, env: { DENO_DIR, ...path } };
     const { stdout, stderr } = await new Deno.Command(program, { args: [...first, "envoy", "--version"], ...options })
       .output();
-    // Or the version of an Envoy that is installed on this machine.
+    // The output is a version string if Envoy is installed system-wide on this machine.
     assert.match(new TextDecoder().decode(Buffer.concat([stdout, stderr])), /^error: .* is not in PATH|version: /);
   }
 });
 
 async function endOf(launched: AsEnvoy): Promise<number> {
   launched.signal("SIGTERM");
-  return (await within("its end", launched.exit)).code;
+  return (await within("the drop-in's exit", launched.exit)).code;
 }

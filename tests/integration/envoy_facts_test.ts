@@ -1,4 +1,8 @@
-// Owns: what real Envoys do that the handling of failed successors is built on, on each version. Must not: start epochd.
+/**
+ * Verifies, for each Envoy version and without epochd, the hot restart behaviour that epochd relies on.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
@@ -12,7 +16,7 @@ import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
 import { blackHole } from "../support/xds/xds.ts";
 
-/** The last words of an Envoy whose peer is gone. */
+/** The message with which Envoy aborts when its hot restart parent or child is gone. */
 const FAILED_TO_ASK = /sendmsg\(\) failed.*errno 111/;
 
 interface Pair extends AsyncDisposable {
@@ -22,7 +26,7 @@ interface Pair extends AsyncDisposable {
   answers(): Promise<number>;
 }
 
-/** A parent that serves, and a child that has attached and waits for xDS. */
+/** Starts a serving parent and a child that has taken over the admin address and is waiting for xDS. */
 async function initialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: number): Promise<Pair> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
@@ -41,7 +45,7 @@ async function initialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: n
   const parent = stack.use(spawnEnvoy({ ...common, bootstrapPath: good }));
   await parent.untilLive(admin);
   const child = stack.use(spawnEnvoy({ ...common, bootstrapPath: waiting, epoch: 1 }));
-  await until("the child has the admin", async () => (await serverInfo(admin)).epoch === 1);
+  await until("the child has taken over the admin address", async () => (await serverInfo(admin)).epoch === 1);
   const all = stack.move();
   return {
     parent,
@@ -53,15 +57,15 @@ async function initialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: n
 }
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`Envoy ${version}: SIGTERM to a child that has attached ends the serving parent with it`, async () => {
+  Deno.test(`Envoy ${version}: SIGTERM to an initialising child also terminates the serving parent`, async () => {
     await using pair = await initialisingChild(version, 0);
     pair.child.kill("SIGTERM");
     await pair.child.exit;
-    assert.equal((await within("the end of the parent", pair.parent.exit)).code, 0);
+    assert.equal((await within("the parent's exit", pair.parent.exit)).code, 0);
     await assert.rejects(pair.answers(), /refused/);
   });
 
-  Deno.test(`Envoy ${version}: SIGKILL of a child that has attached leaves the parent serving`, async () => {
+  Deno.test(`Envoy ${version}: SIGKILL to an initialising child leaves the parent serving`, async () => {
     await using pair = await initialisingChild(version, 0);
     pair.child.kill("SIGKILL");
     await pair.child.exit;
@@ -69,20 +73,24 @@ for (const version of ENVOY_VERSIONS) {
   });
 }
 
-Deno.test("Envoy of each version: INITIALIZING is clear beside worker threads only once it is LIVE, in epoch 0 and after it", async () => {
+Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag imply LIVE", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using scratch = tempDir();
     const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
     const baseId = freeBaseId();
-    // It holds each start back, so that one that is told too early is seen.
+    // The unresponsive control plane delays each start, so a premature "LIVE" conclusion would be caught.
     await using _silent = blackHole(holePort);
     const xds = { kind: "ads", port: holePort, initialFetchTimeoutMs: 1_000 } as const;
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort, xds });
     const common = { version, baseId, bootstrapPath, parentShutdownTimeS: 60 };
     const initialised = async (epoch: number, { pid }: BareEnvoy) => {
-      await until("it has workers, and then the flag is clear", () => hasWorkers(pid) && segmentFlags(baseId) === 0n, {
-        everyMs: 1,
-      });
+      await until(
+        "Envoy has worker threads and the flag is clear",
+        () => hasWorkers(pid) && segmentFlags(baseId) === 0n,
+        {
+          everyMs: 1,
+        },
+      );
       const { state, epoch: answering } = await serverInfo({ port: adminPort });
       assert.deepEqual([state, answering], ["LIVE", epoch]);
     };
@@ -98,19 +106,19 @@ function hasWorkers(pid: number): boolean {
     .some(({ name }) => Deno.readTextFileSync(`/proc/${pid}/task/${name}/comm`).startsWith("wrk:"));
 }
 
-// Side by side: each takes the ten seconds that Envoy tries for.
-Deno.test("Envoy of each version: a child that has attached aborts where its parent is killed, and never serves", async () => {
+// Run the versions concurrently, because each Envoy retries for ten seconds before it aborts.
+Deno.test("every Envoy version: an initialising child aborts if its parent is killed", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using pair = await initialisingChild(version, 1_000);
     pair.parent.kill("SIGKILL");
     await pair.parent.exit;
-    const { signal } = await within(`the end of the child ${version}`, pair.child.exit);
+    const { signal } = await within(`the exit of child ${version}`, pair.child.exit);
     assert.equal(signal, "SIGABRT");
-    await until("its last words are read", () => FAILED_TO_ASK.test(pair.child.log()));
+    await until("the child's abort message is logged", () => FAILED_TO_ASK.test(pair.child.log()));
   }));
 });
 
-Deno.test("Envoy of each version: a parent that wakes to a question of a dead child aborts after ten seconds", async () => {
+Deno.test("every Envoy version: a parent that replies to a dead child aborts after ten seconds", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using scratch = tempDir();
     const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -125,22 +133,22 @@ Deno.test("Envoy of each version: a parent that wakes to a question of a dead ch
     Deno.kill(parent.pid, "SIGSTOP");
     {
       await using child = spawnEnvoy({ ...common, epoch: 1 });
-      // Several looks: it sleeps for a moment before that as well.
+      // Require three consecutive polls, because the child also sleeps briefly before it contacts its parent.
       let looks = 0;
-      await until("the child asks its parent, which is the end of what it logs", () => {
+      await until("the child is blocked waiting for its parent", () => {
         const stalled = processFacts(child.pid)?.state === "S" && child.log().includes("response trailer map");
         return (looks = stalled ? looks + 1 : 0) >= 3;
       });
     }
     Deno.kill(parent.pid, "SIGCONT");
-    const { signal } = await within(`the end of the parent ${version}`, parent.exit);
+    const { signal } = await within(`the exit of parent ${version}`, parent.exit);
     assert.equal(signal, "SIGABRT");
-    await until("its last words are read", () => FAILED_TO_ASK.test(parent.log()));
+    await until("the parent's abort message is logged", () => FAILED_TO_ASK.test(parent.log()));
     removeSegment(baseId);
   }));
 });
 
-/** A child that serves, and its parent, which drains. */
+/** Starts a parent and a LIVE child, so that the parent is draining. */
 async function drainingParent(version: EnvoyVersion, parentShutdownTimeS: number): Promise<Omit<Pair, "answers">> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
@@ -158,32 +166,32 @@ async function drainingParent(version: EnvoyVersion, parentShutdownTimeS: number
   return { parent, child, admin, [Symbol.asyncDispose]: () => all.disposeAsync() };
 }
 
-Deno.test("Envoy of each version: a child that serves aborts ten seconds after its draining parent was killed", async () => {
+Deno.test("every Envoy version: a LIVE child aborts ten seconds after its draining parent is killed", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using pair = await drainingParent(version, 60);
     pair.parent.kill("SIGKILL");
-    const { signal } = await within(`the end of the child ${version}`, pair.child.exit);
+    const { signal } = await within(`the exit of child ${version}`, pair.child.exit);
     assert.equal(signal, "SIGABRT");
-    await until("its last words are read", () => FAILED_TO_ASK.test(pair.child.log()));
+    await until("the child's abort message is logged", () => FAILED_TO_ASK.test(pair.child.log()));
   }));
 });
 
-Deno.test("Envoy of each version: SIGTERM ends a draining parent at once, with exit code 0", async () => {
+Deno.test("every Envoy version: a draining parent exits immediately with 0 on SIGTERM", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using pair = await drainingParent(version, 60);
     pair.parent.kill("SIGTERM");
-    assert.equal((await within("its end", pair.parent.exit)).code, 0);
+    assert.equal((await within("the parent's exit", pair.parent.exit)).code, 0);
   }));
 });
 
-Deno.test("Envoy of each version: has four hot restart sockets from its start on, which tells it from a stand-in", async () => {
+Deno.test("every Envoy version: binds four hot restart sockets, child socket first, unlike a stand-in", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using scratch = tempDir();
     const [listenPort, adminPort] = freePorts(2) as [number, number];
     const baseId = freeBaseId();
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort });
     await using envoy = spawnEnvoy({ version, baseId, bootstrapPath });
-    const seen = await until("its parent socket", () => {
+    const seen = await until("Envoy has bound its parent socket", () => {
       const names = domainSockets(baseId);
       return names.some((name) => name.includes("domain_socket_parent")) && names;
     }, { everyMs: 1 });

@@ -1,4 +1,8 @@
-// Owns: the life of `epochd run` on a real Envoy under traffic: handoffs, stops, signals, death.
+/**
+ * Tests the lifecycle of `epochd run` with a real Envoy under traffic: handoffs, shutdown, signals, crashes.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
@@ -18,7 +22,7 @@ import {
 
 await provideStandIn();
 
-Deno.test("SIGHUP under traffic: N+1 takes over, a held stream lives on, nothing failed, N ends by protocol", async () => {
+Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an open stream", async () => {
   await using here = scene();
   const epochd = await here.start();
   const traffic = here.traffic();
@@ -41,7 +45,7 @@ Deno.test("SIGHUP under traffic: N+1 takes over, a held stream lives on, nothing
   assertEndedByProtocol(epochd, [0, 1]);
 });
 
-Deno.test("SIGHUPs that come during a handoff wait for their turn and become one", async () => {
+Deno.test("SIGHUPs during a handoff are queued and coalesced into one more handoff", async () => {
   await using here = scene();
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   const traffic = here.traffic();
@@ -49,7 +53,7 @@ Deno.test("SIGHUPs that come during a handoff wait for their turn and become one
   await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
   for (let i = 1; i <= 3; i++) {
     epochd.signal("SIGHUP");
-    await until(`signal ${i} is heard`, () => eventsOf(epochd, "signal_received").length === i + 1);
+    await until(`signal ${i} is received`, () => eventsOf(epochd, "signal_received").length === i + 1);
   }
   await handoff(epochd, 2, "done");
   assertUnhurt(await traffic.stop());
@@ -61,7 +65,7 @@ Deno.test("SIGHUPs that come during a handoff wait for their turn and become one
 });
 
 for (const signal of ["SIGTERM", "SIGINT"] as const) {
-  Deno.test(`${signal} drains: a stream that ends within the drain time is whole, exit code 0`, async () => {
+  Deno.test(`${signal} drains Envoy, lets an open stream finish and exits with 0`, async () => {
     await using here = scene();
     const epochd = await here.start({ drainTimeMs: 10_000, parentShutdownTimeMs: 15_000 });
     const traffic = here.traffic();
@@ -69,11 +73,11 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
     await held.opened;
     epochd.signal(signal);
     await epochd.waitForEvent("drain_began");
-    // Still accepted while it drains; the traffic is what keeps it from being quiet.
+    // Envoy still accepts connections while it drains. The background traffic keeps the drain from ending early.
     assert.equal((await fetchOnce(here.listener, { path: "/direct" })).status, 200);
     await assertWhole(held);
     assertUnhurt(await traffic.stop());
-    const { code, signal: endedBy } = await within("its end", epochd.exit);
+    const { code, signal: endedBy } = await within("epochd's exit", epochd.exit);
     assert.deepEqual({ code, endedBy }, { code: 0, endedBy: null });
     assert.deepEqual(epochd.envoyPids(), []);
     const [ended] = eventsOf(epochd, "drain_ended");
@@ -82,7 +86,7 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
   });
 }
 
-Deno.test("SIGTERM ends a stream that outlasts the drain time, and a second SIGTERM does so at once", async () => {
+Deno.test("shutdown cuts an open stream when the drain time ends or on a second SIGTERM", async () => {
   for (const signals of [1, 2]) {
     await using here = scene();
     const drainTimeMs = signals === 1 ? 1_000 : 60_000;
@@ -93,14 +97,14 @@ Deno.test("SIGTERM ends a stream that outlasts the drain time, and a second SIGT
     epochd.signal("SIGTERM");
     await epochd.waitForEvent("drain_began");
     if (signals === 2) epochd.signal("SIGTERM");
-    assert.equal((await within("its end", epochd.exit)).code, 0);
+    assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     assert.equal((await held.outcome).kind, "broken");
     const [ended] = eventsOf(epochd, "drain_ended");
     assert.equal(ended?.why, signals === 1 ? "time_over" : "asked_twice");
   }
 });
 
-Deno.test("SIGTERM while a predecessor drains: it ends by protocol, then the newest is drained, exit code 0", async () => {
+Deno.test("SIGTERM during a handoff lets the predecessor finish before it drains the serving epoch", async () => {
   await using here = scene();
   const epochd = await here.start();
   const traffic = here.traffic();
@@ -112,14 +116,14 @@ Deno.test("SIGTERM while a predecessor drains: it ends by protocol, then the new
   await assertWhole(held);
   await epochd.waitForEvent("drain_began");
   assertUnhurt(await traffic.stop());
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assertEndedByProtocol(epochd, [0]);
-  // The newest outlived its predecessor: only its end ends the predecessor.
+  // The serving epoch must exit last, because its exit would also terminate the predecessor.
   const exits = eventsOf(epochd, "epoch_exited").map(({ epoch }) => epoch);
   assert.deepEqual(exits, [0, 1]);
 });
 
-Deno.test("SIGUSR1 goes to the newest epoch alone: a rotated access log is opened anew, also after a handoff", async () => {
+Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async () => {
   await using here = scene();
   const logPath = here.directory.at("access.log");
   here.edit({ change: logRequests({ path: logPath }) });
@@ -132,7 +136,7 @@ Deno.test("SIGUSR1 goes to the newest epoch alone: a rotated access log is opene
     const mark = epochd.log.mark();
     epochd.signal("SIGUSR1");
     const { epochs } = await epochd.waitForEvent("logs_reopened", undefined, { since: mark });
-    await until("the new access log", async () => {
+    await until("the reopened access log is written", async () => {
       await fetchOnce(here.listener, { path: `/direct/after-${rotation}` });
       return Deno.readTextFileSync(logPath).includes(`after-${rotation}`);
     });
@@ -144,31 +148,31 @@ Deno.test("SIGUSR1 goes to the newest epoch alone: a rotated access log is opene
   epochd.signal("SIGHUP");
   await handoff(epochd, 1);
   assert.deepEqual(await rotate(2), [1]);
-  assert.deepEqual(eventsOf(epochd, "handoff_done"), [], "the predecessor must still drain");
+  assert.deepEqual(eventsOf(epochd, "handoff_done"), [], "the predecessor must still be draining");
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   await handoff(epochd, 1, "done");
-  // One line a signal, and the predecessor wrote none for the second.
+  // Envoy logs each SIGUSR1 once, so this shows that the predecessor did not get the second one.
   assert.deepEqual([0, 1].map((epoch) => envoyLinesOf(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length), [
     1,
     1,
   ]);
 });
 
-Deno.test("the newest epoch dies: exit code 1, no Envoy is left, no marker either", async () => {
+Deno.test("epochd exits with 1 and removes the ready marker when the serving epoch dies", async () => {
   await using here = scene();
   const epochd = await here.start();
-  await until("the marker", () => Deno.statSync(epochd.readyMarker).isFile);
+  await until("the ready marker exists", () => Deno.statSync(epochd.readyMarker).isFile);
   const [pid] = epochd.envoyPids();
   assert.ok(pid !== undefined);
   Deno.kill(pid, "SIGKILL");
-  assert.equal((await within("its end", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   assert.deepEqual(epochd.envoyPids(), []);
   const [died] = eventsOf(epochd, "newest_died");
   assert.deepEqual([died?.exitSignal, died?.answer, died?.epoch], ["SIGKILL", "exit", 0]);
   assert.throws(() => Deno.statSync(epochd.readyMarker), Deno.errors.NotFound);
 });
 
-Deno.test("kill -9 of epochd takes Envoy along, and a new epochd starts on the same base id at once", async () => {
+Deno.test("killing epochd also ends Envoy, and a new epochd can reuse the base id immediately", async () => {
   await using here = scene();
   const first = await here.start();
   const [pid] = first.envoyPids();

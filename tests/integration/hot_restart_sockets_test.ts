@@ -1,5 +1,9 @@
-// Owns: hot restart sockets that are files in the state directory, beside supervisors and Envoys that know abstract names alone, and when
-// they are removed. Must not: attack them (tests/attacks does).
+/**
+ * Tests hot restart sockets that are files in the state directory: how they coexist with Envoys that use abstract
+ * sockets, and what happens when they are deleted.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
@@ -10,7 +14,7 @@ import { assertUnhurt, handoff, type Scene, scene } from "./scene.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** Another supervisor of the same base id and state directory; its API and marker are its own. */
+/** Starts a second supervisor with the same base id and state directory, but its own API socket and ready marker. */
 function beside(here: Scene, options: Partial<EpochdOptions>) {
   const { baseId, stateDir } = here.started[0]!;
   const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -25,7 +29,7 @@ function beside(here: Scene, options: Partial<EpochdOptions>) {
   });
 }
 
-Deno.test("a bare Envoy and another epochd find the base id held, and the epoch that serves is unhurt", async () => {
+Deno.test("neither a plain Envoy nor a second epochd can take a base id that is in use", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const traffic = here.traffic();
@@ -33,12 +37,15 @@ Deno.test("a bare Envoy and another epochd find the base id held, and the epoch 
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = here.directory.write("bare.yaml", bootstrapText({ listenPort, adminPort }));
   await using bare = spawnEnvoy({ baseId, bootstrapPath });
-  assert.equal((await within("its end", bare.exit)).code, 1);
-  await until("it has said why", () => /unable to bind domain socket.*errno=98/.test(bare.log()));
+  assert.equal((await within("the plain Envoy's exit", bare.exit)).code, 1);
+  await until(
+    "the plain Envoy has logged the bind error",
+    () => /unable to bind domain socket.*errno=98/.test(bare.log()),
+  );
   const others = [{}, { extraArguments: ["--hot-restart-sockets", "abstract"] }];
   await Promise.all(others.map(async (options) => {
     const other = beside(here, options);
-    const { code } = await within("its end", other.exit);
+    const { code } = await within("the second epochd's exit", other.exit);
     assert.deepEqual([code, /base_id_held/.test(other.log.tail())], [3, true], other.log.tail());
   }));
   epochd.signal("SIGHUP");
@@ -46,7 +53,7 @@ Deno.test("a bare Envoy and another epochd find the base id held, and the epoch 
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("the files are removed: a handoff fails and says so, nothing else fails, a drained restart makes them anew", async () => {
+Deno.test("after the socket files are deleted, a handoff fails with that reason and restart --drained recreates them", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--retry-limit", "0"] });
   const traffic = here.traffic();

@@ -1,4 +1,3 @@
-// Owns: the long run: twenty restarts under load.
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { assertEndedByProtocol, assertUnhurt, eventsOf, handoff, scene } from "./scene.ts";
@@ -6,30 +5,30 @@ import { assertEndedByProtocol, assertUnhurt, eventsOf, handoff, scene } from ".
 const RESTARTS = 20;
 const REQUESTS = 20_000;
 
-Deno.test(`${RESTARTS} restarts under load: of ${REQUESTS} requests and more, keep-alive and new connections, none failed`, async () => {
+Deno.test(`${RESTARTS} hot restarts fail none of at least ${REQUESTS} requests on new and keep-alive connections`, async () => {
   await using here = scene();
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   const traffic = here.traffic({
     requestsPerSecond: 600,
     newConnectionClients: 4,
     keepAliveClients: 4,
-    // Much shorter than the parent shutdown time: each one lies across a handoff and can end in it.
+    // The streams are much shorter than the parent shutdown time, so those that span a handoff can complete.
     heldStreams: 2,
     stream: { chunks: 6, everyMs: 100 },
   });
   for (let restart = 1; restart <= RESTARTS; restart++) {
     epochd.signal("SIGHUP");
     await handoff(epochd, restart);
-    // The next one comes while this one's predecessor drains, and waits for its turn.
-    await until("the newest answers", () => traffic.snapshot().epochs.includes(restart));
+    // The next SIGHUP arrives while the predecessor is still draining, and is queued.
+    await until("the new epoch serves requests", () => traffic.snapshot().epochs.includes(restart));
   }
   await handoff(epochd, RESTARTS, "done");
-  await until("enough requests", () => traffic.snapshot().requests >= REQUESTS);
+  await until("enough requests have been sent", () => traffic.snapshot().requests >= REQUESTS);
   const report = await traffic.stop();
   assertUnhurt(report);
   assert.equal(report.epochs.length, RESTARTS + 1);
-  assert.ok(report.reconnects >= RESTARTS, "keep-alive clients must have moved over");
-  assert.ok(report.streamsComplete >= RESTARTS, "streams must have lain across handoffs");
+  assert.ok(report.reconnects >= RESTARTS, "keep-alive clients must have reconnected to each new epoch");
+  assert.ok(report.streamsComplete >= RESTARTS, "streams must have completed during the handoffs");
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   assert.deepEqual(eventsOf(epochd, "bug", "handoff_failed", "third_generation", "newest_died"), []);

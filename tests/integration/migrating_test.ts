@@ -1,4 +1,8 @@
-/** The move that docs/migrating.md promises: epochd joins an Envoy that another supervisor started, and no client notices. */
+/**
+ * Tests the migration in docs/migrating.md: epochd takes over an Envoy that another supervisor started.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
@@ -9,13 +13,13 @@ import { tempDir } from "../support/tempdir.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 
-Deno.test("epochd takes over from an Envoy of hot-restarter.py, which ends with 0", async () => {
+Deno.test("epochd takes over from an Envoy started by hot-restarter.py without failing a request", async () => {
   await using directory = tempDir();
   const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { adminPort, listenPort, upstreamPort });
   const baseId = freeBaseId();
   await using _upstream = startUpstream(upstreamPort);
-  // What the script forks and execs, and waits for.
+  // Start Envoy directly, as hot-restarter.py would.
   await using envoy = spawnEnvoy({ bootstrapPath, baseId, version: "1.39.3" });
   await envoy.untilLive({ port: adminPort });
 
@@ -34,7 +38,7 @@ Deno.test("epochd takes over from an Envoy of hot-restarter.py, which ends with 
   assert.equal((await envoy.exit).code, 0);
   await epochd.waitForEvent("ready_changed", (event) => event.ready === true);
 
-  // From now on it is epochd's as any other.
+  // After the takeover, hot restarts work as usual.
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done");
   const report = await traffic.stop();

@@ -1,19 +1,23 @@
-// Owns: the ready marker over the life of an epochd, and what epochd-probe says of it.
+/**
+ * Tests the ready marker file and epochd-probe.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { freePort } from "../support/ports.ts";
 import { eventsOf, handoff, probe, scene } from "./scene.ts";
 
-Deno.test("the marker comes with LIVE, is refreshed, outlives a handoff, and goes at SIGTERM before the drain has ended", async () => {
+Deno.test("the ready marker appears at LIVE, survives a handoff and is removed when the shutdown drain starts", async () => {
   await using here = scene();
   const epochd = await here.start();
-  await until("the probe says ready", async () => (await probe(epochd)).code === 0);
+  await until("the probe reports ready", async () => (await probe(epochd)).code === 0);
   const [writtenMs, epoch, pid] = markerOf(epochd.readyMarker);
   assert.deepEqual([epoch, pid], [0, epochd.pid]);
-  await until("it is refreshed", () => markerOf(epochd.readyMarker)[0]! > writtenMs!);
+  await until("the marker is refreshed", () => markerOf(epochd.readyMarker)[0]! > writtenMs!);
   epochd.signal("SIGHUP");
   await handoff(epochd, 1);
-  await until("it names the new epoch", () => markerOf(epochd.readyMarker)[1] === 1);
+  await until("the marker names the new epoch", () => markerOf(epochd.readyMarker)[1] === 1);
   assert.deepEqual(await probe(epochd), { code: 0, stdout: "", stderr: "" });
   await handoff(epochd, 1, "done");
 
@@ -21,7 +25,7 @@ Deno.test("the marker comes with LIVE, is refreshed, outlives a handoff, and goe
   await traffic.hold({ chunks: 10_000, everyMs: 50 }).opened;
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("drain_began");
-  const gone = await until("the probe says not ready", async () => {
+  const gone = await until("the probe reports not ready", async () => {
     const answer = await probe(epochd);
     return answer.code === 1 && answer;
   });
@@ -29,17 +33,17 @@ Deno.test("the marker comes with LIVE, is refreshed, outlives a handoff, and goe
   await traffic.stop();
   assert.equal((await epochd.exit).code, 0);
   assert.throws(() => Deno.statSync(epochd.readyMarker), Deno.errors.NotFound);
-  // Ready once and not ready once: a handoff changes nothing.
+  // The handoff must not have changed readiness.
   assert.deepEqual(eventsOf(epochd, "ready_changed").map(({ ready }) => ready), [true, false]);
 });
 
-Deno.test("the marker of a stopped epochd (SIGSTOP) grows too old, and is fresh again after SIGCONT", async () => {
+Deno.test("the ready marker goes stale while epochd is paused and is refreshed after SIGCONT", async () => {
   await using here = scene();
   const epochd = await here.start();
-  await until("the probe says ready", async () => (await probe(epochd, ["--max-age", "3s"])).code === 0);
+  await until("the probe reports ready", async () => (await probe(epochd, ["--max-age", "3s"])).code === 0);
   epochd.signal("SIGSTOP");
   try {
-    const stale = await until("the probe says not ready", async () => {
+    const stale = await until("the probe reports not ready", async () => {
       const answer = await probe(epochd, ["--max-age", "3s"]);
       return answer.code === 1 && answer;
     });
@@ -47,29 +51,29 @@ Deno.test("the marker of a stopped epochd (SIGSTOP) grows too old, and is fresh 
   } finally {
     epochd.signal("SIGCONT");
   }
-  await until("the probe says ready", async () => (await probe(epochd, ["--max-age", "3s"])).code === 0);
+  await until("the probe reports ready", async () => (await probe(epochd, ["--max-age", "3s"])).code === 0);
   assert.deepEqual(eventsOf(epochd, "ready_changed").map(({ ready }) => ready), [true]);
 });
 
-Deno.test("a marker that an earlier run left is gone before the first epoch runs, and comes only with LIVE", async () => {
+Deno.test("a ready marker from an earlier run is removed before the first epoch starts", async () => {
   const xds = { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 } as const;
   await using here = scene({ bootstrap: { xds } });
   const marker = here.directory.at("run", "ready");
   here.directory.write("run/ready", `${Date.now()} 7 1\n`);
   here.start().catch(() => {});
-  const epochd = await until("it is started", () => here.started[0]);
+  const epochd = await until("epochd is started", () => here.started[0]);
   assert.equal(epochd.readyMarker, marker);
   await epochd.waitForEvent("epoch_spawned");
   assert.throws(() => Deno.statSync(marker), Deno.errors.NotFound);
   await epochd.waitForEvent("epoch_progress");
   assert.equal((await probe(epochd)).code, 1);
-  // A stop while nothing serves yet needs no drain.
+  // No epoch is serving yet, so shutdown needs no drain.
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   assert.deepEqual(eventsOf(epochd, "ready_changed", "drain_began"), []);
 });
 
-Deno.test("epochd-probe: misuse ends with 2 and names flag, value and expectation", async () => {
+Deno.test("epochd-probe exits with 2 and explains an invalid argument", async () => {
   await using here = scene();
   const epochd = { readyMarker: here.directory.at("none") };
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
@@ -88,7 +92,7 @@ Deno.test("epochd-probe: misuse ends with 2 and names flag, value and expectatio
   assert.match(absent.stdout, /^not ready: \S+ does not exist\n$/);
 });
 
-/** Unix milliseconds, epoch, pid. */
+/** Parses a ready marker into its Unix time in milliseconds, epoch and pid. */
 function markerOf(path: string): number[] {
   return Deno.readTextFileSync(path).trimEnd().split(" ").map(Number);
 }

@@ -1,5 +1,8 @@
-// Owns: the stage of an integration test: ports, upstream, bootstrap, and the epochd and the traffic on it.
-// Must not: know what is tested, or hide what went wrong (a failure shows epochd's log).
+/**
+ * The basic integration test fixture (ports, upstream, bootstrap, epochd, traffic) and shared assertions.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -23,9 +26,9 @@ import { startUpstream } from "../support/traffic/upstream.ts";
 
 export interface SceneOptions {
   readonly bootstrap?: Partial<BootstrapOptions>;
-  /** Default `envoy.yaml`, in the scene's directory. */
+  /** File name of the bootstrap in the fixture's directory. Default: `envoy.yaml`. */
   readonly bootstrapName?: string;
-  /** How long `start` waits for epoch 0. Default: a minute. */
+  /** How long `start` waits for epoch 0 to be LIVE. Default: one minute. */
   readonly startTimeoutMs?: number;
 }
 
@@ -34,9 +37,11 @@ export interface Scene extends AsyncDisposable {
   readonly bootstrapPath: string;
   readonly listener: { readonly port: number };
   readonly admin: Target;
-  /** Replaces the bootstrap by a rename, with these changes to what the scene began with. */
+  /**
+   * Atomically writes the initial bootstrap plus `changes` to `path` (default: `bootstrapPath`) and returns the path.
+   */
   edit(changes: Partial<BootstrapOptions>, path?: string): string;
-  /** In the order they were started. */
+  /** Every epochd that this fixture has started, in order. */
   readonly started: readonly Epochd[];
   /** Starts epochd and waits until epoch 0 is LIVE. */
   start(options?: Partial<EpochdOptions>): Promise<Epochd>;
@@ -66,9 +71,9 @@ export function scene(options: SceneOptions = {}): Scene {
       const epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory, ...more });
       started.push(epochd);
       await epochd.waitForEvent("epoch_live", undefined, { timeoutMs: options.startTimeoutMs });
-      // It comes up beside the Envoy, and commands do not wait for it.
+      // The API starts in parallel with Envoy, and CLI commands fail if it is not listening yet.
       const hasApi = () => eventsOf(epochd, "api_listening", "api_link_held", "api_failed").length > 0;
-      await until("epochd has its API", () => hasApi() || !isAlive(epochd.pid));
+      await until("epochd's API has started or failed", () => hasApi() || !isAlive(epochd.pid));
       return epochd;
     },
     traffic(more = {}) {
@@ -85,16 +90,16 @@ export function scene(options: SceneOptions = {}): Scene {
   };
 }
 
-/** Nothing failed: not a request, not a stream. */
+/** Asserts that there was traffic and that no request failed and no stream broke. */
 export function assertUnhurt(report: TrafficReport): void {
   assert.deepEqual(report.failures, []);
   assert.deepEqual([report.failed, report.streamsBroken], [0, 0]);
-  assert.ok(report.requests > 0, "there must have been traffic");
+  assert.ok(report.requests > 0, "no requests were sent");
 }
 
-/** A stream that lay across what happened ends whole, now that the upstream lets it. */
+/** Lets the upstream finish a stream that was held open, and asserts that the client received all of it. */
 export async function assertWhole(held: HeldStream): Promise<void> {
-  const outcome = await within("the end of the stream", held.finish());
+  const outcome = await within("the stream to finish", held.finish());
   assert.equal(outcome.kind, "complete", JSON.stringify(outcome));
 }
 
@@ -103,8 +108,8 @@ export function eventsOf(epochd: Epochd, ...names: string[]): LogEvent[] {
 }
 
 /**
- * Envoy's protocol ended every predecessor: epochd sent none of them a signal, and each had been asked by its child before it
- * gave itself the SIGTERM that ends it. `predecessors`: the epochs that must have ended so.
+ * Asserts that exactly the given predecessor epochs exited, each with code 0 on its successor's Terminate request and
+ * without a signal from epochd.
  */
 export function assertEndedByProtocol(epochd: Epochd, predecessors: readonly number[]): void {
   assert.deepEqual(eventsOf(epochd, "epoch_ending").filter(({ role }) => role === "predecessor"), []);
@@ -118,32 +123,40 @@ export function assertEndedByProtocol(epochd: Epochd, predecessors: readonly num
       /shutting down due to child|caught (?:ENVOY_)?SIG(?:TERM|INT)/.exec(line)?.[0]
     );
     const words = said.filter((word) => word !== undefined);
-    assert.deepEqual(words, ["shutting down due to child", "caught ENVOY_SIGTERM"], `epoch ${epoch} was signalled`);
+    assert.deepEqual(
+      words,
+      ["shutting down due to child", "caught ENVOY_SIGTERM"],
+      `epoch ${epoch} was terminated by an outside signal`,
+    );
   }
 }
 
-/** What Envoy wrote as this epoch, by the default log format. */
+/** Returns the Envoy log lines of one epoch. Requires epochd's default Envoy log format. */
 export function envoyLinesOf(epochd: Epochd, epoch: number): string[] {
   return epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`));
 }
 
+/**
+ * Waits until the handoff with the given number (counted from 1) is LIVE or, with "done", until its predecessor has
+ * exited.
+ */
 export async function handoff(epochd: Epochd, number: number, to: "live" | "done" = "live"): Promise<LogEvent> {
   return await epochd.waitForEvent(`handoff_${to}`, (event) => event.handoff === number);
 }
 
-/** Installs a file as package managers do: a new one, renamed onto the old. */
+/** Installs a file as package managers do, by renaming a complete copy onto the target. */
 export function installByRename(from: string, to: string): void {
   Deno.copyFileSync(from, `${to}.new`);
   Deno.renameSync(`${to}.new`, to);
 }
 
-/** And as `cp --remove-destination` and `install` do: the old one is unlinked first, the new one grows. */
+/** Installs a file as `install` does, by unlinking the target and then writing it, so it is incomplete for a while. */
 export function installByUnlink(from: string, to: string): void {
   Deno.removeSync(to);
   Deno.copyFileSync(from, to);
 }
 
-/** What epochd-probe says of the marker; from source or compiled, as epochd itself. */
+/** Runs epochd-probe on epochd's ready marker. The probe runs from source or compiled, to match `program`. */
 export async function probe(
   epochd: Pick<Epochd, "readyMarker">,
   args: readonly string[] = [],
@@ -159,12 +172,12 @@ export async function probe(
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
 }
 
-/** A program, run under a command such as `taskset -c 0`. */
+/** Prefixes a program's command line with a wrapper command such as `taskset -c 0`. */
 export function under(command: readonly [string, ...string[]], program: readonly string[]): Program {
   return [...command, ...program];
 }
 
-/** For `change` of a bootstrap: the path of every request, into a file or to Envoy's stdout. */
+/** Returns a bootstrap `change` that adds an access log of request paths, written to a file or to stdout. */
 export function logRequests(to: { readonly path: string } | "stdout"): NonNullable<BootstrapOptions["change"]> {
   const api = "type.googleapis.com/envoy.extensions.access_loggers";
   const log_format = { text_format_source: { inline_string: "request %REQ(:PATH)%\n" } };

@@ -1,4 +1,8 @@
-// Owns: what follows when another program removes Envoy's segment in /dev/shm while it is used, as systemd's RemoveIPC= does at a logout.
+/**
+ * Tests deletion of Envoy's shared memory segment while it is in use, as by systemd's RemoveIPC= at logout.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { segmentPath } from "../support/envoy/base_ids.ts";
@@ -9,7 +13,7 @@ import { unit } from "./orphans/unit.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-Deno.test("the segment is removed: a handoff is refused with what to do, nothing fails, a drained restart makes it anew", async () => {
+Deno.test("after the shared memory segment is deleted, handoffs are refused until a restart --drained", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const traffic = here.traffic();
@@ -27,7 +31,7 @@ Deno.test("the segment is removed: a handoff is refused with what to do, nothing
   assert.equal((await serverInfo(here.admin)).epoch, 1);
 });
 
-Deno.test("the segment is removed and epochd killed: the next one says which Envoy has to end, exit code 3, and that Envoy serves on", async () => {
+Deno.test("if the segment is deleted and epochd is killed, the next epochd exits with 3 and names the orphaned Envoy", async () => {
   await using here = await unit();
   const first = await here.serving();
   const traffic = here.node.traffic();
@@ -36,11 +40,11 @@ Deno.test("the segment is removed and epochd killed: the next one says which Env
   assert.equal(epoch, 0);
   Deno.removeSync(segmentPath(here.node.baseId));
   const next = await here.start();
-  assert.equal((await within("its end", next.exit)).code, 3);
+  assert.equal((await within("the second epochd's exit", next.exit)).code, 3);
   assert.match(next.log.tail(), new RegExp(`segment_missing.*Envoy ${pid} without it`));
   assert.deepEqual((await traffic.stop()).failures, []);
   Deno.kill(pid!, "SIGTERM");
-  await until("it has ended", () => !isAlive(pid!));
+  await until("the orphaned Envoy has exited", () => !isAlive(pid!));
   await here.serving();
   assert.deepEqual([...here.envoys().keys()], [0]);
 });

@@ -1,4 +1,8 @@
-// Owns: the proof, on real Envoys, that the support code sees what it must see and nothing else.
+/**
+ * Tests the helpers in tests/support against real Envoys, without epochd.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { adminRequest, serverInfo, stats } from "../support/envoy/admin.ts";
 import { domainSockets, freeBaseId, hasSegment, removeSegment, segmentFlags } from "../support/envoy/base_ids.ts";
@@ -46,7 +50,7 @@ async function validate(bootstrapPath: string): Promise<{ code: number; stderr: 
   return { code: output.code, stderr: new TextDecoder().decode(output.stderr) };
 }
 
-Deno.test("traffic through a hot restart by hand, 1.38.3 -> 1.39.3 -> 1.40.0: nothing failed, streams whole", async () => {
+Deno.test("the traffic generator reports no failures across manual hot restarts from 1.38.3 to 1.40.0", async () => {
   await using here = scene();
   const first = here.start(here.write({ generation: "g0" }, "0.yaml"), { version: ENVOY_VERSIONS[0] });
   await first.untilLive(here.admin);
@@ -60,7 +64,10 @@ Deno.test("traffic through a hot restart by hand, 1.38.3 -> 1.39.3 -> 1.40.0: no
   let previous = first;
   for (const [epoch, version] of ENVOY_VERSIONS.entries()) {
     if (epoch === 0) continue;
-    await until("the version is seen", () => traffic.snapshot().envoyVersions.length === epoch);
+    await until(
+      "the traffic generator has seen the serving version",
+      () => traffic.snapshot().envoyVersions.length === epoch,
+    );
     const stream = traffic.hold();
     await stream.opened;
     const next = here.start(here.write({ generation: `g${epoch}` }, `${epoch}.yaml`), { version, epoch });
@@ -69,7 +76,7 @@ Deno.test("traffic through a hot restart by hand, 1.38.3 -> 1.39.3 -> 1.40.0: no
     assert.equal((await previous.exit).code, 0);
     previous = next;
   }
-  await until("the last version is seen", () => traffic.snapshot().envoyVersions.length === 3);
+  await until("the traffic generator has seen all three versions", () => traffic.snapshot().envoyVersions.length === 3);
   const report = await traffic.stop();
   assert.deepEqual(report.failures, []);
   assert.deepEqual([report.failed, report.streamsBroken, report.idleCloses], [0, 0, 0]);
@@ -79,7 +86,7 @@ Deno.test("traffic through a hot restart by hand, 1.38.3 -> 1.39.3 -> 1.40.0: no
   assert.deepEqual(report.envoyVersions, [...ENVOY_VERSIONS]);
 });
 
-Deno.test("the meter sees failures: kill -9 of Envoy under traffic, then its return", async () => {
+Deno.test("the traffic generator reports failures and the outage when Envoy is killed", async () => {
   await using here = scene();
   const bootstrapPath = here.write();
   const envoy = here.start(bootstrapPath);
@@ -92,26 +99,26 @@ Deno.test("the meter sees failures: kill -9 of Envoy under traffic, then its ret
   const killedMs = performance.now();
   envoy.kill("SIGKILL");
   await envoy.exit;
-  await until("refusals are seen", () => (traffic.snapshot().failuresByKind.refused ?? 0) > 10);
+  await until("connections are refused", () => (traffic.snapshot().failuresByKind.refused ?? 0) > 10);
   const back = here.start(bootstrapPath);
   await back.untilLive(here.admin);
   const outageMs = performance.now() - killedMs;
   const { requests } = traffic.snapshot();
-  await until("it goes on", () => traffic.snapshot().requests > requests + 100);
+  await until("another 100 requests are sent", () => traffic.snapshot().requests > requests + 100);
   const report = await traffic.stop();
   assert.equal((await stream.outcome).kind, "broken");
   assert.equal(report.streamsBroken, 1);
   assert.equal(report.failures.length, 20);
-  // Those under way when it died, beside the refused ones.
+  // Requests that were in flight at the kill fail differently from the refused ones.
   const cut = (report.failuresByKind.closed_early ?? 0) + (report.failuresByKind.reset ?? 0);
   assert.ok(cut >= 1 && report.failed >= 10 + cut, JSON.stringify(report.failuresByKind));
   assert.ok(
     report.longestGapMs > 50 && report.longestGapMs < outageMs + 5_000,
-    `${report.longestGapMs} of ${outageMs} ms`,
+    `the longest gap was ${report.longestGapMs} ms in an outage of ${outageMs} ms`,
   );
 });
 
-Deno.test("a stream that Envoy cuts at parent-shutdown-time is seen as broken, requests are not", async () => {
+Deno.test("the traffic generator reports a stream cut at parent shutdown as broken", async () => {
   await using here = scene();
   const parent = here.start(here.write());
   await parent.untilLive(here.admin);
@@ -124,7 +131,7 @@ Deno.test("a stream that Envoy cuts at parent-shutdown-time is seen as broken, r
   assert.deepEqual([report.failed, report.streamsBroken], [0, 1]);
 });
 
-Deno.test("what an Envoy holds is seen: port, sockets, segment, flags, stats", async () => {
+Deno.test("the helpers detect an Envoy's port, hot restart sockets, segment and stats", async () => {
   await using here = scene();
   const envoy = here.start(here.write());
   await envoy.untilLive(here.admin);
@@ -140,7 +147,7 @@ Deno.test("what an Envoy holds is seen: port, sockets, segment, flags, stats", a
   assert.equal(hasSegment(here.baseId), true);
 });
 
-Deno.test("every kind of bootstrap is accepted by every Envoy and does what it says", async () => {
+Deno.test("every option of the bootstrap builder works on every Envoy version", async () => {
   for (const version of ENVOY_VERSIONS) {
     await using here = scene();
     const extra = freePorts(20);
@@ -172,7 +179,7 @@ Deno.test("every kind of bootstrap is accepted by every Envoy and does what it s
   }
 });
 
-Deno.test("a control plane that never answers, refuses, or answers no REST keeps Envoy initialising", async () => {
+Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising", async () => {
   await using silent = blackHole(freePort());
   const controlPlanes = [
     { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 },
@@ -183,9 +190,11 @@ Deno.test("a control plane that never answers, refuses, or answers no REST keeps
     await using here = scene();
     const before = silent.connections;
     here.start(here.write({ xds }));
-    const info = await until("the admin answers", () => serverInfo(here.admin));
+    const info = await until("the admin responds", () => serverInfo(here.admin));
     assert.match(info.state, /INITIALIZING$/);
-    if (xds.port === silent.port) await until("it asked the control plane", () => silent.connections > before);
+    if (xds.port === silent.port) {
+      await until("Envoy has connected to the control plane", () => silent.connections > before);
+    }
     assert.equal((await adminRequest(here.admin, "/ready")).status, 503);
     assert.equal(segmentFlags(here.baseId), 1n);
   }
@@ -194,7 +203,7 @@ Deno.test("a control plane that never answers, refuses, or answers no REST keeps
   await envoy.untilLive(here.admin);
 });
 
-Deno.test("bootstraps that preflight must refuse are refused, and a held port is not noticed by it", async () => {
+Deno.test("Envoy's validation rejects the invalid test bootstraps but does not detect a port in use", async () => {
   await using here = scene();
   const missing = { port: freePort(), certificatePath: "/none/cert.pem", privateKeyPath: "/none/key.pem" };
   assert.equal((await validate(here.write())).code, 0);
@@ -210,11 +219,11 @@ Deno.test("bootstraps that preflight must refuse are refused, and a held port is
   assert.equal((await validate(path)).code, 0);
   const child = here.start(path, { epoch: 1 });
   assert.equal((await child.exit).code, 1);
-  await until("its reason", () => child.log().includes("Address already in use"));
+  await until("the child has logged the bind error", () => child.log().includes("Address already in use"));
   assert.equal((await fetchOnce(here.listener, { path: "/" })).status, 200);
 });
 
-Deno.test("an idle keep-alive connection outlives the drain and is closed without a failure for who reads it", async () => {
+Deno.test("an idle keep-alive connection survives the drain, and the test client notices when it closes", async () => {
   await using here = scene();
   const parent = here.start(here.write());
   await parent.untilLive(here.admin);
@@ -223,7 +232,7 @@ Deno.test("an idle keep-alive connection outlives the drain and is closed withou
   await here.start(here.write(), { epoch: 1, drainTimeS: 1, parentShutdownTimeS: 2 }).untilLive(here.admin);
   assert.equal(idle.reusable, true);
   await parent.exit;
-  await until("the close is noticed", () => !idle.reusable);
+  await until("the client has noticed the close", () => !idle.reusable);
 });
 
 async function echo(port: number, text: string): Promise<string> {

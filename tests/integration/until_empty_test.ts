@@ -1,4 +1,8 @@
-// Owns: `drain: until_empty` on real Envoys under traffic: what ends a predecessor early, and what does not.
+/**
+ * Tests `drain: until_empty`, which terminates a predecessor once it has no connections, with real Envoys.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { ServiceStatus } from "../../lib/core/status/status.ts";
 import type { LedgerEntry } from "../../lib/observe/ledger/ledger.ts";

@@ -1,13 +1,12 @@
-// Owns: what a start makes of an API socket that can't be had. Must not: repeat which sockets can't (tests/unit/api/socket_path_test.ts).
 import assert from "node:assert/strict";
 import { within } from "../support/until.ts";
 import { eventsOf, scene } from "./scene.ts";
 
-Deno.test("an API socket that can't be made refuses the start with 2; with --api-optional it is told, and epochd serves", async () => {
+Deno.test("an unusable API socket path fails the start with exit code 2 unless --api-optional is set", async () => {
   await using here = scene();
   const taken = ["--api-socket", here.directory.write("precious", "data")];
   const refused = here.start({ extraArguments: taken });
-  assert.equal((await within("its end", refused.exit)).code, 2);
+  assert.equal((await within("epochd's exit", refused.exit)).code, 2);
   const [told] = eventsOf(refused, "start_refused");
   assert.match(
     String(told?.problem),

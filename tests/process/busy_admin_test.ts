@@ -13,5 +13,5 @@ Deno.test("an admin whose main thread spins forever times out after the busy tim
   const reply = await admin.identity({ kind: "tcp", host: "127.0.0.1", port }, child.pid);
   child.kill("SIGKILL");
   assert.ok(reply.kind === "silent" && reply.why !== "refused", JSON.stringify(reply));
-  assert.ok(performance.now() - startMs >= 1_500, "it waited while the thread was busy");
+  assert.ok(performance.now() - startMs >= 1_500, "the request must wait while the thread is busy");
 });

@@ -1,5 +1,8 @@
-// Owns: a watched epochd.yaml as an operator meets it: where a change that was not taken is found, and no watch. Must not: repeat what is
-// refused (tests/unit/runtime).
+/**
+ * Tests the watch on epochd.yaml: where a refused change is reported, and how to turn the watch off.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { eventsOf, type Scene, scene } from "./scene.ts";
@@ -18,7 +21,7 @@ function writeConfig({ directory, envoy, bootstrapPath }: Scene) {
   return { text, baseId, configPath: directory.write("epochd.yaml", `${text}    base_id: ${baseId}\n`) };
 }
 
-Deno.test("a change of epochd.yaml that was refused is in events and history, not in the log and the status alone", async () => {
+Deno.test("a refused change of epochd.yaml appears in events and history", async () => {
   await using here = scene();
   const { text, configPath, baseId } = writeConfig(here);
   const epochd = here.start({ configPath, baseId });
@@ -35,7 +38,7 @@ Deno.test("a change of epochd.yaml that was refused is in events and history, no
   assert.match((await epochd.command("history")).stdout, /configuration +refused +file +watched file +.*drain_tim/);
 });
 
-Deno.test("epochd.yaml is watched, and with --no-watch-epochd-yaml taken by a reload alone", async () => {
+Deno.test("with --no-watch-epochd-yaml, a change of epochd.yaml is applied only by reload", async () => {
   await using here = scene();
   const { text, configPath, baseId } = writeConfig(here);
   const watching = here.start({ configPath, baseId, extraArguments: ["--log-level", "debug"] });
@@ -43,7 +46,7 @@ Deno.test("epochd.yaml is watched, and with --no-watch-epochd-yaml taken by a re
   watching.signal("SIGTERM");
   await watching.exit;
   const epochd = here.start({ configPath, baseId, extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"] });
-  // Later than a watch would have begun.
+  // A watch would have started before this event.
   await epochd.waitForEvent("api_listening");
   Deno.writeTextFileSync(configPath, `${text}    base_id: ${baseId}\n    watchdog: 5s\n`);
   const { code, stderr } = await epochd.command("reload");

@@ -1,6 +1,9 @@
-// Owns: an epochd whose stdout or stderr is closed, gone or full: signals, handoffs and the end go on.
-// The compiled one: on SIGUSR1 `deno run` (2.9.2 and later) opens its debugger and says so on stderr, synchronously, and so hangs
-// where stderr is full.
+/**
+ * Tests epochd with a closed, broken or full stdout or stderr. These tests use the compiled binary, because on SIGUSR1
+ * `deno run` (2.9.2 and later) starts its inspector and blocks while reporting that to a full stderr.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { compile } from "../../tools/compile.ts";
 import { epochdCommand, type Program } from "../support/epochd.ts";
@@ -11,7 +14,7 @@ import { type Scene, scene } from "./scene.ts";
 
 await compile();
 
-/** What a shell does to stdout and stderr before it becomes epochd; `$0` is a path of the test's. */
+/** Shell redirections for epochd's output, by description. `$0` is the path of a FIFO. */
 const OUTPUTS = {
   "stdout and stderr closed": '"$@" >&- 2>&-',
   "a full device as stderr": '"$@" 2>/dev/full',
@@ -20,7 +23,7 @@ const OUTPUTS = {
 } as const;
 
 for (const [what, redirection] of Object.entries(OUTPUTS)) {
-  Deno.test(`with ${what} epochd starts, hands over, answers, and ends with 0`, async () => {
+  Deno.test(`epochd starts, hands off and exits with 0 with ${what}`, async () => {
     await using pipes = tempDir();
     using pipe = await openPipe(pipes.at("stderr"));
     if (what.includes("full and never")) await pipe.fill();
@@ -28,7 +31,7 @@ for (const [what, redirection] of Object.entries(OUTPUTS)) {
     const epochd = here.start({ program: withOutput(redirection, pipe.path), envoyPath: quiet(here) });
     await here.envoy.untilRecord("live", 0);
     if (what.includes("has gone")) pipe.close();
-    // Not by its log: no process reads it.
+    // Poll the API, because epochd's log is unavailable.
     await newestIs(epochd.apiSocket, 0);
     epochd.signal("SIGHUP");
     await here.envoy.untilRecord("live", 1);
@@ -36,22 +39,25 @@ for (const [what, redirection] of Object.entries(OUTPUTS)) {
     here.edit();
     await here.envoy.untilRecord("live", 2);
     await newestIs(epochd.apiSocket, 2);
-    await until("the marker names it", () => /^\d+ 2 \d+\n$/.test(Deno.readTextFileSync(epochd.readyMarker)));
+    await until(
+      "the ready marker names epoch 2",
+      () => /^\d+ 2 \d+\n$/.test(Deno.readTextFileSync(epochd.readyMarker)),
+    );
     epochd.signal("SIGUSR1");
     await until(
       "SIGUSR1 is forwarded",
       () => here.envoy.recordsOf("signal", 2).some(({ signal }) => signal === "SIGUSR1"),
     );
     epochd.signal("SIGTERM");
-    const { code, signal } = await within("its end", epochd.exit);
+    const { code, signal } = await within("epochd's exit", epochd.exit);
     assert.deepEqual({ code, signal }, { code: 0, signal: null });
     assert.equal(here.envoy.recordsOf("end", 2)[0]?.code, 0);
     const signalled = here.envoy.recordsOf("signal").filter(({ epoch }) => epoch < 2);
-    assert.deepEqual(signalled, [], "no predecessor was signalled");
+    assert.deepEqual(signalled, [], "no predecessor may be signalled");
   });
 }
 
-Deno.test("a blocked stderr holds up the end by a dead Envoy no longer than its bound: exit code 1", async () => {
+Deno.test("a blocked stderr does not keep epochd from exiting with 1 after Envoy dies", async () => {
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
@@ -60,10 +66,10 @@ Deno.test("a blocked stderr holds up the end by a dead Envoy no longer than its 
   const [{ pid = 0 } = {}] = await here.envoy.untilRecord("live", 0);
   await newestIs(epochd.apiSocket, 0);
   Deno.kill(pid, "SIGKILL");
-  assert.equal((await within("its end", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });
 
-Deno.test("a signal that comes while the last lines wait for a blocked stderr does not change the exit code", async () => {
+Deno.test("signals do not change the exit code while epochd waits to flush its log to a blocked stderr", async () => {
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
@@ -75,11 +81,11 @@ Deno.test("a signal that comes while the last lines wait for a blocked stderr do
   await here.envoy.untilRecord("end", 0);
   await until("Envoy is reaped", () => epochd.envoyPids().length === 0);
   for (const signal of ["SIGTERM", "SIGHUP", "SIGINT", "SIGUSR1"] as const) epochd.signal(signal);
-  const { code, signal } = await within("its end", epochd.exit);
+  const { code, signal } = await within("epochd's exit", epochd.exit);
   assert.deepEqual({ code, signal }, { code: 0, signal: null });
 });
 
-Deno.test("a stderr that is read again gets the lines that waited, in their order", async () => {
+Deno.test("buffered log lines are written in order once a blocked stderr is read again", async () => {
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
@@ -91,7 +97,7 @@ Deno.test("a stderr that is read again gets the lines that waited, in their orde
   const text = pipe.read();
   await here.envoy.untilRecord("end", 0);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   pipe.close();
   const lines = (await text).replace(/^\0+/, "").trimEnd().split("\n");
   const events = lines.map((line) => JSON.parse(line).event);
@@ -107,16 +113,16 @@ function withOutput(redirection: string, path: string): Program {
   return ["sh", "-c", `exec ${redirection}`, path, ...epochdCommand("dist")];
 }
 
-/** The fake writes to its stderr and would wait there as well; what is tested is epochd. */
+/** Writes a wrapper that discards the fake Envoy's stderr, so that only epochd can block on it. Returns its path. */
 function quiet({ directory, envoy }: Scene): string {
   const path = directory.write("quiet-envoy", `#!/bin/sh\nexec '${envoy.path}' "$@" 2>/dev/null\n`);
   Deno.chmodSync(path, 0o755);
   return path;
 }
 
-/** Asked over its socket: a command of epochd would run under the same redirection. */
+/** Polls the API socket until `epoch` is serving. The CLI is unusable here, because it would be redirected too. */
 async function newestIs(socket: string, epoch: number): Promise<void> {
-  await until(`epoch ${epoch} is the newest`, async () => {
+  await until(`epoch ${epoch} is serving`, async () => {
     const { body } = await fetchOnce({ path: socket }, { path: "/v1/status" });
     // deno-lint-ignore no-explicit-any
     const { phase, epochs } = (JSON.parse(body) as any).services.envoy;
@@ -124,7 +130,7 @@ async function newestIs(socket: string, epoch: number): Promise<void> {
   });
 }
 
-/** A pipe with a name, held open for reading by this process. */
+/** Creates a FIFO and keeps it open in this process without reading from it. */
 async function openPipe(path: string) {
   const { success } = await new Deno.Command("mkfifo", { args: [path] }).output();
   assert.ok(success);
@@ -139,7 +145,7 @@ async function openPipe(path: string) {
     close,
     [Symbol.dispose]: close,
     async fill() {
-      // What fits is written, what does not is given up: timeout ends the write that waits.
+      // Write until the pipe is full; timeout(1) then kills the blocked writer.
       const script = 'timeout -s KILL 1 head -c 1048576 /dev/zero > "$0"';
       await new Deno.Command("sh", { args: ["-c", script, path], stderr: "null" }).output();
     },

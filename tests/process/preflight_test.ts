@@ -1,11 +1,15 @@
-// Owns: binaries that a real Envoy is not: hanging, of another hot restart version, talking nonsense.
+/**
+ * Tests preflight with fake Envoy binaries that hang, are incompatible or are not Envoy.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { fakeEnvoy } from "../support/fake_envoy/fake_envoy.ts";
 import { argvOf, isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import { eventsOf, scene } from "./scene.ts";
 
-Deno.test("a validator that hangs holds up neither SIGTERM nor anything else, and is ended with epochd", async () => {
+Deno.test("a hanging validator blocks neither status nor SIGTERM, and is killed when epochd exits", async () => {
   await using here = scene({ validate: { afterMs: "never" } });
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
@@ -17,12 +21,12 @@ Deno.test("a validator that hangs holds up neither SIGTERM nor anything else, an
   assert.equal(code, 0);
   assert.match(stdout, /^envoy: replacing \(preflight\), ready, 1 handoff$/m);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
-  await until("the validator is gone", () => !isAlive(pid));
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
+  await until("the validator has exited", () => !isAlive(pid));
   assert.deepEqual(here.envoy.recordsOf("start").map(({ epoch }) => epoch), [0]);
 });
 
-Deno.test("new content is checked while its debounce runs, once; newer content ends the check of the older", async () => {
+Deno.test("an edit is validated once during its debounce, and a newer edit cancels that validation", async () => {
   await using here = scene({ validate: { afterMs: "never" } });
   const epochd = here.start({ extraArguments: ["--debounce", "4s"] });
   await epochd.waitForEvent("epoch_live");
@@ -32,8 +36,8 @@ Deno.test("new content is checked while its debounce runs, once; newer content e
   here.envoy.behave({});
   here.edit();
   await here.envoy.untilRecord("validate", undefined, 2);
-  assert.deepEqual(eventsOf(epochd, "handoff_began"), [], "the debounce must still run");
-  await until("the first check is ended", () => !isAlive(pid));
+  assert.deepEqual(eventsOf(epochd, "handoff_began"), [], "the debounce must not have ended yet");
+  await until("the first validator has exited", () => !isAlive(pid));
   await epochd.waitForEvent("handoff_live");
   assert.equal(here.envoy.recordsOf("validate").length, 2);
   const [passed] = eventsOf(epochd, "preflight_passed");
@@ -41,7 +45,7 @@ Deno.test("new content is checked while its debounce runs, once; newer content e
   assert.match(String(passed?.msg), / \(Envoy had checked this content before its turn\): bootstrap /);
 });
 
-Deno.test("an edit that has to wait for a drain is refused while it waits, not when its turn comes; the next one goes through", async () => {
+Deno.test("an invalid edit that is queued behind a drain is refused immediately", async () => {
   await using here = scene();
   const epochd = here.start({ drainTimeMs: 20_000, parentShutdownTimeMs: 40_000 });
   await epochd.waitForEvent("epoch_live");
@@ -61,17 +65,17 @@ Deno.test("an edit that has to wait for a drain is refused while it waits, not w
   await epochd.waitForEvent("trigger_deferred");
 });
 
-Deno.test("a first epoch that dies, and a validator that hangs on the diagnosis: SIGTERM still ends it", async () => {
+Deno.test("SIGTERM stops epochd while it runs a hanging validator to diagnose a failed first epoch", async () => {
   await using here = scene({ dieAt: { moment: "before_init", code: 1 }, validate: { afterMs: "never" } });
   const epochd = here.start();
   const [{ pid = 0 } = {}] = await here.envoy.untilRecord("validate");
   epochd.signal("SIGTERM");
-  const { code } = await within("its end", epochd.exit);
+  const { code } = await within("epochd's exit", epochd.exit);
   assert.equal(code, 0);
-  await until("the validator is gone", () => !isAlive(pid));
+  await until("the validator has exited", () => !isAlive(pid));
 });
 
-Deno.test("a binary whose --hot-restart-version differs is refused before the fork; the way back goes through", async () => {
+Deno.test("a binary with another hot restart version is refused, and the restored binary is accepted", async () => {
   await using here = scene();
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
@@ -84,7 +88,7 @@ Deno.test("a binary whose --hot-restart-version differs is refused before the fo
   assert.match(
     counted,
     /^envoy: serving, ready, 0 handoffs, 1 refused$/m,
-    "what was refused before a fork is no handoff",
+    "a preflight refusal must not count as a handoff",
   );
   assert.equal(failed.refusal, "hot_restart_version_differs");
   assert.match(String(failed.detail), /12\.104.*11\.104/);
@@ -96,7 +100,7 @@ Deno.test("a binary whose --hot-restart-version differs is refused before the fo
   assert.deepEqual(eventsOf(epochd, "epoch_ending"), []);
 });
 
-Deno.test("a binary that hangs on --hot-restart-version is refused after its bound, the serving epoch stays", async () => {
+Deno.test("a binary that hangs on --hot-restart-version is refused after a timeout", async () => {
   await using here = scene();
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
@@ -106,12 +110,12 @@ Deno.test("a binary that hangs on --hot-restart-version is refused after its bou
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.equal(failed.refusal, "binary_hangs");
   const [{ pid = 0 } = {}] = other.recordsOf("version");
-  await until("it is ended", () => !isAlive(pid));
+  await until("the hanging process has exited", () => !isAlive(pid));
   assert.deepEqual(other.recordsOf("start"), []);
   assert.equal(epochd.envoyPids().length, 1);
 });
 
-Deno.test("a binary that is no Envoy, but runs, is refused with what it said", async () => {
+Deno.test("a program that is not Envoy is refused with its error output", async () => {
   await using here = scene();
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");

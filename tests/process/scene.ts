@@ -1,5 +1,8 @@
-// Owns: the stage of a process test: a fake Envoy, a bootstrap for it, and the epochd that supervises it.
-// Must not: know what is tested.
+/**
+ * Fixture for process tests: epochd with a fake Envoy and a bootstrap.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type Epochd, type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { type FakeBehaviours, type FakeEnvoy, fakeEnvoy } from "../support/fake_envoy/fake_envoy.ts";
@@ -11,7 +14,7 @@ export interface Scene extends AsyncDisposable {
   readonly directory: TempDir;
   readonly envoy: FakeEnvoy;
   readonly bootstrapPath: string;
-  /** Replaces the bootstrap by one of another content. */
+  /** Rewrites the bootstrap with new content. */
   edit(): void;
   start(options?: Partial<EpochdOptions>): Epochd;
 }

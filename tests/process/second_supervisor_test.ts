@@ -1,4 +1,8 @@
-// Owns: two supervisors beside each other that were given the same paths: the living one keeps its API and its marker.
+/**
+ * Tests a second supervisor with the same paths. The first must keep its API socket and ready marker.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
@@ -7,17 +11,17 @@ import { freePort } from "../support/ports.ts";
 import { pause, until, within } from "../support/until.ts";
 import { eventsOf, scene } from "./scene.ts";
 
-/** Who answers through the link. */
+/** Returns the pid of the supervisor that responds on the API socket path. */
 async function answering(epochd: Epochd): Promise<number> {
   return JSON.parse((await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/status" })).body).pid;
 }
 
-Deno.test("a second supervisor with the same arguments is refused; the API's link and the marker stay the first one's", async () => {
+Deno.test("a second supervisor with the same arguments is refused and leaves the first one's API socket and marker intact", async () => {
   await using here = scene();
   const first = here.start();
   await first.waitForEvent("ready_changed", ({ ready }) => ready === true);
-  await until("its marker is there", () => Deno.statSync(first.readyMarker).isFile);
-  await until("it answers", () => answering(first));
+  await until("the first supervisor's ready marker exists", () => Deno.statSync(first.readyMarker).isFile);
+  await until("the first supervisor's API responds", () => answering(first));
   const run = (readyMarker: string) =>
     runEpochd([
       "run",
@@ -49,7 +53,7 @@ Deno.test("a second supervisor with the same arguments is refused; the API's lin
   assert.deepEqual(eventsOf(first, "api_link_held"), []);
 });
 
-Deno.test("a second supervisor on the same socket path waits for the link, and has it when the first one has ended", async () => {
+Deno.test("a second supervisor takes over a shared API socket path when the first one exits", async () => {
   await using here = scene();
   const first = here.start();
   await first.waitForEvent("api_listening");
@@ -64,12 +68,12 @@ Deno.test("a second supervisor on the same socket path waits for the link, and h
   assert.deepEqual([held.path, held.pid], [first.apiSocket, first.pid]);
   await second.waitForEvent("epoch_live");
   assert.equal(await answering(first), first.pid);
-  // Who waits is to be asked by its own socket.
+  // Until then, the second supervisor is reachable on its own socket.
   const own = await runEpochd(["status", "--json", "--api-socket", String(held.socket)]);
   assert.equal(JSON.parse(own.stdout).pid, second.pid, own.stderr);
 
   first.signal("SIGKILL");
-  await within("its end", first.exit);
+  await within("the first supervisor's exit", first.exit);
   await second.waitForEvent("api_listening");
   assert.equal(await answering(second), second.pid);
 });

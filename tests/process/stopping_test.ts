@@ -1,22 +1,26 @@
-// Owns: the way out with an Envoy that does not play along, and with signals that come early, late or twice.
+/**
+ * Tests shutdown with an uncooperative fake Envoy, and signals that arrive early or repeatedly.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
 import { eventsOf, scene } from "./scene.ts";
 
-Deno.test("SIGTERM to an Envoy that ignores SIGTERM: SIGKILL after its bound, exit code 0", async () => {
+Deno.test("an Envoy that ignores SIGTERM is killed after a timeout, and epochd exits with 0", async () => {
   await using here = scene({ ignoreTerm: true });
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(eventsOf(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
   assert.deepEqual(here.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
   assert.deepEqual(epochd.envoyPids(), []);
 });
 
-Deno.test("SIGTERM drains before it ends anything; a second one ends the drain, a third one kills", async () => {
-  // A connection that never goes away, so that the drain is never quiet.
+Deno.test("the first SIGTERM drains Envoy, the second terminates it and the third kills it", async () => {
+  // Report one permanent connection, so that the drain never ends by itself.
   const stats = { "listener.main.downstream_cx_active": 1, "listener.main.downstream_cx_total": 1 };
   await using here = scene({ ignoreTerm: true, stats });
   const epochd = here.start({ drainTimeMs: 600_000, parentShutdownTimeMs: 601_000 });
@@ -24,44 +28,44 @@ Deno.test("SIGTERM drains before it ends anything; a second one ends the drain, 
   epochd.signal("SIGTERM");
   const isDrain = ({ method, path }: { method: string; path: string }) =>
     `${method} ${path}` === "POST /drain_listeners?graceful";
-  await until("it was asked to drain", () => here.envoy.recordsOf("admin").some(isDrain));
+  await until("Envoy has received the drain request", () => here.envoy.recordsOf("admin").some(isDrain));
   assert.deepEqual(here.envoy.recordsOf("signal"), []);
   epochd.signal("SIGTERM");
   await here.envoy.untilRecord("signal");
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(eventsOf(epochd, "stop_asked").map(({ times }) => times), [1, 2, 3]);
   assert.deepEqual(eventsOf(epochd, "drain_ended").map(({ why }) => why), ["asked_twice"]);
   assert.deepEqual(eventsOf(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
 });
 
-Deno.test("SIGTERM while a successor is stuck: the successor goes first, then the serving epoch is drained, exit code 0", async () => {
+Deno.test("SIGTERM kills a stuck successor before it drains the serving epoch", async () => {
   await using here = scene({ epochs: { 1: { liveAfterMs: "never" } } });
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
   await here.envoy.untilRecord("admin_up", 1);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   const exits = eventsOf(epochd, "epoch_exited").map(({ epoch, exitSignal }) => ({ epoch, exitSignal }));
   assert.deepEqual(exits, [{ epoch: 1, exitSignal: "SIGKILL" }, { epoch: 0, exitSignal: undefined }]);
-  // SIGTERM would make a child that is not LIVE end its parent at once.
+  // The successor must not get SIGTERM, because it would then terminate its parent immediately.
   const signals = here.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`);
   assert.deepEqual(signals, ["SIGTERM to 0"]);
   assert.deepEqual(eventsOf(epochd, "drain_began").map(({ epoch }) => epoch), [0]);
 });
 
-Deno.test("SIGTERM before the first epoch is LIVE ends it without a drain, exit code 0", async () => {
+Deno.test("SIGTERM before the first epoch is LIVE exits with 0 without a drain", async () => {
   await using here = scene({ liveAfterMs: "never" });
   const epochd = here.start();
   await here.envoy.untilRecord("admin_up", 0);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(eventsOf(epochd, "drain_began", "ready_changed"), []);
   assert.deepEqual(epochd.envoyPids(), []);
 });
 
-Deno.test("SIGUSR1 before the first epoch is LIVE waits for it: an Envoy that does not listen to it yet would end", async () => {
+Deno.test("SIGUSR1 is not forwarded before the first epoch is LIVE, because it would kill Envoy", async () => {
   await using here = scene({ liveAfterMs: 500 });
   const epochd = here.start();
   await here.envoy.untilRecord("admin_up", 0);
@@ -72,7 +76,7 @@ Deno.test("SIGUSR1 before the first epoch is LIVE waits for it: an Envoy that do
   assert.deepEqual(order, ["live", "signal"]);
 });
 
-Deno.test("SIGHUP before the first epoch is LIVE waits for it", async () => {
+Deno.test("a SIGHUP before the first epoch is LIVE is queued", async () => {
   const identity = { state: "INITIALIZING", version: "0/1.40.0/", command_line_options: { restart_epoch: 0 } };
   await using here = scene({ serverInfo: JSON.stringify(identity) });
   const epochd = here.start();
@@ -85,7 +89,7 @@ Deno.test("SIGHUP before the first epoch is LIVE waits for it", async () => {
   assert.deepEqual(order, ["signal_received", "epoch_live", "handoff_began", "epoch_live"]);
 });
 
-Deno.test("SIGUSR1 during a handoff reaches the newest epoch after it, never one with a successor attached", async () => {
+Deno.test("SIGUSR1 during a handoff is forwarded only to the new epoch", async () => {
   await using here = scene({ epochs: { 1: { liveAfterMs: 500 } } });
   const epochd = here.start();
   await epochd.waitForEvent("epoch_live");
@@ -99,13 +103,13 @@ Deno.test("SIGUSR1 during a handoff reaches the newest epoch after it, never one
   ]);
 });
 
-Deno.test("Ctrl-C, a SIGINT to the whole process group, reaches epochd alone: Envoy is drained, exit code 0", async () => {
+Deno.test("Ctrl-C (SIGINT to the process group) reaches only epochd, which shuts Envoy down normally", async () => {
   await using here = scene();
   const epochd = here.start({ program: ["setsid", ...epochdCommand()] });
   await epochd.waitForEvent("epoch_live");
   const { success } = await new Deno.Command("kill", { args: ["-INT", "--", `-${epochd.pid}`] }).output();
   assert.ok(success);
-  assert.equal((await within("its end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(here.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
   assert.deepEqual(eventsOf(epochd, "stop_asked").map(({ source }) => source), ["SIGINT"]);
 });

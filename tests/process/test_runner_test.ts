@@ -8,7 +8,7 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { writeProgram } from "../support/system/program.ts";
 import { tempDir } from "../support/tempdir.ts";
 
-/** Runs it on a machine where every Go build and every apt-get call fails, and where dpkg lists no package. */
+/** Runs tools/test.ts with a PATH on which every Go build and apt-get call fails and dpkg lists no package. */
 async function runOnBrokenMachine(ci: "true" | "", ...args: string[]) {
   await using bin = tempDir();
   const log = bin.write("apt-get.log", "");

@@ -10,7 +10,7 @@ import { until } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
-/** Established connections to a port of this machine, counted by the kernel at the server's end. */
+/** Counts the established TCP connections to a local port, as listed in /proc/net/tcp on the server side. */
 function established(port: number): number {
   const local = `:${port.toString(16).toUpperCase().padStart(4, "0")}`;
   return Deno.readTextFileSync("/proc/net/tcp").split("\n").filter((line) => {
@@ -26,7 +26,7 @@ async function hold(port: number): Promise<HttpConnection> {
 }
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`EnvoyAdmin, Envoy ${version}: identity and inventory of a static bootstrap`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: reads the identity and inventory of a static bootstrap`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
     const { admin } = envoy.plan;
@@ -38,51 +38,54 @@ for (const version of ENVOY_VERSIONS) {
     deepStrictEqual(await envoy.admin.inventory(admin), { listeners: 1, clusters: 0 });
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: counts open connections through a drain, and neither its own nor a scraper's`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: counts open connections during a drain, excluding admin connections`, async () => {
     await using envoy = new RealEnvoy(version, { flags: { concurrency: 2 } });
     await envoy.startLive(0);
     const { admin } = envoy.plan;
-    if (admin.kind !== "tcp") throw new Error("admin is on TCP here");
+    if (admin.kind !== "tcp") throw new Error("expected a TCP admin address");
     const count = () => envoy.admin.connections(admin);
     deepStrictEqual(await count(), { active: 0, total: 0 });
     using scraper = await HttpConnection.open({ port: admin.port });
     await scraper.request({ path: "/ready" });
     const held = await Promise.all([1, 2, 3].map(() => hold(envoy.listenPort)));
     try {
-      await until("three are counted", async () => (await count())?.active === 3);
+      await until("Envoy reports three connections", async () => (await count())?.active === 3);
       strictEqual((await count())?.total, 3);
       strictEqual((await envoy.admin.drain(admin, "listeners")).ok, true);
-      // The drain time is over when the listener is closed; the three live on.
+      // Envoy closes the listener when the drain time ends. The three connections stay open.
       await until(
         "the listener is closed",
         () => Deno.connect({ port: envoy.listenPort }).then((it) => (it.close(), false), () => true),
       );
-      // Envoy closes the last connection of those tries in its own time.
-      await until("three live on", () => established(envoy.listenPort) === 3);
-      await until("three are counted", async () => (await count())?.active === 3);
+      // Envoy may take a moment to close the last connection made by the polling above.
+      await until("the kernel reports three connections", () => established(envoy.listenPort) === 3);
+      await until("Envoy reports three connections", async () => (await count())?.active === 3);
       held.shift()?.close();
-      await until("two are counted", async () => (await count())?.active === 2);
-      await until("two live on", () => established(envoy.listenPort) === 2);
+      await until("Envoy reports two connections", async () => (await count())?.active === 2);
+      await until("the kernel reports two connections", () => established(envoy.listenPort) === 2);
     } finally {
       for (const connection of held) connection.close();
     }
-    await until("none is counted", async () => (await count())?.active === 0);
+    await until("Envoy reports no connections", async () => (await count())?.active === 0);
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: a parent's connections count in its successor until the parent has ended`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: the successor reports its parent's connections until the parent exits`, async () => {
     await using envoy = new RealEnvoy(version, { flags: { drainTimeMs: 1000, parentShutdownTimeMs: 2000 } });
     const parent = await envoy.startLive(0);
     using _held = await hold(envoy.listenPort);
     await envoy.startLive(1);
-    await until("the parent's is counted", async () => (await envoy.admin.connections(envoy.plan.admin))?.active === 1);
+    await until(
+      "the successor reports the parent's connection",
+      async () => (await envoy.admin.connections(envoy.plan.admin))?.active === 1,
+    );
     deepStrictEqual(await parent.exit, { code: 0 });
     await until(
-      "it is gone with its parent",
+      "the parent's connection is no longer reported",
       async () => (await envoy.admin.connections(envoy.plan.admin))?.active === 0,
     );
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: counts what its traffic fails at, and when it was flushed last`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: counts failed requests, handshakes and upstream connections`, async () => {
     await using dir = tempDir();
     const { certPath: certificatePath, keyPath: privateKeyPath } = makeAuthority(dir);
     const [port, tcpProxyPort, upstreamPort] = freePorts(3) as [number, number, number];
@@ -104,7 +107,7 @@ for (const version of ENVOY_VERSIONS) {
       handshakes: { all: 2, bad: 2 },
       upstreamConnections: { all: 2, bad: 2 },
     };
-    await until("all is counted", async () => {
+    await until("the counters have the expected values", async () => {
       const { requests, handshakes, upstreamConnections } = (await envoy.admin.traffic(admin))!;
       return isDeepStrictEqual({ requests, handshakes, upstreamConnections }, expected);
     });
@@ -112,7 +115,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(typeof (await envoy.admin.traffic(admin, undefined, { withFlush: true }))?.flush, "number");
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: failing health checks leaves everything open`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: failing health checks keeps the listeners open`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
     const { admin } = envoy.plan;
@@ -122,12 +125,12 @@ for (const version of ENVOY_VERSIONS) {
     });
     const answer = await envoy.admin.identity(admin);
     strictEqual(answer.kind === "answered" ? answer.identity.state : answer.detail, "DRAINING");
-    // Answered, and closed by its `connection: close`.
+    // Envoy still serves the request, then closes the connection with `connection: close`.
     using _connection = await hold(envoy.listenPort);
     strictEqual((await envoy.admin.connections(admin))?.total, 1);
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: over a unix socket, before, in and after its life`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: a unix admin socket responds only while Envoy is running`, async () => {
     await using envoy = new RealEnvoy(version, { adminOnUnix: true });
     const why = async () => {
       const answer = await envoy.admin.identity(envoy.plan.admin);
@@ -141,7 +144,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await why(), "refused");
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: a stopped Envoy is a timeout, a dead one refused`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: a stopped Envoy times out and a dead one refuses the connection`, async () => {
     await using envoy = new RealEnvoy(version);
     const child = await envoy.startLive(0);
     const admin = new EnvoyAdmin({ timeoutMs: 150 });
@@ -154,7 +157,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await admin.inventory(envoy.plan.admin), undefined);
     strictEqual(await admin.connections(envoy.plan.admin), undefined);
     Deno.kill(child.pid, "SIGCONT");
-    await until("it answers again", async () => await why() === "answered");
+    await until("the admin responds again", async () => await why() === "answered");
     child.signal("SIGKILL");
     await child.exit;
     strictEqual(await why(), "refused");
@@ -164,10 +167,10 @@ for (const version of ENVOY_VERSIONS) {
     );
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: a control plane that can't be reached is disconnected`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: an unreachable control plane is reported as disconnected`, async () => {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 200 } });
     await envoy.startLive(0);
-    // With the name of its cluster: for a moment of each try Envoy says that it is connected.
+    // Pass the xDS cluster's name, because Envoy briefly reports itself as connected during each attempt.
     const { subscriptions = [], ...inventory } = await envoy.admin.inventory(envoy.plan.admin, ["xds"]) ?? {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
     deepStrictEqual(subscriptions.map(({ name, isAnswered }) => [name, isAnswered]), [
@@ -176,12 +179,12 @@ for (const version of ENVOY_VERSIONS) {
     ]);
   });
 
-  Deno.test(`EnvoyAdmin, Envoy ${version}: what waits for its control plane is not LIVE`, async () => {
+  Deno.test(`EnvoyAdmin, Envoy ${version}: an Envoy that waits for its control plane is not LIVE`, async () => {
     const port = freePort();
     await using _silent = blackHole(port);
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port, initialFetchTimeoutMs: 0 } });
     const child = envoy.start(0);
-    await until("it is initialising", async () => {
+    await until("Envoy is PRE_INITIALIZING", async () => {
       const answer = await envoy.admin.identity(envoy.plan.admin);
       return answer.kind === "answered" && answer.identity.state === "PRE_INITIALIZING";
     });

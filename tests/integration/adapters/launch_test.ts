@@ -1,4 +1,8 @@
-// Owns: processes that epochd-launch makes, watches and names: real ones, no Envoy.
+/**
+ * Tests how epochd-launch starts, records and watches processes. Uses real processes but no Envoy.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { LaunchedProcess, Launcher } from "../../../lib/adapters/processes/launched_process.ts";
@@ -22,17 +26,19 @@ function start(dir: TempDir, ...command: [string, ...string[]]) {
   return new Launcher(launcher, records(dir)).start(path, args, { WORD: "said" }, 4);
 }
 
-/** What ends before that has ended without a code. */
+/**
+ * Waits until the epochd-launch watcher holds a pidfd for `pid`. If the process exits earlier, its exit code is lost.
+ */
 async function watched(pid: number): Promise<void> {
   const holdsIt = (watcher: number) =>
     [...Deno.readDirSync(`/proc/${watcher}/fd`)]
       .some(({ name }) => Deno.readLinkSync(`/proc/${watcher}/fd/${name}`).includes("pidfd"));
-  await until("its watcher waits for its end", () =>
+  await until("the watcher is waiting on the pidfd", () =>
     processesWithArgument("watch", String(pid))
       .some((watcher) => holdsIt(watcher) && processFacts(watcher)?.state === "S"));
 }
 
-Deno.test("launched process + another's child, in a session of its own, with the environment; its record names it", async () => {
+Deno.test("a launched process is detached from the supervisor, gets its environment and is recorded", async () => {
   await using dir = tempDir();
   const child = start(dir, "/bin/sleep", "30");
   const facts = processFacts(child.pid);
@@ -44,47 +50,53 @@ Deno.test("launched process + another's child, in a session of its own, with the
   assert.ok(isAlive(record) && isAlive(record.supervisor));
   await watched(child.pid);
   assert.ok(child.signal("SIGTERM"));
-  assert.deepEqual(await within("its end", child.exit), { code: 143, signal: "SIGTERM" });
+  assert.deepEqual(await within("the process's exit", child.exit), { code: 143, signal: "SIGTERM" });
   assert.equal(child.signal("SIGTERM"), false);
 });
 
 for (const code of [0, 7]) {
-  Deno.test(`launched process that ends with ${code} + its exit is told as that of a child`, async () => {
+  Deno.test(`exit code ${code} of a launched process is reported`, async () => {
     await using dir = tempDir();
     const child = start(dir, "/bin/sh", "-c", `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`);
     await watched(child.pid);
     dir.write("go", "");
-    assert.deepEqual(await within("its end", child.exit), { code });
+    assert.deepEqual(await within("the process's exit", child.exit), { code });
   });
 }
 
-Deno.test("launched process that ends at once + told all the same", async () => {
+Deno.test("the exit of a launched process is reported even if it exits immediately", async () => {
   await using dir = tempDir();
-  const { code } = await within("its end", start(dir, "/bin/true").exit);
+  const { code } = await within("the process's exit", start(dir, "/bin/true").exit);
   assert.ok(code === 0 || code === "unknown", String(code));
 });
 
-Deno.test("launched process whose pid is another one's by now + never signalled, and its end is told", async () => {
+Deno.test("a launched process whose pid was reused is reported as exited and is never signalled", async () => {
   await using dir = tempDir();
   const other = start(dir, "/bin/sleep", "30");
   const { startTicks } = records(dir).readOne(4)!;
   const gone = { pid: other.pid, startTicks: startTicks - 1 };
   assert.equal(isAlive(gone), false);
   assert.equal(signalProcess(gone, "SIGKILL"), false);
-  assert.deepEqual(await within("its end", new LaunchedProcess(gone, launcher).exit), { code: "unknown" });
+  assert.deepEqual(
+    await within("the original process to be reported as exited", new LaunchedProcess(gone, launcher).exit),
+    { code: "unknown" },
+  );
   assert.ok(other.signal("SIGKILL"));
-  await within("its end", other.exit);
+  await within("the other process's exit", other.exit);
 });
 
-Deno.test("launched process without a launcher to watch it + its end is seen, how it ended is not", async () => {
+Deno.test("without the launcher binary, an exit is detected but its code is unknown", async () => {
   await using dir = tempDir();
   const child = start(dir, "/bin/sleep", "1");
   const record = records(dir).readOne(4)!;
-  assert.deepEqual(await within("its end", new LaunchedProcess(record, dir.at("none")).exit), { code: "unknown" });
-  await within("its end", child.exit);
+  assert.deepEqual(
+    await within("the exit to be detected by polling", new LaunchedProcess(record, dir.at("none")).exit),
+    { code: "unknown" },
+  );
+  await within("the process's exit", child.exit);
 });
 
-Deno.test("launch of what can't be executed + the refusals that a child of one's own has, and no record", async () => {
+Deno.test("launching a non-executable file fails with the same refusal as a direct spawn and leaves no record", async () => {
   await using dir = tempDir();
   const started = (path: string, launch: Launcher | undefined) => {
     const spawned = new EnvoyProcesses({
@@ -113,7 +125,7 @@ Deno.test("launch of what can't be executed + the refusals that a child of one's
   assert.deepEqual(records(dir).read(), []);
 });
 
-Deno.test("launch whose record can't be written + nothing is started, and it is said", async () => {
+Deno.test("nothing is launched if the launch record cannot be written", async () => {
   await using dir = tempDir();
   const nowhere = new LaunchRecords({
     stateDir: dir.at("none"),
@@ -128,36 +140,36 @@ Deno.test("launch whose record can't be written + nothing is started, and it is 
   assert.throws(() => Deno.statSync(touched), Deno.errors.NotFound);
 });
 
-Deno.test("launch records + the last launch is unfinished until it has workers and the flag is clear", async () => {
+Deno.test("the latest launch counts as unfinished until it has worker threads and the INITIALIZING flag is clear", async () => {
   await using dir = tempDir();
   const launch = new Launcher(launcher, records(dir));
   const old = launch.start("/bin/sleep", ["30"], {}, 0);
-  // It names its only thread as Envoy names a worker.
+  // The script renames its only thread to look like an Envoy worker.
   const work = `until [ -e ${
     dir.at("go")
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
   const look = async (initializing: boolean) => (await records(dir, { initializing }).look([0, 1])).unfinished?.epoch;
-  // Its sockets are bound before the flag is set.
+  // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
   assert.equal(await look(false), 1);
   dir.write("go", "");
-  await until("it has a worker", () => processFacts(young.pid)?.name === "wrk:worker_0");
+  await until("the process has a worker thread", () => processFacts(young.pid)?.name === "wrk:worker_0");
   assert.equal(await look(true), 1);
   assert.equal(await look(false), undefined);
-  // The older one was LIVE when the younger was launched: the flag is what the younger left when it died.
+  // Epoch 0 was LIVE when epoch 1 was launched, so a set flag must be a leftover of the dead epoch 1.
   young.signal("SIGKILL");
-  await within("its end", young.exit);
+  await within("the exit of epoch 1", young.exit);
   assert.equal(await look(true), undefined);
-  // This process is their supervisor, and lives.
+  // The test process is their supervisor and is still running, so they are not orphans.
   assert.deepEqual((await records(dir).look([0])).orphans, []);
   await records(dir).signal(old.pid, "SIGKILL", false, [0]);
   assert.ok(processFacts(old.pid) !== undefined);
   assert.equal((await records(dir, { place: "boot/2" }).look([0])).unfinished, undefined);
   old.signal("SIGKILL");
-  await within("its end", old.exit);
+  await within("the exit of epoch 0", old.exit);
 });
 
-Deno.test("launch records + garbage in them names no process", async () => {
+Deno.test("corrupt launch records are ignored", async () => {
   await using dir = tempDir();
   for (const text of ["", "what\n", "1 2 3\n", `${Deno.pid} 0 1 1 1 0 boot/1`, "-1 5 5 5 5 0 boot/1\n"]) {
     dir.write("launched-0", text);
@@ -165,7 +177,7 @@ Deno.test("launch records + garbage in them names no process", async () => {
   }
 });
 
-Deno.test("a watcher whose supervisor ends + ends as well", async () => {
+Deno.test("the watcher exits when its supervisor closes its stdin", async () => {
   await using dir = tempDir();
   const child = start(dir, "/bin/sleep", "30");
   const { startTicks } = records(dir).readOne(4)!;
@@ -175,13 +187,13 @@ Deno.test("a watcher whose supervisor ends + ends as well", async () => {
     stdout: "piped",
   }).spawn();
   await watcher.stdin.close();
-  const { code, stdout } = await within("its end", watcher.output());
+  const { code, stdout } = await within("the watcher's exit", watcher.output());
   assert.deepEqual([code, stdout.length], [0, 0]);
   child.signal("SIGKILL");
-  await within("its end", child.exit);
+  await within("the process's exit", child.exit);
 });
 
-Deno.test("epochd-launch + refuses what it does not know, with 200", async () => {
+Deno.test("epochd-launch exits with 200 on invalid arguments", async () => {
   for (
     const args of [[], ["start"], ["watch", "1"], ["watch", "x", "1"], ["watch", "0", "1"], [
       "start",
@@ -197,7 +209,7 @@ Deno.test("epochd-launch + refuses what it does not know, with 200", async () =>
   }
 });
 
-Deno.test("serving on after epochd's death + refused where PID 1's end is everyone's, and without a launcher", () => {
+Deno.test("--on-supervisor-death serve is refused in a container and without the launcher binary", () => {
   const plain = { pid: 7, parentPid: 1, inPod: false, initName: "systemd", launcher };
   assert.equal(servingProblem(plain), undefined);
   assert.match(servingProblem({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1 here/);

@@ -11,11 +11,11 @@ import { tempDir } from "../../support/tempdir.ts";
 
 const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
 const never = new AbortController().signal;
-/** An Envoy without CPU takes its time. */
+/** Generous timeouts, because Envoy is slow on a CPU-starved test machine. */
 const PATIENT = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
 const sound: BootstrapOptions = { adminPort: 9901, listenPort: 8080 };
 
-/** One bootstrap after another through the same preflight of a real Envoy. */
+/** Creates one preflight for a real Envoy and gives `act` a function that runs it on a modified bootstrap. */
 async function withPreflight(
   version: EnvoyVersion,
   act: (run: (change: BootstrapOptions["change"]) => Promise<PreflightOutcome>, baseId: number) => Promise<void>,
@@ -43,12 +43,12 @@ async function withPreflight(
 }
 
 function detailOf(outcome: PreflightOutcome): string {
-  if (outcome.kind === "passed") throw new Error("it passed");
+  if (outcome.kind === "passed") throw new Error("expected the preflight to fail");
   return `${outcome.refusal.name}: ${outcome.refusal.detail}`;
 }
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`preflight, Envoy ${version}: a sound bootstrap passes, once for its content, and leaves no trace`, () =>
+  Deno.test(`preflight, Envoy ${version}: a valid bootstrap passes, is cached by content and leaves no segment or socket`, () =>
     withPreflight(version, async (run, baseId) => {
       const first = await run(undefined);
       strictEqual(first.kind === "passed" && first.cached, false);
@@ -58,7 +58,7 @@ for (const version of ENVOY_VERSIONS) {
       deepStrictEqual(domainSockets(baseId), []);
     }));
 
-  Deno.test(`preflight, Envoy ${version}: the reason of each refusal in one line, whatever the user's log level`, () =>
+  Deno.test(`preflight, Envoy ${version}: each refusal gives Envoy's reason in one line, even with logging off`, () =>
     withPreflight(version, async (run) => {
       match(detailOf(await run((it) => (it["foo"] = 1))), /^bootstrap_invalid: .*no such field: 'foo'/);
       match(
@@ -91,7 +91,7 @@ for (const version of ENVOY_VERSIONS) {
     }));
 }
 
-Deno.test("preflight: every Envoy prints the hot restart version of the others", async () => {
+Deno.test("preflight: all supported Envoy versions have the same hot restart version", async () => {
   const checks = new EnvoyChecks(PATIENT);
   for (const version of ENVOY_VERSIONS) {
     const plan = {
@@ -106,7 +106,7 @@ Deno.test("preflight: every Envoy prints the hot restart version of the others",
   }
 });
 
-Deno.test("BinaryDigests: three Envoys are three binaries, and a copy has the digest of its original", async () => {
+Deno.test("BinaryDigests: different Envoy versions have different digests, and a copy has the same digest", async () => {
   await using dir = tempDir();
   const digests = new BinaryDigests();
   try {

@@ -10,7 +10,7 @@ import { until } from "../../support/until.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`ENVOY_FLAGS: knows every flag of Envoy ${version}, and which take a value`, async () => {
+  Deno.test(`ENVOY_FLAGS lists every flag of Envoy ${version} and whether it takes a value`, async () => {
     const { stdout } = await new Deno.Command(envoyPath(version), { args: ["--help"], stderr: "null" }).output();
     const lines = new TextDecoder().decode(stdout).split("\n");
     const found = lines.flatMap((line) => {
@@ -29,7 +29,7 @@ for (const version of ENVOY_VERSIONS) {
     );
   });
 
-  Deno.test(`EnvoyProcesses, Envoy ${version}: hands over with the flags and the environment that it gives`, async () => {
+  Deno.test(`EnvoyProcesses, Envoy ${version}: the generated flags and environment produce a working hot restart`, async () => {
     const userArgs = ["-l", "error", "--service-node", "node-a"];
     strictEqual(checkEnvoyArgs(userArgs), undefined);
     await using envoy = new RealEnvoy(version, { flags: { userArgs } });
@@ -37,15 +37,15 @@ for (const version of ENVOY_VERSIONS) {
     const child = await envoy.startLive(1);
     strictEqual(argvOf(child.pid).includes("--skip-hot-restart-on-no-parent"), true);
     strictEqual(environmentOf(child.pid)["RESTART_EPOCH"], "1");
-    // Its parent may accept a connection more before it closes its listeners.
-    await until("new connections reach it", async () => {
+    // The parent may accept one more connection before it closes its listeners.
+    await until("new connections reach epoch 1", async () => {
       const { headers } = await fetchOnce({ port: envoy.listenPort }, { path: "/direct" });
       return headers.get("x-epoch") === "1";
     });
     deepStrictEqual(await parent.exit, { code: 0 });
   });
 
-  Deno.test(`EnvoyProcesses, Envoy ${version}: the same binary again after its file was replaced and removed`, async () => {
+  Deno.test(`EnvoyProcesses, Envoy ${version}: the running binary can be started again after its file is replaced or deleted`, async () => {
     await using envoy = new RealEnvoy(version);
     const path = envoy.dir.at("envoy");
     const plan = { binaryPath: path };
@@ -63,7 +63,7 @@ for (const version of ENVOY_VERSIONS) {
     deepStrictEqual(await second.exit, { code: 0 });
   });
 
-  Deno.test(`EnvoyProcesses, Envoy ${version}: an epoch whose parent is gone starts as one without parent`, async () => {
+  Deno.test(`EnvoyProcesses, Envoy ${version}: epoch 1 starts even if its parent is dead`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
     first.signal("SIGKILL");
@@ -72,7 +72,7 @@ for (const version of ENVOY_VERSIONS) {
   });
 }
 
-Deno.test("EnvoyProcesses: a truncated Envoy is refused, not handed to a shell", async () => {
+Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being run as a shell script", async () => {
   await using envoy = new RealEnvoy("1.40.0");
   const bytes = new Uint8Array(1_000_000);
   {

@@ -1,4 +1,8 @@
-// Owns: one real Envoy service for the adapters' tests: its flags, bootstrap, ports and adapters. Must not: supervise.
+/**
+ * Runs a real Envoy through epochd's adapters, without a supervisor.
+ *
+ * @module
+ */
 import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
 import type { EpochFlags } from "../../../lib/adapters/envoy/argv.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
@@ -81,16 +85,16 @@ export class RealEnvoy implements AsyncDisposable {
 
   async startLive(epoch: number, options: StartOptions = {}): Promise<ChildProcess> {
     const child = this.start(epoch, options);
-    const died = child.exit.then((exit) => Promise.reject(new Error(`epoch ${epoch} ended: ${JSON.stringify(exit)}`)));
+    const died = child.exit.then((exit) => Promise.reject(new Error(`epoch ${epoch} exited: ${JSON.stringify(exit)}`)));
     await Promise.race([this.untilLive(epoch), died]);
     return child;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // The newest first: a parent that dies under a child takes the child along, not the other way round.
+    // Kill the latest epoch first, because a child aborts when its parent dies, but not the reverse.
     for (const child of this.children.toReversed()) {
       child.signal("SIGKILL");
-      await within(`the end of Envoy ${child.pid}`, child.exit);
+      await within(`the exit of Envoy ${child.pid}`, child.exit);
     }
     removeSegment(this.baseId);
     await this.dir[Symbol.asyncDispose]();

@@ -6,7 +6,7 @@ import { until } from "../../support/until.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`SharedMemory, Envoy ${version}: a child that dies early poisons the segment, a repair lets the next one come up`, async () => {
+  Deno.test(`SharedMemory, Envoy ${version}: repairing the segment after a child died early lets the next child start`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
     deepStrictEqual(await envoy.segment.repair(), { kind: "clean" });
@@ -16,14 +16,14 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(segmentFlags(envoy.baseId) & 1n, 1n);
     const look = await envoy.segment.look();
     strictEqual(look.kind === "present" && look.initializing, true);
-    strictEqual((await envoy.start(1).exit).code !== 0, true, "a poisoned segment let an epoch in");
+    strictEqual((await envoy.start(1).exit).code !== 0, true, "Envoy started although INITIALIZING was still set");
     deepStrictEqual(await envoy.segment.repair(), { kind: "cleared" });
     strictEqual(segmentFlags(envoy.baseId), 0n);
     await envoy.startLive(1);
     strictEqual((await fetchOnce({ port: envoy.listenPort }, { path: "/direct" })).status, 200);
   });
 
-  Deno.test(`SharedMemory, Envoy ${version}: vitals of a serving, a stopped, a superseded and a dead epoch`, async () => {
+  Deno.test(`SharedMemory, Envoy ${version}: only a running, unpaused process of the given epoch counts as alive`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
     const alive = async (pid: number, epoch: number) => (await envoy.segment.vitals(pid, epoch)).alive;
@@ -31,7 +31,10 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await alive(first.pid, 1), false);
     Deno.kill(first.pid, "SIGSTOP");
     const stopped = `process ${first.pid} is stopped`;
-    await until("it is stopped", async () => (await envoy.segment.vitals(first.pid, 0)).detail === stopped);
+    await until(
+      "Envoy is reported as stopped",
+      async () => (await envoy.segment.vitals(first.pid, 0)).detail === stopped,
+    );
     strictEqual(await alive(first.pid, 0), false);
     Deno.kill(first.pid, "SIGCONT");
     const second = await envoy.startLive(1);
@@ -44,7 +47,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await alive(second.pid, 1), false);
   });
 
-  Deno.test(`SharedMemory, Envoy ${version}: a living epoch holds its base id, what it leaves behind doesn't`, async () => {
+  Deno.test(`SharedMemory, Envoy ${version}: a running Envoy blocks its base id, but its leftover segment does not`, async () => {
     await using envoy = new RealEnvoy(version);
     const child = await envoy.startLive(0);
     const obstacle = await envoy.segment.startObstacle();

@@ -1,4 +1,8 @@
-// Owns: the measured ground of verdicts on slow requests: what Envoy's histograms hold, and what of a draining parent's comes into them.
+/**
+ * Verifies what Envoy's request time histograms contain during a hot restart. Latency checks rely on this.
+ *
+ * @module
+ */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { holdStream } from "../../support/traffic/held_stream.ts";
@@ -9,7 +13,7 @@ import { startUpstream } from "../../support/traffic/upstream.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`slow requests, Envoy ${version}: those that a draining parent answers are not its child's`, async () => {
+  Deno.test(`Envoy ${version}: slow requests served by a draining parent are not in the child's histogram`, async () => {
     const upstreamPort = freePort();
     await using upstream = startUpstream(upstreamPort);
     await using envoy = new RealEnvoy(version, { upstreamPort, flags: { parentShutdownTimeMs: 600_000 } });
@@ -23,10 +27,13 @@ for (const version of ENVOY_VERSIONS) {
     const leaving = holdStream({ target });
     await leaving.opened;
     leaving.abandon();
-    await until("its client has left", () => upstream.openStreams === 0);
+    await until("the upstream has seen the client disconnect", () => upstream.openStreams === 0);
     using old = await HttpConnection.open(target);
     strictEqual(await slowEpoch(old), "0");
-    await until("it is in the histogram", async () => (await traffic(250)).slowRequests!.all > 0);
+    await until(
+      "the parent's slow request is in the histogram",
+      async () => (await traffic(250)).slowRequests!.all > 0,
+    );
     deepStrictEqual((await traffic(250)).slowRequests, { boundMs: 250, all: 1, bad: 1 });
     deepStrictEqual((await traffic(60_000)).slowRequests, { boundMs: 60_000, all: 1, bad: 0 });
 
@@ -34,11 +41,11 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await slowEpoch(old), "0");
     for (const which of ["first", "second"]) {
       const { flush } = await traffic(250);
-      await until(`the ${which} flush`, async () => (await traffic(250)).flush! > flush!);
+      await until(`the ${which} stats flush`, async () => (await traffic(250)).flush! > flush!);
     }
     using own = await HttpConnection.open(target);
     strictEqual(await slowEpoch(own), "1");
-    await until("its own is in the histogram", async () => (await traffic(250)).slowRequests!.all > 0);
+    await until("the child's slow request is in the histogram", async () => (await traffic(250)).slowRequests!.all > 0);
     strictEqual((await traffic(250)).slowRequests!.all, 1);
   });
 }

@@ -1,4 +1,8 @@
-// Owns: the measured ground of doctor's check of UDP listeners: whose version decides whether they go dark in a handoff.
+/**
+ * Verifies which Envoy versions drop non-QUIC UDP traffic during a handoff. `epochd doctor` relies on this.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import dgram from "node:dgram";
 import { freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
@@ -39,10 +43,10 @@ function bootstrap(listenPort: number, adminPort: number, upstreamPort: number):
   });
 }
 
-/** Where an answer is expected it may take its time. */
+/** Generous timeout for a reply that is expected to arrive. */
 const PATIENCE_MS = 30_000;
 
-/** Whether a session of its own gets an answer. */
+/** Sends a datagram from a new source port and returns true if a reply arrives within `withinMs`. */
 async function answers(port: number, withinMs: number): Promise<boolean> {
   const socket = dgram.createSocket("udp4");
   try {
@@ -83,9 +87,9 @@ async function duringHandoff(
     await using second = spawnEnvoy({ ...options, version: child, epoch: 1 });
     await second.untilLive({ port: adminPort });
     await new Promise((resolve) => setTimeout(resolve, 500));
-    // The parent lives for three seconds more.
+    // The parent keeps running for another three seconds.
     const during = await answers(listenPort, expected ? 2_500 : 500);
-    await within("the end of the parent", first.exit);
+    await within("the parent's exit", first.exit);
     await new Promise((resolve) => setTimeout(resolve, 500));
     return { during, after: await answers(listenPort, PATIENCE_MS) };
   } finally {
@@ -102,7 +106,7 @@ for (
     ["1.40.0", "1.39.3", true],
   ] as const
 ) {
-  Deno.test(`UDP without QUIC ${during ? "is served" : "is dark until the parent has ended"} from Envoy ${parent} to ${child}`, async () => {
+  Deno.test(`non-QUIC UDP ${during ? "is served" : "is dropped until the parent exits"} in a handoff from Envoy ${parent} to ${child}`, async () => {
     assert.deepEqual(await duringHandoff(parent, child, during), { during, after: true });
   });
 }

@@ -1,5 +1,9 @@
-// Owns: bad input of `epochd run`: one message that names flag or field, value and expectation, the exit code, and nothing started.
-// Exit code 2 is for what epochd can see before it asks Envoy; 3 for what only Envoy can tell (preflight of the first start).
+/**
+ * Tests invalid input to `epochd run`. Each error must name the flag or field, the value and what was expected, and no
+ * Envoy may start. The exit code is 2 for invalid settings and 3 for a failed preflight.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { domainSockets, freeBaseId, hasSegment } from "../../support/envoy/base_ids.ts";
@@ -12,18 +16,18 @@ import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
 interface Case {
   readonly input: string;
-  /** Changes to flags that would do; undefined leaves the flag out. */
+  /** Overrides for a valid set of flags. `undefined` omits the flag. */
   readonly flags?: Readonly<Record<string, string | undefined>>;
-  /** Put behind the flags. */
+  /** Arguments appended after the flags. */
   readonly more?: readonly string[];
-  /** Made before, in the directory of the case. */
+  /** Creates files in the test directory before epochd starts. */
   readonly make?: (directory: TempDir) => unknown;
   readonly code: 2 | 3;
-  /** Each must stand in stderr. */
+  /** Patterns that must all match stderr. */
   readonly says: readonly RegExp[];
 }
 
-/** `DIR` stands for the directory of the case. */
+/** `DIR` is replaced with the test's temporary directory. */
 const CASES: readonly Case[] = [
   {
     input: "an unknown flag",
@@ -31,7 +35,7 @@ const CASES: readonly Case[] = [
     code: 2,
     says: [/unknown option '--drain-tme'/, /Did you mean --drain-time\?/],
   },
-  { input: "an argument that is no flag", more: ["envoy.yaml"], code: 2, says: [/too many arguments/] },
+  { input: "a positional argument", more: ["envoy.yaml"], code: 2, says: [/too many arguments/] },
   {
     input: "a flag without its value",
     more: ["--debounce"],
@@ -39,13 +43,13 @@ const CASES: readonly Case[] = [
     says: [/--debounce <DURATION>' argument missing/],
   },
   {
-    input: "a flag that stands there twice",
+    input: "a repeated flag",
     more: ["--base-id", "5"],
     code: 2,
     says: [/--base-id <NUMBER>' argument '5' is invalid/, /stands there twice/],
   },
   {
-    input: "--drain-time below Envoy's second",
+    input: "--drain-time below one second",
     flags: { "--drain-time": "500ms" },
     code: 2,
     says: [/--drain-time 500ms: expected at least 1s \(Envoy counts this in whole seconds\)/],
@@ -70,25 +74,25 @@ const CASES: readonly Case[] = [
     says: [/--drain-time -5s: expected a duration/],
   },
   {
-    input: "a parent shutdown time that is no longer than the drain time",
+    input: "a parent shutdown time equal to the drain time",
     flags: { "--drain-time": "10s", "--parent-shutdown-time": "10s" },
     code: 2,
     says: [/--parent-shutdown-time 10s: must be greater than --drain-time \(10s\)/],
   },
   {
-    input: "a base id that is no number",
+    input: "a non-numeric base id",
     flags: { "--base-id": "one" },
     code: 2,
     says: [/--base-id one: expected a whole number/],
   },
   { input: "a base id below zero", flags: { "--base-id": "-1" }, code: 2, says: [/--base-id -1: expected .*0/] },
   {
-    input: "a base id that Envoy's names can't hold",
+    input: "a base id that is too large for Envoy",
     flags: { "--base-id": "429496729" },
     code: 2,
     says: [/--base-id 429496729: expected .*429496728/],
   },
-  { input: "no worker at all", flags: { "--concurrency": "0" }, code: 2, says: [/--concurrency 0: expected .*1/] },
+  { input: "a concurrency of zero", flags: { "--concurrency": "0" }, code: 2, says: [/--concurrency 0: expected .*1/] },
   {
     input: "no bootstrap",
     flags: { "--envoy-config": undefined },
@@ -114,7 +118,7 @@ const CASES: readonly Case[] = [
     says: [/--envoy-path DIR\/none: does not exist, expected Envoy's executable/],
   },
   {
-    input: "an Envoy that PATH does not have",
+    input: "an Envoy that is not on the PATH",
     flags: { "--envoy-path": "no-such-envoy" },
     code: 2,
     says: [/--envoy-path no-such-envoy: is not in PATH/],
@@ -139,37 +143,37 @@ const CASES: readonly Case[] = [
     says: [/--envoy-arg --base-id: expected epochd's own --base-id/],
   },
   {
-    input: "--envoy-arg with flag and value in one",
+    input: "--envoy-arg in the form --flag=value",
     more: ["--envoy-arg=--foo=bar"],
     code: 2,
     says: [/--envoy-arg --foo=bar: expected flag and value as two items: --envoy-arg=--foo --envoy-arg=bar/],
   },
   {
-    input: "--envoy-arg with a flag that Envoy refuses twice",
+    input: "--envoy-arg with a repeated flag",
     more: ["-l", "info", "--log-level", "debug"].flatMap((item) => ["--envoy-arg", item]),
     code: 2,
     says: [/--envoy-arg "--log-level debug": expected --log-level once: Envoy refuses a repeated flag/],
   },
   {
-    input: "--envoy-arg that ends hot restart",
+    input: "--envoy-arg that disables hot restart",
     more: ["--envoy-arg", "--disable-hot-restart"],
     code: 2,
     says: [/--envoy-arg --disable-hot-restart: expected no such flag: without hot restart/],
   },
   {
-    input: "an admin address that is none",
+    input: "an admin address without a port",
     more: ["--admin-address", "localhost"],
     code: 2,
     says: [/--admin-address localhost: expected an address such as 127\.0\.0\.1:9901/],
   },
   {
-    input: "a choice that is none",
+    input: "an unknown enum value",
     more: ["--on-crash", "retry"],
     code: 2,
     says: [/--on-crash retry: expected exit or restart/],
   },
   {
-    input: "several mistakes at once, each in a line of its own",
+    input: "several errors, reported on separate lines",
     flags: { "--drain-time": "soon", "--concurrency": "many" },
     code: 2,
     says: [/^error: --drain-time soon: /m, /^error: --concurrency many: /m],
@@ -196,7 +200,7 @@ const CASES: readonly Case[] = [
     says: [/DIR\/epochd\.yaml: services\.envoy\.drain_time 500ms: expected at least 1s/],
   },
   {
-    input: "an epochd.yaml that is no YAML",
+    input: "an epochd.yaml with a syntax error",
     more: ["--config", "DIR/epochd.yaml"],
     make: (directory) => directory.write("epochd.yaml", "services: {envoy: [\n"),
     code: 2,
@@ -217,28 +221,28 @@ const CASES: readonly Case[] = [
     says: [/ready marker DIR\/ready: it is a directory/],
   },
   {
-    input: "an API socket that can't be made, told on stderr although the log has a file",
+    input: "an API socket that cannot be created (reported on stderr despite --log-file)",
     flags: { "--api-socket": "DIR/file/api.sock", "--log-file": "DIR/epochd.log" },
     make: (directory) => directory.write("file", ""),
     code: 2,
     says: [/API socket DIR\/file\/api\.sock: DIR\/file .*; --api-optional starts without the API/],
   },
   {
-    input: "an API socket that is another file",
+    input: "an API socket path that is a regular file",
     flags: { "--api-socket": "DIR/precious" },
     make: (directory) => directory.write("precious", "data"),
     code: 2,
     says: [/API socket DIR\/precious: DIR\/precious exists and is no link of epochd/],
   },
   {
-    input: "an executable of another kind",
+    input: "an Envoy binary that is neither ELF nor a script",
     flags: { "--envoy-path": "DIR/envoy" },
     make: (directory) => Deno.chmodSync(directory.write("envoy", "no program, no script\n"), 0o755),
     code: 3,
     says: [/binary_not_elf: run DIR\/envoy: /],
   },
   {
-    input: "a bootstrap that is no YAML",
+    input: "a bootstrap with a syntax error",
     make: (directory) => directory.write("envoy.yaml", "admin: {address: [\n"),
     code: 3,
     says: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
@@ -258,7 +262,7 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { input, flags = {}, more = [], make = () => {}, code, says } of CASES) {
-  Deno.test(`bad input: ${input}: exit code ${code} and a message, nothing is started`, async () => {
+  Deno.test(`epochd run exits with ${code} and starts nothing given ${input}`, async () => {
     await using directory = tempDir();
     const baseId = freeBaseId();
     const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -281,14 +285,20 @@ for (const { input, flags = {}, more = [], make = () => {}, code, says } of CASE
     assert.equal(ended.code, code, stderr);
     assert.equal(ended.stdout, "");
     for (const expected of says) assert.match(stderr, expected);
-    assert.doesNotMatch(stderr, /\bat (file|async)\b|undefined|\[object/, "no stack, no leftovers");
+    assert.doesNotMatch(
+      stderr,
+      /\bat (file|async)\b|undefined|\[object/,
+      "stderr must contain no stack trace or unformatted value",
+    );
     assert.deepEqual(processesWithArgument("--base-id", String(baseId)), []);
     assert.deepEqual([hasSegment(baseId), domainSockets(baseId)], [false, []]);
-    if (code === 2) assert.equal(existsSync(directory.at("run", "state", "bootstrap")), false, "nothing was written");
+    if (code === 2) {
+      assert.equal(existsSync(directory.at("run", "state", "bootstrap")), false, "no snapshot may be written");
+    }
   });
 }
 
-Deno.test("bad input: no command, an unknown one, help: exit code 2 for misuse, 0 for help", async () => {
+Deno.test("a missing or unknown command exits with 2, and --help and --version exit with 0", async () => {
   const unknown = await runEpochd(["rum"]);
   assert.equal(unknown.code, 2);
   assert.match(unknown.stderr, /unknown command 'rum'[^]*Did you mean run\?/);
@@ -303,7 +313,7 @@ Deno.test("bad input: no command, an unknown one, help: exit code 2 for misuse, 
   assert.match(version.stdout, /^epochd \d+\.\d+\.\d+ \(deno \S+\)\n$/);
 });
 
-Deno.test("bad input: a bootstrap that only Envoy finds wrong ends the first start with 3 and Envoy's reason", async () => {
+Deno.test("epochd run exits with 3 and Envoy's reason if Envoy rejects the first bootstrap", async () => {
   await using directory = tempDir();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = freePorts(2) as [number, number];

@@ -1,4 +1,8 @@
-// Owns: the stage of a test with two services on real Envoys, described by one epochd.yaml. Must not: know what is tested.
+/**
+ * Fixture for tests that run several services with real Envoys from one epochd.yaml.
+ *
+ * @module
+ */
 import { stringify } from "yaml";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { domainSockets, freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
@@ -15,7 +19,7 @@ export interface ServiceOnStage {
   readonly port: number;
   readonly baseId: number;
   readonly bootstrapPath: string;
-  /** Living Envoys of its base id. */
+  /** Returns the pids of the running Envoys with this service's base id. */
   pids(): number[];
   edit(generation: string, changes?: Partial<BootstrapOptions>): void;
 }
@@ -25,12 +29,12 @@ export interface ConfigStage extends AsyncDisposable {
   readonly configPath: string;
   readonly edge: ServiceOnStage;
   readonly core: ServiceOnStage;
-  /** Not in the file at first. */
+  /** A third service that is not in epochd.yaml initially. */
   readonly extra: ServiceOnStage;
-  /** What epochd.yaml would say of it. */
+  /** Returns the service's settings as they would appear in epochd.yaml. */
   fieldsOf(service: ServiceOnStage): Record<string, unknown>;
   text(): string;
-  /** Replaces a part of epochd.yaml, by a rename. */
+  /** Replaces text in epochd.yaml and renames the result into place. Throws if `from` does not match. */
   edit(from: string | RegExp, to: string): void;
   start(extraArguments?: readonly string[]): Promise<Epochd>;
   traffic(service: ServiceOnStage): Traffic;
@@ -43,7 +47,7 @@ export interface Answer {
   readonly body: any;
 }
 
-/** One request to the API of a supervisor. */
+/** Sends one HTTP request to a supervisor's API socket. The response body is parsed if it is JSON. */
 export async function api(
   epochd: Epochd,
   method: string,

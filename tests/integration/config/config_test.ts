@@ -1,4 +1,8 @@
-// Owns: configurations that change under real Envoys with traffic: file, signal, API; one service never notices another's.
+/**
+ * Tests changes of epochd's configuration under traffic, made by file, signal and API.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { isAlive } from "../../support/system/procfs.ts";
 import { unbindable } from "../../support/envoy/unbindable.ts";
@@ -6,7 +10,7 @@ import { until, within } from "../../support/until.ts";
 import { api, configStage, type ServiceOnStage } from "./config_scene.ts";
 import { assertUnhurt, eventsOf } from "../scene.ts";
 
-/** The one Envoy of a service, which must be alone. */
+/** Asserts that the service has exactly one Envoy and returns its pid. */
 function only(service: ServiceOnStage): number {
   const pids = service.pids();
   assert.equal(pids.length, 1, `${service.name}: ${pids.join(", ")}`);
@@ -14,11 +18,11 @@ function only(service: ServiceOnStage): number {
 }
 
 async function settled(service: ServiceOnStage): Promise<number> {
-  await until(`one Envoy of ${service.name} is left`, () => service.pids().length === 1);
+  await until(`${service.name} has exactly one Envoy`, () => service.pids().length === 1);
   return only(service);
 }
 
-Deno.test("PATCH of one service under traffic: a new epoch of this service, the other keeps its process, nothing failed", async () => {
+Deno.test("a PATCH of one service hot restarts only that service and drops no request", async () => {
   await using stage = configStage();
   const epochd = await stage.start();
   const [edge, core] = [stage.traffic(stage.edge), stage.traffic(stage.core)];
@@ -54,25 +58,25 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
   assert.equal(added.status, 200, JSON.stringify(added.body));
   assert.deepEqual([added.body.verdict, added.body.services.extra.outcome], ["dynamic", "live"]);
   only(stage.extra);
-  await until("it is ready", async () => (await api(epochd, "GET", "/readyz")).status === 200);
-  // Written a moment after it is ready.
-  await until("its marker is there", () => Deno.statSync(stage.directory.at("ready-extra")).isFile);
+  await until("the added service is ready", async () => (await api(epochd, "GET", "/readyz")).status === 200);
+  // The ready marker is written shortly after the service becomes ready.
+  await until("the added service's ready marker exists", () => Deno.statSync(stage.directory.at("ready-extra")).isFile);
   const extra = stage.traffic(stage.extra);
-  await until("its traffic flows", () => extra.snapshot().requests > 20);
+  await until("the added service serves requests", () => extra.snapshot().requests > 20);
   assertUnhurt(await extra.stop());
   const removed = await api(epochd, "PATCH", "/v1/config", { services: { extra: null } });
   assert.deepEqual([removed.status, removed.body.services.extra.action], [200, "remove"]);
   await epochd.waitForEvent("ended", ({ service }) => service === "extra");
-  await until("its Envoy is gone", () => stage.extra.pids().length === 0);
+  await until("the removed service's Envoy has exited", () => stage.extra.pids().length === 0);
   assert.equal((await api(epochd, "GET", "/v1/services/extra/epochs")).status, 404);
   assert.deepEqual([only(stage.edge), only(stage.core)], before);
   for (const one of traffic) assertUnhurt(await one.stop());
   assert.ok(isAlive(epochd.pid));
   epochd.signal("SIGTERM");
-  assert.equal((await within("the end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
 });
 
-Deno.test("a service that is added and can't start is refused before anything changes, or ends alone", async () => {
+Deno.test("an added service that cannot start does not affect the other services", async () => {
   await using stage = configStage();
   const epochd = await stage.start();
   const before = [only(stage.edge), only(stage.core), stage.text()];
@@ -85,7 +89,7 @@ Deno.test("a service that is added and can't start is refused before anything ch
   assert.deepEqual([refused.status, refused.body.type], [409, "urn:epochd:problem:preflight_failed"]);
   assert.match(refused.body.detail, /service extra would not start: .*nonsense/);
   assert.deepEqual([only(stage.edge), only(stage.core), stage.text()], before);
-  // Valid, and it dies at its start.
+  // This bootstrap passes validation, but Envoy exits at startup.
   stage.extra.edit("first", unbindable());
   const taken = await api(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
   assert.deepEqual([taken.status, taken.body.type], [409, "urn:epochd:problem:handoff_failed"]);
@@ -95,10 +99,13 @@ Deno.test("a service that is added and can't start is refused before anything ch
   assert.deepEqual([only(stage.edge), only(stage.core)], before.slice(0, 2));
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("config_applied", ({ source }) => source === "signal");
-  await until("what the file does not have is gone", async () => (await api(epochd, "GET", "/readyz")).status === 200);
+  await until(
+    "the reload has removed the failed service",
+    async () => (await api(epochd, "GET", "/readyz")).status === 200,
+  );
 });
 
-Deno.test("SIGHUP, reload and a watched epochd.yaml obey one set of rules: static and broken files restart nothing", async () => {
+Deno.test("a change to a static setting is refused by file watch, SIGHUP and reload alike, and restarts nothing", async () => {
   await using stage = configStage();
   const epochd = await stage.start();
   const traffic = [stage.traffic(stage.edge), stage.traffic(stage.core)];
@@ -116,7 +123,7 @@ Deno.test("SIGHUP, reload and a watched epochd.yaml obey one set of rules: stati
   assert.equal(status.body.config.refused.name, "static_parameter");
   assert.deepEqual([only(stage.edge), only(stage.core)], [edge, core]);
   stage.edit(`base_id: ${stage.extra.baseId}`, `base_id: ${stage.core.baseId}`);
-  // What is good again, and what runs: the watch has nothing to do but take the news back.
+  // The file matches the running configuration again, so the watcher only has to clear the reported refusal.
   stage.edit(/(core:[^]*?)drain_time: 1s/, "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]");
   await epochd.waitForEvent("handoff_done", ({ service }) => service === "core");
   assert.equal(only(stage.edge), edge);
@@ -131,7 +138,7 @@ Deno.test("SIGHUP, reload and a watched epochd.yaml obey one set of rules: stati
   assert.equal((await api(epochd, "GET", "/v1/status")).body.config.refused, undefined);
 });
 
-Deno.test("another bootstrap by the API is watched from then on, the one before no more", async () => {
+Deno.test("changing envoy_config through the API moves the file watch to the new bootstrap", async () => {
   await using stage = configStage();
   const epochd = await stage.start();
   const second = stage.directory.at("second.yaml");
@@ -151,15 +158,19 @@ Deno.test("another bootstrap by the API is watched from then on, the one before 
   Deno.writeTextFileSync(second, Deno.readTextFileSync(second).replaceAll("second", "third"));
   const restarted = await api(epochd, "POST", "/v1/services/edge/restart?wait=drained");
   assert.equal(restarted.status, 200);
-  assert.equal(eventsOf(epochd, "handoff_began").length, 3, "what is not watched starts nothing, before or after");
+  assert.equal(
+    eventsOf(epochd, "handoff_began").length,
+    3,
+    "an edit of an unwatched bootstrap must not start a handoff",
+  );
 });
 
-Deno.test("log.level and log.format change at once, and a rollback brings both and the epoch's flags back", async () => {
+Deno.test("a rollback restores log.level and the previous Envoy flags", async () => {
   await using stage = configStage();
-  // Without --log-format, which would win.
+  // Do not pass --log-format, because a flag would override the file.
   const epochd = await stage.start();
   const level = await epochd.command("config", "set", "log.level=debug", "services.edge.drain_time=2s");
-  assert.equal(level.code, 1, "2 s of drain within 2 s of parent shutdown must be refused");
+  assert.equal(level.code, 1, "a drain_time equal to parent_shutdown_time must be refused");
   assert.match(level.stderr, /parent_shutdown_time 2s: must be greater than drain_time \(2s\)/);
   const set = await epochd.command(
     ...["config", "set", "log.level=debug", "services.edge.parent_shutdown_time=3s", "--wait"],

@@ -1,4 +1,8 @@
-// Owns: what a change of a file that the bootstrap names does on a real Envoy (--watch-files).
+/**
+ * Tests --watch-files, which hot restarts Envoy when a file referenced by the bootstrap changes.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
@@ -12,7 +16,7 @@ import { eventsOf, handoff, type Scene, scene } from "../scene.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** Envoy answers `/file` with what this file held when it started. */
+/** Starts epochd with --watch-files and a route `/file` that returns the content `path` had when Envoy started. */
 async function withFile(here: Scene, path: string): Promise<Epochd> {
   here.edit({ bodyPath: path });
   const epochd = await here.start({ ...SHORT, extraArguments: ["--watch-files"] });
@@ -25,7 +29,7 @@ async function answer(here: Scene): Promise<string> {
   return (await fetchOnce(here.listener, { path: "/file" })).body;
 }
 
-Deno.test("--watch-files: a changed file is a handoff; a bad one is refused and costs nothing, and the next good one is taken", async () => {
+Deno.test("--watch-files: a changed file triggers a handoff unless Envoy rejects its content", async () => {
   await using here = scene();
   const path = here.directory.write("body", "one");
   const epochd = await withFile(here, path);
@@ -33,16 +37,17 @@ Deno.test("--watch-files: a changed file is a handoff; a bad one is refused and 
   Deno.writeTextFileSync(path, "two");
   assert.equal((await epochd.waitForEvent("handoff_began")).source, "files");
   await handoff(epochd, 1);
-  // Its predecessor may accept until it has heard that it drains.
+  // The predecessor may accept connections until it receives the drain request.
   await until("the new content is served", async () => await answer(here) === "two");
-  // More than Envoy takes for an answer; refused while the predecessor still drains, if it does.
+  // Exceeds Envoy's size limit for a direct response. The refusal is logged as trigger_dropped if the predecessor is
+  // still draining, and as handoff_failed otherwise.
   Deno.writeTextFileSync(path, "x".repeat(5_000));
   const refusals = () => eventsOf(epochd, "trigger_dropped", "handoff_failed").map(({ refusal }) => refusal);
-  await until("it is refused", () => refusals().length > 0);
+  await until("the oversized file is refused", () => refusals().length > 0);
   assert.deepEqual(refusals(), ["bootstrap_invalid"]);
   assert.equal(await answer(here), "two");
   Deno.writeTextFileSync(path, "three");
-  await until("the mended file is served", async () => await answer(here) === "three");
+  await until("the corrected file is served", async () => await answer(here) === "three");
   const { failed } = await traffic.stop();
   assert.equal(failed, 0);
   const off = await epochd.command("config", "set", "services.envoy.watch_files=false", "--no-persist");
@@ -52,7 +57,7 @@ Deno.test("--watch-files: a changed file is a handoff; a bad one is refused and 
   assert.deepEqual(eventsOf(epochd, "bug"), []);
 });
 
-Deno.test("--watch-files: a file that the bootstrap names no more is not watched", async () => {
+Deno.test("--watch-files: a file that the bootstrap no longer references is not watched", async () => {
   await using here = scene();
   const path = here.directory.write("body", "one");
   const epochd = await withFile(here, path);
@@ -65,7 +70,7 @@ Deno.test("--watch-files: a file that the bootstrap names no more is not watched
   assert.deepEqual(eventsOf(epochd, "named_file_changed"), []);
 });
 
-Deno.test("Envoy reads a file again when it is moved over, or anything beside it where it watches the directory; and no other", async () => {
+Deno.test("Envoy reloads a file by itself only on a rename onto it or a change in its watched_directory", async () => {
   await using scratch = tempDir();
   const [listenPort, adminPort, port] = freePorts(3) as [number, number, number];
   const swap = (version: string) => {
@@ -96,13 +101,16 @@ Deno.test("Envoy reads a file again when it is moved over, or anything beside it
   };
   try {
     await envoy.untilLive({ port: adminPort });
-    await until("the listener of the file is there", async () => (await answers()).join() === "one,one,one");
+    await until(
+      "Envoy serves the first version of all three files",
+      async () => (await answers()).join() === "one,one,one",
+    );
     swap("two");
-    await until("the watched directory was seen", async () => (await answers())[0] === "two");
+    await until("Envoy has reloaded the file in the watched directory", async () => (await answers())[0] === "two");
     assert.deepEqual(await answers(), ["two", "one", "one"]);
     Deno.copyFileSync(scratch.at("map/lds.yaml"), scratch.at("map/new"));
     Deno.renameSync(scratch.at("map/new"), scratch.at("map/lds.yaml"));
-    await until("the file that was moved over was read", async () => (await answers())[2] === "two");
+    await until("Envoy has reloaded the renamed LDS file", async () => (await answers())[2] === "two");
     assert.equal((await answers())[1], "one");
   } finally {
     await envoy[Symbol.asyncDispose]();

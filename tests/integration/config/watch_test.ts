@@ -1,4 +1,8 @@
-// Owns: what a change on disk does on a real Envoy: edits, ConfigMap swaps, and what looks like a change and is none.
+/**
+ * Tests the bootstrap file watch: edits, ConfigMap updates, and file events that leave the content unchanged.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { Epochd } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
@@ -7,21 +11,21 @@ import { assertEndedByProtocol, assertUnhurt, eventsOf, handoff, type Scene, sce
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-Deno.test("an edit of the bootstrap is handed over to under traffic: the new answers come, nothing failed", async () => {
+Deno.test("editing the bootstrap triggers a handoff that drops no request", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const traffic = here.traffic();
   await until("traffic flows", () => traffic.snapshot().requests > 50);
   here.edit({ generation: "second" });
   await handoff(epochd, 1, "done");
-  await until("new answers", () => traffic.snapshot().generations.includes("second"));
-  // In place, as an editor writes that keeps the inode.
+  await until("responses come from the new bootstrap", () => traffic.snapshot().generations.includes("second"));
+  // Overwrite the file in place, like an editor that keeps the inode.
   Deno.writeTextFileSync(
     here.bootstrapPath,
     Deno.readTextFileSync(here.edit({ generation: "third" }, here.directory.at("third.yaml"))),
   );
   await handoff(epochd, 2, "done");
-  await until("new answers", () => traffic.snapshot().generations.includes("third"));
+  await until("responses come from the new bootstrap", () => traffic.snapshot().generations.includes("third"));
   const report = await traffic.stop();
   assertUnhurt(report);
   assert.deepEqual(report.generations, ["first", "second", "third"]);
@@ -29,7 +33,7 @@ Deno.test("an edit of the bootstrap is handed over to under traffic: the new ans
   assertEndedByProtocol(epochd, [0, 1]);
 });
 
-Deno.test("edits that follow each other closely are one handoff, to the last of them", async () => {
+Deno.test("edits within the debounce time cause one handoff with the last content", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--debounce", "1s"] });
   await watched(epochd);
@@ -41,7 +45,7 @@ Deno.test("edits that follow each other closely are one handoff, to the last of 
   for (let edit = 1; edit <= 5; edit++) {
     const before = countChanges();
     here.edit({ generation: `edit-${edit}` });
-    await until(`edit ${edit} is seen`, () => countChanges() > before);
+    await until(`edit ${edit} is logged`, () => countChanges() > before);
   }
   await handoff(epochd, 1, "done");
   const { headers } = await fetchOnce(here.listener, { path: "/direct" });
@@ -49,7 +53,7 @@ Deno.test("edits that follow each other closely are one handoff, to the last of 
   assert.equal(eventsOf(epochd, "handoff_began").length, 1);
 });
 
-Deno.test("a touch, a file beside it, a rewrite with the same content and an edit that is put back cause nothing", async () => {
+Deno.test("file events that leave the bootstrap's content unchanged trigger no handoff", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--debounce", "1s"] });
   await watched(epochd);
@@ -62,17 +66,17 @@ Deno.test("a touch, a file beside it, a rewrite with the same content and an edi
   here.edit({ generation: "second" });
   await epochd.waitForEvent("content_changed");
   here.edit({});
-  // It was looked at afresh when the debounce was over: whatever came before has had its turn.
+  // epochd rereads the file when the debounce ends, so by this event all earlier file events have been handled.
   const dropped = await epochd.waitForEvent("trigger_dropped");
   assert.deepEqual([dropped.refusal, dropped.source], ["unchanged", "bootstrap"]);
   assert.deepEqual(eventsOf(epochd, "handoff_began", "trigger_accepted"), []);
-  // And the watch still lives.
+  // Check that the watch still works.
   here.edit({ generation: "third" });
   await handoff(epochd, 1);
   assert.equal(eventsOf(epochd, "handoff_began").length, 1);
 });
 
-Deno.test("ConfigMap: kubelet's swap of ..data is seen, also twice and with the old one removed; a swap to the same is not", async () => {
+Deno.test("a ConfigMap update triggers a handoff only if the bootstrap's content changes", async () => {
   await using here = scene();
   const volume = here.directory.at("config");
   const map = configMap(volume);
@@ -85,10 +89,10 @@ Deno.test("ConfigMap: kubelet's swap of ..data is seen, also twice and with the 
   for (const [number, generation] of [[1, "second"], [2, "third"]] as const) {
     map.publish({ "envoy.yaml": content(generation), "other.conf": "1" });
     await handoff(epochd, number);
-    await until("the new answers", () => traffic.snapshot().generations.includes(generation));
+    await until("responses come from the new bootstrap", () => traffic.snapshot().generations.includes(generation));
     await handoff(epochd, number, "done");
   }
-  // Another key of the same ConfigMap changes: kubelet swaps the whole directory.
+  // kubelet swaps the whole directory even if only another key of the ConfigMap changes.
   map.publish({ "envoy.yaml": content("third"), "other.conf": "2" });
   map.publish({ "envoy.yaml": content("fourth"), "other.conf": "2" });
   await epochd.waitForEvent("content_changed", undefined, { since: epochd.log.mark() });
@@ -99,7 +103,7 @@ Deno.test("ConfigMap: kubelet's swap of ..data is seen, also twice and with the 
   assertEndedByProtocol(epochd, [0, 1]);
 });
 
-Deno.test("a bootstrap that vanishes is told and changes nothing; its return with new content is taken", async () => {
+Deno.test("a deleted bootstrap is logged and ignored, and its replacement triggers a handoff", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   await watched(epochd);
@@ -109,10 +113,10 @@ Deno.test("a bootstrap that vanishes is told and changes nothing; its return wit
   assert.deepEqual(eventsOf(epochd, "handoff_began"), []);
   here.edit({ generation: "second" });
   await handoff(epochd, 1);
-  await until("the new answers", async () => await generation(here) === "second");
+  await until("responses come from the new bootstrap", async () => await generation(here) === "second");
 });
 
-Deno.test("--no-watch-config: an edit waits for SIGHUP, which takes it", async () => {
+Deno.test("with --no-watch-config an edit takes effect only on SIGHUP", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
   here.edit({ generation: "second" });
@@ -120,11 +124,11 @@ Deno.test("--no-watch-config: an edit waits for SIGHUP, which takes it", async (
   const { source } = await epochd.waitForEvent("handoff_began");
   assert.equal(source, "signal");
   await handoff(epochd, 1);
-  await until("the new answers", async () => await generation(here) === "second");
+  await until("responses come from the new bootstrap", async () => await generation(here) === "second");
   assert.deepEqual(eventsOf(epochd, "watch_changed", "content_changed"), []);
 });
 
-/** Right after LIVE a predecessor may still accept: it has not heard yet that it drains. */
+/** Returns the x-generation header of a new request. Poll it: the predecessor may still accept right after LIVE. */
 async function generation(here: Scene): Promise<string | undefined> {
   return (await fetchOnce(here.listener, { path: "/direct" })).headers.get("x-generation");
 }
@@ -133,7 +137,7 @@ function watched(epochd: Epochd): Promise<unknown> {
   return epochd.waitForEvent("watch_changed", ({ mode }) => mode === "events");
 }
 
-/** A volume as kubelet's atomic writer keeps it (pkg/volume/util/atomic_writer.go), step by step. */
+/** Simulates a ConfigMap volume with the same steps as kubelet (pkg/volume/util/atomic_writer.go). */
 function configMap(volume: string) {
   let serial = 0;
   Deno.mkdirSync(volume);

@@ -1,4 +1,3 @@
-// Owns: addresses that can't be had, as tests.
 import { register } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/addresses.ts";
 

@@ -1,4 +1,3 @@
-// Owns: epochs that end after they served, as tests. The scenarios say what is tried.
 import { register } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/death.ts";
 

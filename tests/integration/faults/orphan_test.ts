@@ -1,8 +1,7 @@
-// Owns: deaths of draining predecessors as tests.
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { register } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/orphan.ts";
 
-// From source epochd finds it where this puts it.
+// Build epochd-stand-in at the path where an epochd that runs from source expects it.
 await provideStandIn();
 register(scenarios);

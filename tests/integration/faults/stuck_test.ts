@@ -1,4 +1,3 @@
-// Owns: successors that are slow or never LIVE, as tests. The scenarios say what is tried.
 import { register } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/stuck.ts";
 

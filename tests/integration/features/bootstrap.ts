@@ -1,18 +1,25 @@
-// Owns: one bootstrap with what people have in theirs, a listener for each way to listen and each filter. Must not: start anything.
+/**
+ * Builds a bootstrap with one listener for each common kind of address and HTTP filter.
+ *
+ * @module
+ */
 import type { Json } from "../../support/envoy/listeners.ts";
 import type { Target } from "./clients.ts";
 
 export interface FeaturePlaces {
-  /** A directory of the test, which holds `server.crt`, `server.key`, `secrets/server.yaml`, `token.yaml`, `hmac.yaml` and `filter.wasm`. */
+  /**
+   * Directory that contains `server.crt`, `server.key`, `secrets/server.yaml`, `token.yaml`, `hmac.yaml` and
+   * `filter.wasm`.
+   */
   readonly directory: string;
-  /** One for each listener that has one. */
+  /** Free ports, at least one for each TCP listener. */
   readonly ports: readonly number[];
-  /** Nobody answers there: collectors and servers that are away. */
+  /** A port on which nothing listens, used for unreachable collectors and gRPC servers. */
   readonly deadPort: number;
   readonly hasIpv6: boolean;
-  /** Some builds of Envoy have no V8. */
+  /** False for Envoy builds without V8, which cannot load a Wasm filter. */
   readonly hasWasm: boolean;
-  /** /proc/PID/ns/net of a process with another network. */
+  /** /proc/PID/ns/net of a process in another network namespace. */
   readonly otherNetwork?: string;
 }
 
@@ -20,7 +27,10 @@ const API = "type.googleapis.com/envoy";
 const EXT = `${API}.extensions`;
 const SINK = { envoy_grpc: { cluster_name: "away" } };
 
-/** What to change in a bootstrap, and who is to be asked then; those in the other network apart. */
+/**
+ * Returns a function that adds all features to a bootstrap, and the client targets that exercise them. Targets in the
+ * other network namespace are returned separately.
+ */
 export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNetwork }: FeaturePlaces) {
   const left = [...ports];
   const listeners: Json[] = [];
@@ -79,7 +89,7 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
     const vm_config = { runtime: "envoy.wasm.runtime.v8", code: { local: file("filter.wasm") } };
     onPort("Wasm", [filter("http.wasm.v3.Wasm", { config: { name: "least", vm_config } })]);
   }
-  onPort("ext_proc whose server is away", [
+  onPort("ext_proc with an unreachable server", [
     filter("http.ext_proc.v3.ExternalProcessor", { grpc_service: SINK, failure_mode_allow: true }),
   ]);
   const hmac = (name: string) => ({

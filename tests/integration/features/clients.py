@@ -1,6 +1,7 @@
-"""Asks each target again and again, on a connection of its own each time, until stdin ends, and at least once; prints what came of it as JSON.
+"""Sends HTTP requests to each target until stdin closes, then prints the request counts and failures as JSON.
 
-Owns: clients that Deno can't be: of abstract sockets, and (by nsenter) of another network namespace. Must not: retry.
+Each target gets at least one request. Every request uses a new connection and is never retried. This is Python because
+Deno cannot connect to abstract sockets, and because nsenter can run it in another network namespace.
 """
 import json
 import socket
@@ -8,42 +9,42 @@ import ssl
 import sys
 import threading
 
-# A failure of a busy machine is none of Envoy's.
-PATIENCE_S = 30
-EVERY_S = 0.03
-over = threading.Event()
-trusting = ssl.create_default_context()
-trusting.check_hostname = False
-trusting.verify_mode = ssl.CERT_NONE
+# Generous, so that a busy machine does not look like a failure of Envoy.
+TIMEOUT_S = 30
+INTERVAL_S = 0.03
+stopped = threading.Event()
+tls_context = ssl.create_default_context()
+tls_context.check_hostname = False
+tls_context.verify_mode = ssl.CERT_NONE
 
 
-def ask(target):
+def fetch_status(target):
     if "port" in target:
-        connection = socket.create_connection((target["address"], target["port"]), PATIENCE_S)
+        connection = socket.create_connection((target["address"], target["port"]), TIMEOUT_S)
     else:
         connection = socket.socket(socket.AF_UNIX)
-        connection.settimeout(PATIENCE_S)
+        connection.settimeout(TIMEOUT_S)
         connection.connect(target["address"].replace("@", "\0", 1))
     if target.get("tls"):
-        connection = trusting.wrap_socket(connection)
+        connection = tls_context.wrap_socket(connection)
     with connection:
         connection.sendall(b"GET %s HTTP/1.1\r\nhost: any\r\nconnection: close\r\n\r\n" % target.get("path", "/").encode())
-        answer = b""
+        response = b""
         while piece := connection.recv(65536):
-            answer += piece
-    return answer.split(b" ", 2)[1].decode() if answer else "no answer"
+            response += piece
+    return response.split(b" ", 2)[1].decode() if response else "no response"
 
 
-def keep_asking(target, report):
+def request_until_stopped(target, report):
     while True:
         report["requests"] += 1
         try:
-            said = ask(target)
+            status = fetch_status(target)
         except OSError as error:
-            said = str(error)
-        if said != str(target.get("status", 200)):
-            report["failures"].append(said)
-        if over.wait(EVERY_S):
+            status = str(error)
+        if status != str(target.get("status", 200)):
+            report["failures"].append(status)
+        if stopped.wait(INTERVAL_S):
             return
 
 
@@ -51,11 +52,11 @@ reports = {}
 threads = []
 for target in json.loads(sys.argv[1]):
     reports[target["name"]] = {"requests": 0, "failures": []}
-    threads.append(threading.Thread(target=keep_asking, args=(target, reports[target["name"]])))
+    threads.append(threading.Thread(target=request_until_stopped, args=(target, reports[target["name"]])))
 for thread in threads:
     thread.start()
 sys.stdin.read()
-over.set()
+stopped.set()
 for thread in threads:
     thread.join()
 print(json.dumps(reports))

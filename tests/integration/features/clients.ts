@@ -1,14 +1,18 @@
-// Owns: clients.py as a process. Must not: judge what it reports.
+/**
+ * Runs clients.py, which sends requests to listeners that Deno cannot connect to.
+ *
+ * @module
+ */
 import { within } from "../../support/until.ts";
 
 export interface Target {
   readonly name: string;
-  /** An IP address; without a port the path of a unix socket, or `@name`. */
+  /** An IP address or, if `port` is unset, the path or abstract `@name` of a unix socket. */
   readonly address: string;
   readonly port?: number;
   readonly tls?: boolean;
   readonly path?: string;
-  /** Default 200. */
+  /** Expected HTTP status. Default: 200. */
   readonly status?: number;
 }
 
@@ -18,7 +22,7 @@ export class Clients implements AsyncDisposable {
   readonly #child: Deno.ChildProcess;
   readonly #report: Promise<string>;
 
-  /** `inNetworkOf`: the pid of a process with another network namespace. */
+  /** Starts the clients. With `inNetworkOf`, they run in the network namespace of that pid. */
   constructor(targets: readonly Target[], inNetworkOf?: number) {
     const python = ["python3", new URL("./clients.py", import.meta.url).pathname, JSON.stringify(targets)];
     const [command, ...args] = inNetworkOf === undefined

@@ -1,4 +1,8 @@
-/** What people have in their bootstraps, all of it in one Envoy, in a handoff under traffic: what goes over, and what Envoy can't hand over. */
+/**
+ * Hot restarts one Envoy that uses many common bootstrap features, with traffic on every listener.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { stringify } from "yaml";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
@@ -15,7 +19,7 @@ const hasIpv6 = await Deno.stat("/proc/net/if_inet6").then(() => canListen("::1"
 
 for (const version of ENVOY_VERSIONS) {
   Deno.test({
-    name: `Envoy ${version} hands over every way to listen, filters, certificates, logs and sinks${
+    name: `Envoy ${version} hot restarts without failures for all listener types, filters, certificates and sinks${
       hasOpenssl ? "" : " (openssl is missing)"
     }`,
     ignore: !hasOpenssl,
@@ -60,7 +64,7 @@ for (const version of ENVOY_VERSIONS) {
       const across = startClients().map((one) => clients.use(one));
       epochd.signal("SIGHUP");
       await epochd.waitForEvent("handoff_done");
-      // The new epoch alone serves these.
+      // These clients reach only the new epoch.
       const afterwards = startClients().map((one) => clients.use(one));
       for (const asked of [across, afterwards]) {
         const report: Report = Object.assign({}, ...await Promise.all(asked.map((one) => one.stop())));
@@ -77,7 +81,7 @@ interface Network extends AsyncDisposable {
   readonly pid: number;
 }
 
-/** A process with a network of its own, in which loopback is up; undefined where this user may not have one. */
+/** Starts a process in a new network namespace with loopback up. Returns undefined if this user may not do that. */
 async function otherNetwork(): Promise<Network | undefined> {
   if (Deno.uid() !== 0) return undefined;
   const child = new Deno.Command("unshare", {
@@ -90,7 +94,7 @@ async function otherNetwork(): Promise<Network | undefined> {
   let hasEnded = false;
   void child.stdout.pipeTo(new WritableStream({ write: () => void (isUp = true) }));
   const ended = child.status.then(() => void (hasEnded = true));
-  await until("the other network is up", () => isUp || hasEnded);
+  await until("the network namespace is ready", () => isUp || hasEnded);
   if (hasEnded) return undefined;
   return {
     pid: child.pid,

@@ -1,5 +1,3 @@
-// Owns: the smallest module that Envoy takes as a Wasm filter. Must not: do anything.
-
 const section = (id: number, ...bytes: number[]) => [id, bytes.length, ...bytes];
 const exported = (
   name: string,
@@ -7,10 +5,13 @@ const exported = (
   index: number,
 ) => [name.length, ...new TextEncoder().encode(name), kind, index];
 
-/** It has a memory, a `malloc` that always gives the same place, and says which ABI it speaks. */
+/**
+ * The smallest module that Envoy accepts as a Wasm filter. It exports a memory, a `malloc` that returns a constant, and
+ * the proxy ABI version.
+ */
 export const WASM: Uint8Array<ArrayBuffer> = new Uint8Array([
   ...[0x00, 0x61, 0x73, 0x6d, 0x01, 0x00, 0x00, 0x00],
-  // Types: (i32) -> i32, () -> ().
+  // Type section with two function signatures: (i32) -> i32 and () -> ().
   ...section(1, 2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 0, 0),
   ...section(3, 2, 0, 1),
   ...section(5, 1, 0, 1),

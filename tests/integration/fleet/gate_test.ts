@@ -1,4 +1,8 @@
-// Two nodes of one fleet: a changed bootstrap reaches one after the other, and stops at the first that fails.
+/**
+ * Tests the fleet gate: a changed bootstrap rolls out one node at a time and stops at the first failure.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { FleetLockServer } from "../../support/peers/fleet_lock.ts";
@@ -19,7 +23,7 @@ async function statusOf(epochd: Epochd): Promise<{ gate: Place; waiting?: { reas
 const startNode = (node: Scene, id: string, server: FleetLockServer) =>
   node.start({ extraArguments: ["--gate-url", server.url, "--gate-group", "edge", "--gate-id", id] });
 
-Deno.test("an edit on two nodes, one place + one after the other; a failure stops the second until it is released", async () => {
+Deno.test("two nodes that share one lock apply an edit in turn, and a failure blocks the second until released", async () => {
   await using server = new FleetLockServer(1);
   await using a = scene();
   await using b = scene();
@@ -33,23 +37,26 @@ Deno.test("an edit on two nodes, one place + one after the other; a failure stop
   assert.deepEqual([...new Set(server.asked.map(({ group }) => group))], ["edge"]);
   for (const one of traffic) assertUnhurt(await one.stop());
 
-  // Envoy would take it, and its port is taken.
+  // This bootstrap is valid, but its extra port is in use.
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = taken.addr as Deno.NetAddr;
   a.edit({ generation: "third", extraListenPorts: [port] });
   await first.waitForEvent("gate_kept");
   b.edit({ generation: "third" });
-  const closed = await until("the second node waits", async () => (await statusOf(second)).waiting?.why);
+  const closed = await until(
+    "the second node is waiting for the lock",
+    async () => (await statusOf(second)).waiting?.why,
+  );
   assert.match(closed, /all 1 semaphore slots currently locked/);
   const kept = await statusOf(first);
   assert.equal(kept.gate.place, "kept");
   assert.match(String(kept.gate.why), new RegExp(String(port)));
   assert.match((await second.command("gate", "status")).stdout, /at the gate of the fleet: http.*locked/);
 
-  // The next epochd of the node keeps the place, and starts with what was let through last.
+  // A restarted epochd keeps the node's lock and starts with the last approved bootstrap.
   first.signal("SIGKILL");
   await first.exit;
-  await until("its Envoys have ended", () => first.envoyPids().length === 0);
+  await until("the killed epochd's Envoys have exited", () => first.envoyPids().length === 0);
   first = await startNode(a, "a", server);
   assert.equal((await statusOf(first)).gate.place, "kept");
   assert.deepEqual([...server.holders], ["a"]);
@@ -61,25 +68,25 @@ Deno.test("an edit on two nodes, one place + one after the other; a failure stop
   await handoff(second, 2);
 });
 
-Deno.test("a file that names bootstraps + another one waits until it is named, and a person does not wait", async () => {
+Deno.test("an edit waits until the approval file lists its digest, but a manual restart does not wait", async () => {
   await using node = scene();
   const file = node.directory.at("admitted");
   Deno.writeTextFileSync(file, "");
   const epochd = await node.start({ extraArguments: ["--gate-approved", file] });
   node.edit({ generation: "second" });
-  const why = await until("the edit waits", async () => (await statusOf(epochd)).waiting?.why);
+  const why = await until("the edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   assert.equal(why, `bootstrap ${digest} is not admitted yet, ${file} names none`);
   Deno.writeTextFileSync(file, `${digest}\n`);
   await handoff(epochd, 1);
   node.edit({ generation: "third" });
-  await until("the next edit waits", async () => (await statusOf(epochd)).waiting?.why);
+  await until("the second edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
   const restarted = await epochd.command("restart", "--wait=live");
   assert.equal(restarted.code, 0, restarted.stderr);
   assert.deepEqual(epochd.log.events.filter(({ event }) => event === "gate_kept"), []);
 });
 
-Deno.test("a node without a state + starts with what the fleet had last, and takes the edit when that is named", async () => {
+Deno.test("a new node starts with the fleet's last bootstrap and applies its own once that is approved", async () => {
   await using node = scene();
   const fleets = node.edit({ generation: "first" }, node.directory.at("fleets.yaml"));
   node.edit({ generation: "second" });
@@ -92,16 +99,16 @@ Deno.test("a node without a state + starts with what the fleet had last, and tak
   const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleets];
   const epochd = await node.start({ extraArguments });
   await epochd.waitForEvent("fleet_bootstrap_taken");
-  const why = await until("the edit waits", async () => (await statusOf(epochd)).waiting?.why);
+  const why = await until("the edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
   assert.equal(await generation(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   Deno.writeTextFileSync(admitted, `${digest}`);
   await handoff(epochd, 1);
-  // The old one may take a connection that was on its way.
-  await until("the edit serves", async () => await generation() === "second");
+  // The predecessor may still accept a connection right after LIVE.
+  await until("the edited bootstrap is served", async () => await generation() === "second");
 });
 
-Deno.test("a node of a new fleet, which has no bootstrap yet + starts with the configured one, and says so", async () => {
+Deno.test("a node starts with its configured bootstrap and logs it if the fleet has no bootstrap yet", async () => {
   await using node = scene();
   const fleets = node.directory.at("fleets.yaml");
   const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleets];
@@ -110,7 +117,7 @@ Deno.test("a node of a new fleet, which has no bootstrap yet + starts with the c
   assert.match(String(why), new RegExp(`^read ${fleets}: no such file`, "i"));
 });
 
-Deno.test("a gate that stays silent + the handoff goes on without it where that is asked for", async () => {
+Deno.test("with --gate-when-away go, a handoff proceeds although the lock server does not respond", async () => {
   await using server = new FleetLockServer(1);
   await using node = scene();
   const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
@@ -120,8 +127,8 @@ Deno.test("a gate that stays silent + the handoff goes on without it where that 
   await handoff(epochd, 1);
   const passed = await epochd.waitForEvent("gate_passed");
   assert.equal(passed.isAway, true);
-  // It had given the place, and the answer was lost.
+  // The server granted the lock, but its response was lost.
   assert.equal(server.holders.size, 1);
   server.trouble = undefined;
-  await until("the place is given back", () => server.holders.size === 0);
+  await until("the lock is released", () => server.holders.size === 0);
 });

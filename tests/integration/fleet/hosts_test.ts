@@ -1,4 +1,8 @@
-// Owns: `epochd fleet status --hosts`: two supervisors with real Envoys, asked over TLS by a client certificate. Must not: test roles.
+/**
+ * Tests `epochd fleet status --hosts` against real supervisors, using client certificates.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { freeBaseId } from "../../support/envoy/base_ids.ts";
@@ -9,7 +13,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { scene } from "../scene.ts";
 
 Deno.test({
-  name: "two hosts are asked by a client certificate; what is silent or refuses is shown beside them",
+  name: "fleet status --hosts lists reachable, unreachable and unauthorised hosts",
   ignore: !hasOpenssl,
   fn: async () => {
     await using directory = tempDir();
@@ -50,18 +54,22 @@ Deno.test({
       [names[2], "silent", undefined],
     ]);
     assert.match(members[0].envoy, /^1\.\d+\.\d+$/);
-    assert.notEqual(members[0].bootstrap, members[1].bootstrap, "their ports differ");
+    assert.notEqual(
+      members[0].bootstrap,
+      members[1].bootstrap,
+      "the digests must differ, because the bootstraps use different ports",
+    );
     const shown = (await by(alice)).stdout;
     assert.match(shown, new RegExp(`${names[0]} +current +1\\.\\d+\\.\\d+ +${members[0].bootstrap}`));
     assert.match((await by(stranger)).stdout, new RegExp(`${names[0]} +silent .* answers 401`));
-    // Of an authority that neither trusts.
+    // A certificate from a CA that neither host trusts.
     makeAuthority(directory, "rogue");
     assert.match((await by(makeCertificate(directory, "forged", { by: "rogue" }))).stdout, /silent/);
   },
 });
 
 Deno.test({
-  name: "a supervisor with two services has a line for each, with its own bootstrap and epoch",
+  name: "fleet status --hosts prints one line for each service of a supervisor",
   ignore: !hasOpenssl,
   fn: async () => {
     await using directory = tempDir();
@@ -108,7 +116,7 @@ Deno.test({
   },
 });
 
-Deno.test("a wrong flag or file of --hosts is named, and no host is asked", async () => {
+Deno.test("fleet status --hosts exits with 2 and names an invalid flag or file", async () => {
   await using directory = tempDir();
   const hosts = directory.write("hosts", "node-1:9902\n");
   const wrong = directory.write("wrong", "node-1\n");

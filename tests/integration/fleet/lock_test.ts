@@ -26,13 +26,13 @@ async function startAndFail(node: Scene, server: FleetLockServer) {
   return epochd;
 }
 
-Deno.test("a bootstrap that is refused while it waits for the lock keeps the lock once it has it", async () => {
+Deno.test("a node whose bootstrap is refused while it waits for the lock keeps the lock once it gets it", async () => {
   await using server = new FleetLockServer(1);
   await using node = scene();
   server.holders.add("other");
   const epochd = await startNode(node, server.url);
   node.edit(UNKNOWN_FIELD);
-  await until("the node has waited through three requests", () => server.asked.length >= 3);
+  await until("the node has requested the lock three times", () => server.asked.length >= 3);
   server.holders.delete("other");
   await epochd.waitForEvent("gate_kept");
   assert.deepEqual([[...server.holders], eventsOf(epochd, "gate_left")], [["a"], []]);
@@ -65,7 +65,7 @@ Deno.test("a failed node releases its lock when it is restarted after a revert",
   await until("the lock is released", () => server.holders.size === 0);
 });
 
-Deno.test("a second supervisor that is refused leaves the first one's lock and record alone", async () => {
+Deno.test("a second supervisor that fails to start does not change the first one's lock or gate.json", async () => {
   await using server = new FleetLockServer(1);
   await using node = scene();
   const extraArguments = ["--gate-url", server.url, "--gate-id", "a", "--verdict-window", "10m"];
@@ -92,7 +92,10 @@ Deno.test("an https gate is verified against SSL_CERT_FILE", { ignore: !hasOpens
   const url = `https://127.0.0.1:${server.addr.port}`;
   const epochd = await startNode(node, url, { DENO_TLS_CA_STORE: "", SSL_CERT_FILE: authority.certPath });
   node.edit({ generation: "second" });
-  await until("the gate is reached, or not", () => eventsOf(epochd, "gate_passed", "gate_away").length > 0);
+  await until(
+    "the gate request has succeeded or failed",
+    () => eventsOf(epochd, "gate_passed", "gate_away").length > 0,
+  );
   assert.deepEqual(eventsOf(epochd, "gate_away"), []);
 });
 

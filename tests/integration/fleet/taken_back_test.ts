@@ -1,4 +1,9 @@
-// Owns: what becomes of a bootstrap that its verdict has taken back: after a restart, at the gate of a fleet, and where the verdict was wrong.
+/**
+ * Tests a bootstrap that was rolled back for its error rate: after a restart, at the fleet gate, and when the rollback
+ * was a false alarm.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";

@@ -1,4 +1,8 @@
-// Owns: bootstraps whose traffic is to be judged, and what epochd shows of a verdict. Must not: judge.
+/**
+ * Bootstraps with failing or slow routes, for tests of traffic-based rollback.
+ *
+ * @module
+ */
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import type { Json } from "../../support/envoy/listeners.ts";

@@ -1,4 +1,8 @@
-// Owns: verdicts on real Envoys under traffic: which epochs are taken back, and what load and upstreams may do without that.
+/**
+ * Tests which epochs are rolled back for their error rate or latency, with real Envoys under traffic.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";

@@ -1,11 +1,15 @@
-// Owns: the command epochd-bench: Ctrl-C and wrong options.
+/**
+ * Tests how the epochd-bench command handles Ctrl-C and invalid options.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { isAlive } from "../../support/system/procfs.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 const main = decodeURIComponent(new URL("../../../bench/meter/main.ts", import.meta.url).pathname);
 
-Deno.test("epochd-bench + Ctrl-C ends all that it started, and writes nothing", async () => {
+Deno.test("Ctrl-C makes epochd-bench stop all its processes without writing a report", async () => {
   await using directory = tempDir();
   const child = new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--quiet", main, "restart", "--program", "source", "--out", directory.at("out")],
@@ -28,7 +32,7 @@ Deno.test("epochd-bench + Ctrl-C ends all that it started, and writes nothing", 
   assert.deepEqual([...Deno.readDirSync(directory.at("out"))], []);
 });
 
-/** Of the meter whose scratch directories lie here. */
+/** Returns the pids of running processes whose command line contains `path`. */
 function processesOf(path: string): number[] {
   return [...Deno.readDirSync("/proc")].map(({ name }) => Number(name)).filter((pid) => {
     if (!(pid > 0) || pid === Deno.pid || !isAlive(pid)) return false;
@@ -51,7 +55,7 @@ for (
     [["--out", "/proc/version/x"], /^--out \/proc\/version\/x: expected a directory, or a place for one: /],
   ] as const
 ) {
-  Deno.test(`epochd-bench ${args.join(" ")} + one message, exit 2, nothing started`, async () => {
+  Deno.test(`epochd-bench ${args.join(" ")} exits with 2 and a one-line error`, async () => {
     const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
       args: ["run", "-A", "--quiet", main, "restart", ...args],
       stdin: "null",

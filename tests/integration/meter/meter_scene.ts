@@ -1,4 +1,8 @@
-// Owns: quick settings of the drop meter, and what tests ask of its report. Must not: judge.
+/**
+ * Short-run options and report helpers for the tests of epochd-bench, which counts dropped requests.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { http3Obstacle } from "../../../bench/meter/clients/http3.ts";
 import type { Row, ScenarioReport } from "../../../bench/meter/results/meter_report.ts";
@@ -11,7 +15,7 @@ export const QUICK: Partial<MeterOptions> = {
   rolls: 2,
   requestsPerSecond: 300,
   drainTimeMs: 2_000,
-  // A client's session takes three fifths of it; the rest is what a busy machine may add.
+  // A client session lasts three fifths of this time. The rest is headroom for a busy machine.
   parentShutdownTimeMs: 6_000,
   program: "source",
 };
@@ -20,11 +24,11 @@ export const held = PROTOCOL_NAMES.filter((name) => name !== "h3" || http3Obstac
 
 export function rowOf(report: ScenarioReport, protocol: Protocol | "load"): Row {
   const row = report.rows.find((row) => row.protocol === protocol);
-  assert.ok(row !== undefined, `no row ${protocol}`);
+  assert.ok(row !== undefined, `the report has no row for ${protocol}`);
   return row;
 }
 
-/** A supervisor that starts Envoy anew on SIGHUP, after it has done to the old one what `onHup` says. */
+/** Returns a minimal bash supervisor. On SIGHUP it runs the shell command `onHup` and then starts a new Envoy. */
 export function supervisorScript(onHup: string): string {
   return `#!/bin/bash
 start() {

@@ -1,15 +1,19 @@
-// Owns: that the drop meter measures another supervisor, sees its drops, and reports why it ended.
+/**
+ * Runs epochd-bench against other supervisors: it must detect their drops and report why they exited.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { meterMarkdown } from "../../../bench/meter/results/markdown.ts";
 import { meterFigures } from "../../../bench/meter/run.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { held, peerOf, QUICK, quiet, rowOf, supervisorScript } from "./meter_scene.ts";
 
-/** Away for longer than any held client waits before its next question. */
+/** Shell command that kills Envoy and stays down for longer than any client's interval between requests. */
 const KILLS = "kill -9 $child; wait $child 2>/dev/null; sleep 0.6";
 const example = decodeURIComponent(new URL("../../../bench/meter/peer_example.sh", import.meta.url).pathname);
 
-Deno.test("drop meter + a supervisor that kills Envoy and starts it anew: drops of every protocol", async () => {
+Deno.test("epochd-bench reports drops in every protocol for a supervisor that kills and restarts Envoy", async () => {
   await using directory = tempDir();
   const script = directory.write("kills.sh", supervisorScript(KILLS));
   const report = await meterFigures({ ...QUICK, ...peerOf(script) }, quiet);
@@ -22,7 +26,7 @@ Deno.test("drop meter + a supervisor that kills Envoy and starts it anew: drops 
   for (const protocol of held.filter((name) => name !== "udp" && name !== "h3")) {
     assert.ok(rowOf(peer, protocol).drops.refused! > 0, `${protocol}: ${JSON.stringify(rowOf(peer, protocol))}`);
   }
-  // No peer resets a datagram: what is lost is not answered.
+  // Datagram protocols get no TCP reset, so their losses can show up as unanswered requests.
   for (const protocol of held.filter((name) => name === "udp" || name === "h3")) {
     const { drops } = rowOf(peer, protocol);
     assert.ok(
@@ -36,7 +40,7 @@ Deno.test("drop meter + a supervisor that kills Envoy and starts it anew: drops 
   assert.match(meterMarkdown(report), /2 times the old Envoy was gone before the new one was LIVE/);
 });
 
-Deno.test("drop meter + a small supervisor that starts the next epoch on SIGHUP: handoffs without a drop", async () => {
+Deno.test("epochd-bench finds no drops for the example supervisor, which hot restarts on SIGHUP", async () => {
   const peer = `bash ${example} {envoy} {bootstrap} {base_id} {drain_s} {parent_shutdown_s}`;
   const options = { ...QUICK, peer, peerOnly: true, handoffs: 1 };
   const [seen] = (await meterFigures(options, quiet)).scenarios;
@@ -44,7 +48,7 @@ Deno.test("drop meter + a small supervisor that starts the next epoch on SIGHUP:
   assert.deepEqual([seen?.drops, seen?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });
 
-Deno.test("drop meter + a supervisor that ends instead of restarting: what was seen is reported, with the reason", async () => {
+Deno.test("epochd-bench reports partial results and the reason if the supervisor exits on SIGHUP", async () => {
   await using directory = tempDir();
   const script = directory.write("ends.sh", supervisorScript("echo no more; kill $child; exit 3"));
   const report = await meterFigures({ ...QUICK, ...peerOf(script) }, quiet);
@@ -55,7 +59,7 @@ Deno.test("drop meter + a supervisor that ends instead of restarting: what was s
   assert.match(meterMarkdown(report), /\*\*Ended early\*\*: no new Envoy after trigger 1/);
 });
 
-Deno.test("drop meter + a peer that never starts an Envoy is one message", async () => {
+Deno.test("epochd-bench fails with a clear error if the supervisor never starts Envoy", async () => {
   await assert.rejects(
     meterFigures({ ...QUICK, scenarios: ["stop"], peerOnly: true, peer: "no-such-supervisor {envoy}" }, quiet),
     /the supervisor ended before its Envoy was LIVE: exit code 127\n.*no-such-supervisor/s,

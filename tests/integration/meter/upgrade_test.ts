@@ -1,11 +1,10 @@
-// Owns: that the drop meter measures upgrades and stops, and epochd as its own peer.
 import assert from "node:assert/strict";
 import { meterFigures } from "../../../bench/meter/run.ts";
 import { epochdCommand } from "../../support/epochd.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { QUICK, quiet } from "./meter_scene.ts";
 
-Deno.test("drop meter + epochd as its own peer, by a command line with placeholders: upgrade and stop without a drop", async () => {
+Deno.test("epochd-bench finds no drops in upgrades and stops, whether epochd is run directly or as a peer command", async () => {
   await using directory = tempDir();
   const flags = {
     "--envoy-path": "{envoy}",

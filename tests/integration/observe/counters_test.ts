@@ -1,4 +1,9 @@
-// Owns: Envoy's own metrics as epochd passes them on: its counters go on across epochs, on real Envoys. Rates under load are bench/continuity.
+/**
+ * Tests that the Envoy counters which epochd re-exports keep increasing across epochs. bench/continuity measures rates
+ * under load.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
@@ -15,7 +20,7 @@ await provideStandIn();
 const HANDOFFS = 3;
 const TIMES = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
 
-/** By series, of counters and histograms alone. */
+/** Scrapes Envoy's metrics through epochd and returns the value of each counter and histogram series. */
 async function scrape(target: Target): Promise<ReadonlyMap<string, number>> {
   const { status, body } = await fetchOnce(target, { path: "/v1/services/envoy/envoy/metrics" });
   assert.equal(status, 200, body);
@@ -23,10 +28,10 @@ async function scrape(target: Target): Promise<ReadonlyMap<string, number>> {
   return parseExposition(counted.join(""));
 }
 
-Deno.test(`counters across ${HANDOFFS} handoffs + each request is counted once, whichever epoch has answered it, and nothing falls`, async () => {
-  // They mostly wait.
+Deno.test(`counters include each request exactly once and never decrease across ${HANDOFFS} handoffs`, async () => {
+  // Test the Envoy versions concurrently, because each run mostly waits.
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
-    // Long enough that a handoff finds what its predecessor has not flushed.
+    // Flush rarely, so that the predecessor has unflushed counts at each handoff.
     await using here = scene({ bootstrap: { statsFlushIntervalMs: 1_000 } });
     const epochd = await here.start({
       envoyPath: envoyPath(version),
@@ -37,7 +42,7 @@ Deno.test(`counters across ${HANDOFFS} handoffs + each request is counted once, 
     const look = async () => {
       const counted = await scrape({ path: epochd.apiSocket });
       for (const [series, value] of counted) {
-        assert.ok(value >= (seen.get(series) ?? 0), `${series} fell from ${seen.get(series)} to ${value}`);
+        assert.ok(value >= (seen.get(series) ?? 0), `${series} decreased from ${seen.get(series)} to ${value}`);
         seen.set(series, value);
       }
       return counted;
@@ -56,7 +61,7 @@ Deno.test(`counters across ${HANDOFFS} handoffs + each request is counted once, 
       await ask(before, 7);
       epochd.signal("SIGHUP");
       await handoff(epochd, number);
-      // Its answer comes when the counters have gone over to the new epoch.
+      // This scrape blocks until epochd has carried the counters over to the new epoch.
       assert.equal((await look()).get(REQUESTS), sent);
       await ask(before, 5);
       const next = await HttpConnection.open(here.listener);
@@ -70,12 +75,15 @@ Deno.test(`counters across ${HANDOFFS} handoffs + each request is counted once, 
       assert.equal((await look()).get(REQUESTS), sent);
     }
     before.close();
-    assert.ok(seen.get(TIMES)! > 0 && seen.get(TIMES)! <= sent, "of histograms a draining epoch's last are missing");
+    assert.ok(
+      seen.get(TIMES)! > 0 && seen.get(TIMES)! <= sent,
+      "the histogram may miss a draining epoch's last requests but must not overcount",
+    );
   }));
 });
 
-Deno.test(`counters under load + across ${HANDOFFS} handoffs they are off by no more than what clients did in the moments of the handoffs`, async () => {
-  // Long enough that a handoff finds all that was sent just before it not flushed.
+Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most the requests sent during them`, async () => {
+  // Flush rarely, so that the burst just before each handoff is still unflushed.
   await using here = scene({ bootstrap: { statsFlushIntervalMs: 2_000 } });
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 3_600_000 });
   const count = async () => (await scrape({ path: epochd.apiSocket })).get(REQUESTS)!;
@@ -83,26 +91,26 @@ Deno.test(`counters under load + across ${HANDOFFS} handoffs they are off by no 
   assert.equal(await count().catch(() => 0), 0);
   for (let number = 1; number <= HANDOFFS; number++) {
     const burst = here.traffic({ requestsPerSecond: Infinity });
-    await until("there is much to carry on", () => burst.snapshot().requests >= 2_000);
+    await until("the burst has sent 2,000 requests", () => burst.snapshot().requests >= 2_000);
     sent += (await burst.stop()).requests;
     const traffic = here.traffic({ requestsPerSecond: 100 });
     epochd.signal("SIGHUP");
     await handoff(epochd, number);
-    // Its answer comes when the counters have gone over to the new epoch.
+    // This scrape blocks until epochd has carried the counters over to the new epoch.
     await count();
     off += traffic.snapshot().requests;
     const report = await traffic.stop();
     assertUnhurt(report);
     sent += report.requests;
-    await until("what the predecessor has answered last is counted", async () => await count() >= sent - off);
+    await until("the predecessor's last requests are counted", async () => await count() >= sent - off);
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
     await handoff(epochd, number, "done");
   }
   const counted = await count();
-  assert.ok(Math.abs(counted - sent) <= off, `${counted} counted, ${sent} sent, ${off} of them in a handoff`);
+  assert.ok(Math.abs(counted - sent) <= off, `${counted} counted, ${sent} sent, ${off} of them during a handoff`);
 });
 
-Deno.test("Envoy's metrics + are those of the epoch that serves, also while its successor has the admin, and when that one has died", async () => {
+Deno.test("scrapes return the serving epoch's metrics while a successor holds the admin address and after it dies", async () => {
   await using controlPlane = blackHole(freePort());
   await using here = scene();
   const epochd = await here.start({ parentShutdownTimeMs: 60_000 });
@@ -121,12 +129,12 @@ Deno.test("Envoy's metrics + are those of the epoch that serves, also while its 
   await epochd.waitForEvent("admin_lost");
   assert.equal(await counted(), sent);
   await epochd.waitForEvent("handoff_live");
-  // Its answer comes when the counters have gone over to the new epoch.
+  // This scrape blocks until epochd has carried the counters over to the new epoch.
   assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), sent);
   assert.equal(await counted(), sent);
 });
 
-Deno.test("a HEAD request and clients that leave early do not block later scrapes", async () => {
+Deno.test("a HEAD request and clients that disconnect early do not block later scrapes", async () => {
   await using here = scene();
   const epochd = await here.start();
   for (const method of ["HEAD", "GET", "GET", "GET"]) {

@@ -1,4 +1,8 @@
-// Owns: `epochd doctor` on a real Envoy and a real machine: what it finds there, and its exit codes. Must not: repeat each check's cases.
+/**
+ * Tests the findings and exit codes of `epochd doctor` with a real Envoy. Unit tests cover each check in detail.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
@@ -14,10 +18,11 @@ interface Finding {
 function findings(stdout: string): (check: string) => Finding {
   const { services } = JSON.parse(stdout);
   return (check) =>
-    services[0].findings.find((finding: Finding) => finding.check === check) ?? assert.fail(`no ${check} in ${stdout}`);
+    services[0].findings.find((finding: Finding) => finding.check === check) ??
+      assert.fail(`no finding for ${check} in ${stdout}`);
 }
 
-Deno.test("doctor finds nothing to mend beside a healthy Envoy, and says what it looked at", async () => {
+Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", async () => {
   await using here = scene();
   const epochd = await here.start();
   const { code, stdout, stderr } = await epochd.command("doctor", "--json");
@@ -33,11 +38,11 @@ Deno.test("doctor finds nothing to mend beside a healthy Envoy, and says what it
   const text = await epochd.command("doctor");
   assert.match(text.stdout, /^ {2}ok {4}base id {14}base id \d+ is held/m);
   assert.match(text.stdout, /^\d+ passed, \d+ warnings, 0 failed(, \d+ unknown)?$/m);
-  // Looking changed nothing.
+  // A handoff must still work after doctor has run.
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
-Deno.test("doctor finds a poisoned segment, a bootstrap that would be refused, and one without an admin", async () => {
+Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a missing admin address", async () => {
   await using here = scene();
   const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
   using file = Deno.openSync(`/dev/shm/envoy_shared_memory_${epochd.baseId * 10}`, { write: true });
@@ -55,7 +60,7 @@ Deno.test("doctor finds a poisoned segment, a bootstrap that would be refused, a
   assert.equal(
     findings((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
     "ok",
-    "the running one has an admin",
+    "the running Envoy still has an admin",
   );
   const checks = JSON.parse((await epochd.command("doctor", "--json")).stdout).services[0].findings as Finding[];
   assert.ok(
@@ -65,7 +70,7 @@ Deno.test("doctor finds a poisoned segment, a bootstrap that would be refused, a
   );
 });
 
-Deno.test("doctor without a supervisor takes the flags of run: a held base id, times that do not fit, or nothing wrong", async () => {
+Deno.test("without a supervisor, doctor checks the flags that `epochd run` would get", async () => {
   await using here = scene();
   const epochd = await here.start();
   const flagsWith = (bootstrapPath: string) => [
@@ -83,7 +88,7 @@ Deno.test("doctor without a supervisor takes the flags of run: a held base id, t
   const of = findings(held.stdout);
   assert.equal(of("base_id").verdict, "fail");
   assert.match(of("base_id").found, new RegExp(`held by process ${epochd.envoyPids()[0]} \\(envoy\\)`));
-  // Other addresses: those of the Envoy that runs are in use.
+  // Use a second bootstrap, because the running Envoy holds the first one's ports.
   await using other = scene();
   const flags = flagsWith(other.bootstrapPath);
   const free = await runEpochd(["doctor", ...flags, "--base-id", String(epochd.baseId + 400)]);
@@ -95,7 +100,10 @@ Deno.test("doctor without a supervisor takes the flags of run: a held base id, t
   const shared = await runEpochd(["doctor", ...flags, "--base-id", "auto", "--cross-pod"]);
   assert.equal(shared.code, 1);
   assert.match(shared.stdout, /fail {2}configuration .*--base-id auto: expected a number/);
-  assert.ok(![...Deno.readDirSync(here.directory.path)].some(({ name }) => name === "other"), "nothing was made");
+  assert.ok(
+    ![...Deno.readDirSync(here.directory.path)].some(({ name }) => name === "other"),
+    "doctor must not create the state directory",
+  );
   const wrong = await runEpochd(["doctor", ...flags, "--drain-time", "50s"]);
   assert.equal(wrong.code, 1);
   assert.match(wrong.stdout, /fail {2}configuration .*parent-shutdown-time/);

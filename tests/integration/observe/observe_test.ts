@@ -1,4 +1,8 @@
-// Owns: what is seen of a supervisor with a real Envoy: metrics, ledger, events, watching. Must not: repeat the unit tests' details.
+/**
+ * Tests a supervisor's metrics, history, events, traces and `status --watch` with a real Envoy.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -24,7 +28,7 @@ function valueOf(text: string, series: string): number {
   return line === undefined ? NaN : Number(line.slice(series.length + 1));
 }
 
-/** A command that goes on, and what it has printed so far. */
+/** Starts a long-running epochd CLI command and collects its output while it runs. */
 function follow(epochd: Epochd, ...args: string[]) {
   const [path, ...first] = epochdCommand();
   const [name = "", ...rest] = args;
@@ -45,14 +49,14 @@ function follow(epochd: Epochd, ...args: string[]) {
     },
     kill: (signal: Deno.Signal) => child.kill(signal),
     async ended() {
-      const { code } = await within(`the end of epochd ${args.join(" ")}`, child.status);
+      const { code } = await within(`the exit of epochd ${args.join(" ")}`, child.status);
       await read;
       return { code, stdout, stderr: await stderr };
     },
   };
 }
 
-Deno.test("metrics count the first start, a handoff and a refused one, from before the API was there", async () => {
+Deno.test("metrics count the first start, a successful handoff and a refused one", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   epochd.signal("SIGHUP");
@@ -74,16 +78,16 @@ Deno.test("metrics count the first start, a handoff and a refused one, from befo
   assert.equal(valueOf(again, 'epochd_api_requests_total{route="/metrics",method="GET",code="200"}'), 1);
 });
 
-Deno.test("history tells of a handoff with its client, versions, times and the predecessor's connections, also after the end", async () => {
+Deno.test("history records a handoff's caller, versions, durations and connections, and is readable after epochd exits", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const held = [0, 1].map(() => holdStream({ target: here.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
   await Promise.all(held.map(({ opened }) => opened));
   const counted = async () => (await stats(here.admin, "^server\\.total_connections$")).get("server.total_connections");
-  await until("Envoy's flush has counted them", async () => await counted() === 2);
+  await until("Envoy's stats include both streams", async () => await counted() === 2);
   const asked = await epochd.command("restart", "--wait");
   assert.equal(asked.code, 0, asked.stderr);
-  const past = await until("the line is written", async () => {
+  const past = await until("the handoff is in the history", async () => {
     const { stdout } = await epochd.command("history", "--kind", "handoff", "--json");
     const [entry] = JSON.parse(stdout);
     return entry?.outcome === "done" ? entry : undefined;
@@ -91,14 +95,14 @@ Deno.test("history tells of a handoff with its client, versions, times and the p
   const { from, to, source, who, envoyVersion, fromVersion, connectionsAtDrain, connectionsAtEnd, pid } = past;
   assert.deepEqual({ from, to, source, who }, { from: 0, to: 1, source: "api", who: "unix socket" });
   assert.deepEqual([fromVersion, envoyVersion, pid], ["1.40.0", "1.40.0", epochd.pid]);
-  // Both streams outlive the drain and are cut at the parent shutdown time: that is what the number is for.
+  // Both streams outlast the drain and are cut at the parent shutdown time, which connectionsAtEnd records.
   assert.deepEqual([connectionsAtDrain, connectionsAtEnd], [2, 2]);
   assert.ok(past.drainMs > 2_500 && past.liveMs > 10 && past.preflightMs > 0, JSON.stringify(past));
   assert.equal(valueOf(await metricsOf(epochd), 'epochd_connections_cut_total{service="envoy"}'), 2);
   for (const stream of held) stream.abandon();
   epochd.signal("SIGHUP");
   await handoff(epochd, 2);
-  // Stopped, it does not end its predecessor, however long the command takes.
+  // Pause the new epoch so that it cannot terminate its predecessor while the command runs.
   const { pid: newest } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
   Deno.kill(Number(newest), "SIGSTOP");
   const open = await epochd.command("history").finally(() => Deno.kill(Number(newest), "SIGCONT"));
@@ -115,7 +119,7 @@ Deno.test("history tells of a handoff with its client, versions, times and the p
   assert.match(without.stdout, /envoy 0 -> 1 +done/);
 });
 
-Deno.test("the executable has its sha256 in status, history, log and metrics, as soon as there was time for it", async () => {
+Deno.test("the Envoy binary's SHA-256 appears in status, history, log and metrics once it is computed", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const sha256 = createHash("sha256").update(Deno.readFileSync(envoyPath("1.40.0"))).digest("hex");
@@ -132,7 +136,7 @@ Deno.test("the executable has its sha256 in status, history, log and metrics, as
   assert.equal(valueOf(text, `epochd_epoch_info{${labels}}`), 1);
 });
 
-Deno.test("events shows the past and ends; --follow goes on, ends at SIGINT with 0 and at the end of the supervisor with 0", async () => {
+Deno.test("events prints past events, and --follow exits with 0 on SIGINT or when the supervisor exits", async () => {
   await using here = scene();
   const epochd = await here.start(SHORT);
   const past = await epochd.command("events");
@@ -144,9 +148,9 @@ Deno.test("events shows the past and ends; --follow goes on, ends at SIGINT with
   assert.deepEqual(lines.map(({ event }) => event).includes("epoch_live"), true);
   const stopped = follow(epochd, "events", "--follow");
   const whole = follow(epochd, "events", "--follow", "--last", "0", "--json");
-  await until("it shows the past", () => stopped.stdout.includes("epoch 0 is LIVE"));
+  await until("the past events are printed", () => stopped.stdout.includes("epoch 0 is LIVE"));
   epochd.signal("SIGHUP");
-  await until("it shows what happens", () => stopped.stdout.includes("handoff 1 is done"));
+  await until("the new events are printed", () => stopped.stdout.includes("handoff 1 is done"));
   stopped.kill("SIGINT");
   assert.deepEqual({ ...await stopped.ended(), stdout: "" }, { code: 0, stdout: "", stderr: "" });
   epochd.signal("SIGTERM");
@@ -155,45 +159,58 @@ Deno.test("events shows the past and ends; --follow goes on, ends at SIGINT with
   const seen = stdout.trimEnd().split("\n").map((line) => JSON.parse(line));
   assert.ok(
     !seen.some(({ epoch, event }) => event === "epoch_live" && epoch === 0),
-    "--last 0 shows nothing of the past",
+    "--last 0 must print no past events",
   );
   assert.ok(seen.some(({ event }) => event === "handoff_done"));
-  assert.deepEqual(seen.map(({ seq }) => seq), seen.map((_, at) => seen[0].seq + at), "none is missing");
+  assert.deepEqual(
+    seen.map(({ seq }) => seq),
+    seen.map((_, at) => seen[0].seq + at),
+    "the sequence numbers must have no gaps",
+  );
   const other = await epochd.command("events", "--service", "edge");
-  assert.equal(other.code, 1, "no supervisor is left to ask");
+  assert.equal(other.code, 1, "the command must fail without a supervisor");
 });
 
-Deno.test("status --watch elsewhere than on a terminal is a line for each change, with connections and the end of the drain", async () => {
+Deno.test("status --watch on a pipe prints one line per change, with connection counts and drain time left", async () => {
   await using here = scene();
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 5_000 });
-  // Until its Envoy ends: the watch sees it in the drain, however late it looks.
+  // Keep the stream open until its Envoy exits, so that the watch sees it during the drain however late it polls.
   const stream = holdStream({ target: here.listener, chunks: 1_000, everyMs: 50, stallMs: 20_000 });
   await stream.opened;
   const watching = follow(epochd, "status", "--watch");
-  await until("it counts", () => /envoy: serving, ready, newest 0 \(1 connections\)/.test(watching.stdout));
+  await until(
+    "the watch shows the connection",
+    () => /envoy: serving, ready, newest 0 \(1 connections\)/.test(watching.stdout),
+  );
   epochd.signal("SIGHUP");
   await until(
-    "it drains",
+    "the watch shows the draining predecessor",
     () =>
       /serving \(predecessor_drains\), ready, newest 1 \(\d+ connections\), predecessor 0 \(1 connections\), epoch 0 ends in \d+(\.\d)? m?s/
         .test(watching.stdout),
   ).catch((error) => assert.fail(`${error}\n${watching.stdout}`));
   await handoff(epochd, 1, "done");
-  await until("it is over", () => /serving, ready, newest 1 \(\d+ connections\)\n$/.test(watching.stdout));
+  await until(
+    "the watch shows only the new epoch",
+    () => /serving, ready, newest 1 \(\d+ connections\)\n$/.test(watching.stdout),
+  );
   stream.abandon();
-  assert.ok(!watching.stdout.includes("\x1b"), "nothing of a terminal");
+  assert.ok(!watching.stdout.includes("\x1b"), "piped output must contain no escape sequences");
   watching.kill("SIGINT");
   assert.equal((await watching.ended()).code, 0);
 });
 
-Deno.test("a collector gets one trace a handoff, also of a refused one; one that is away costs a line, no handoff", async () => {
+Deno.test("each handoff exports one trace, and a failing collector is logged once without affecting handoffs", async () => {
   await using here = scene();
   await using collector = startCollector();
   const epochd = await here.start({ ...SHORT, environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint } });
   assert.equal((await epochd.command("restart", "--wait")).code, 0);
   here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   await epochd.waitForEvent("handoff_failed");
-  await until("both traces", () => collector.spans().filter(({ name }) => name === "handoff").length === 2);
+  await until(
+    "the collector has both traces",
+    () => collector.spans().filter(({ name }) => name === "handoff").length === 2,
+  );
   const spans = collector.spans();
   assert.deepEqual(spans.map(({ name, status }) => [name, status.code]), [
     ["handoff", 1],
@@ -211,11 +228,11 @@ Deno.test("a collector gets one trace a handoff, also of a refused one; one that
   await handoff(epochd, 3, "done");
   await epochd.waitForEvent("traces_failed");
   epochd.signal("SIGTERM");
-  assert.equal((await within("the end", epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.equal(epochd.log.events.filter(({ event }) => event === "traces_failed").length, 1);
 });
 
-Deno.test("status --watch on a terminal redraws one screen and gives it back at Ctrl-C", {
+Deno.test("status --watch on a terminal uses the alternate screen and restores it on Ctrl-C", {
   ignore: !existsSync("/usr/bin/script"),
 }, async () => {
   await using here = scene();
@@ -232,17 +249,23 @@ Deno.test("status --watch on a terminal redraws one screen and gives it back at 
   const read = (async () => {
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) seen += text;
   })();
-  await until("it draws", () => seen.includes("CONNECTIONS"));
+  await until("the table is drawn", () => seen.includes("CONNECTIONS"));
   epochd.signal("SIGHUP");
-  await until("it counts down", () => /epoch 0 drains .*#.*ends in \d/.test(seen));
+  await until("the drain countdown is shown", () => /epoch 0 drains .*#.*ends in \d/.test(seen));
   await handoff(epochd, 1, "done");
-  // deno-lint-ignore no-control-regex
-  await until("the last handoffs", () => /envoy 0 -> 1 +done +signal/.test(seen.replaceAll(/\x1b\[[0-9;]*m/g, "")));
+  await until(
+    "the completed handoff is shown",
+    // deno-lint-ignore no-control-regex
+    () => /envoy 0 -> 1 +done +signal/.test(seen.replaceAll(/\x1b\[[0-9;]*m/g, "")),
+  );
   const writer = child.stdin.getWriter();
   await writer.write(Uint8Array.of(3));
-  const { code } = await within("the end of the watch", child.status);
+  const { code } = await within("the watch command's exit", child.status);
   await writer.close().catch(() => {});
   await read;
   assert.equal(code, 0);
-  assert.ok(seen.includes("\x1b[?1049h") && seen.trimEnd().endsWith("\x1b[?1049l"), "the screen before is there again");
+  assert.ok(
+    seen.includes("\x1b[?1049h") && seen.trimEnd().endsWith("\x1b[?1049l"),
+    "the original screen must be restored",
+  );
 });

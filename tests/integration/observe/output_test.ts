@@ -1,4 +1,8 @@
-// Owns: who writes where: Envoy on the inherited stdout and stderr, epochd beside it and never in between.
+/**
+ * Tests log output: Envoy writes directly to the inherited stdout and stderr, and epochd adds its own lines.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
@@ -6,7 +10,7 @@ import { processFacts } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
 import { assertUnhurt, envoyLinesOf, handoff, logRequests, scene } from "../scene.ts";
 
-Deno.test("a stopped epochd (SIGSTOP) holds up neither requests nor Envoy's access log and log; it goes on after SIGCONT", async () => {
+Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () => {
   await using here = scene({ bootstrap: { change: logRequests("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
   const epochd = await here.start({ extraArguments: flags, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
@@ -16,13 +20,13 @@ Deno.test("a stopped epochd (SIGSTOP) holds up neither requests nor Envoy's acce
   try {
     await until("epochd is stopped", () => processFacts(epochd.pid)?.state === "T");
     const traffic = here.traffic({ requestsPerSecond: 1_000, path: `/direct/${"x".repeat(100)}` });
-    // More than a pipe holds (64 kB), so that a reader in between would be seen.
+    // Produce more than a pipe buffer (64 kB), which would block Envoy if the paused epochd relayed its output.
     await until("traffic", () => traffic.snapshot().requests >= 1_000);
     await fetchOnce(here.listener, { path: `/direct/${"x".repeat(4_000)}/last` });
     assertUnhurt(await traffic.stop());
-    await until("its access log", () => epochd.stdout().includes("/last"));
+    await until("the last request is in the access log", () => epochd.stdout().includes("/last"));
     Deno.kill(envoy, "SIGUSR1");
-    await until("its log", () => envoyLinesOf(epochd, 0).some((line) => line.includes("SIGUSR1")));
+    await until("Envoy has logged the signal", () => envoyLinesOf(epochd, 0).some((line) => line.includes("SIGUSR1")));
     assert.equal(processFacts(epochd.pid)?.state, "T");
   } finally {
     epochd.signal("SIGCONT");
@@ -32,14 +36,14 @@ Deno.test("a stopped epochd (SIGSTOP) holds up neither requests nor Envoy's acce
   await handoff(epochd, 1, "done");
 });
 
-Deno.test("each line of Envoy's log names its epoch; the user's --log-format wins", async () => {
+Deno.test("Envoy's log lines include the epoch unless the user passes --log-format", async () => {
   await using here = scene();
   const epochd = await here.start();
   epochd.signal("SIGHUP");
   await handoff(epochd, 1);
   for (const epoch of [0, 1]) {
     await until(
-      "its log",
+      "the epoch has logged its start",
       () => envoyLinesOf(epochd, epoch).some((line) => line.includes("starting main dispatch loop")),
     );
   }
@@ -48,11 +52,14 @@ Deno.test("each line of Envoy's log names its epoch; the user's --log-format win
   await using other = scene();
   const format = ["--log-format", "mine %l %v"].flatMap((item) => ["--envoy-arg", item]);
   const second = await other.start({ extraArguments: format });
-  await until("its log", () => second.log.envoyLines.some((line) => /^mine info .*main dispatch loop/.test(line)));
+  await until(
+    "Envoy has logged in the custom format",
+    () => second.log.envoyLines.some((line) => /^mine info .*main dispatch loop/.test(line)),
+  );
   assert.deepEqual(second.log.envoyLines.filter((line) => line.includes("[epoch")), []);
 });
 
-Deno.test("epochd's log is one line an event, with time, level, event, service and message", async () => {
+Deno.test("each epochd log line has a time, level, event name and one-line message", async () => {
   await using here = scene();
   const epochd = await here.start();
   epochd.signal("SIGHUP");
@@ -67,10 +74,10 @@ Deno.test("epochd's log is one line an event, with time, level, event, service a
   }
 });
 
-Deno.test("on a stderr that is no terminal --log-format text gives readable lines, and auto gives JSON", async () => {
+Deno.test("on a pipe, --log-format text prints text and --log-format auto prints JSON", async () => {
   for (const format of ["text", "auto"]) {
     await using here = scene();
-    // waitForEvent reads JSON only, so the text is waited for as it stands.
+    // `start` waits for a JSON event, so with text logs it only settles when epochd exits.
     const starting = here.start({ extraArguments: ["--log-format", format] }).catch((error) => error);
     if (format === "auto") {
       const epochd = await starting;
@@ -81,7 +88,7 @@ Deno.test("on a stderr that is no terminal --log-format text gives readable line
     const [epochd] = here.started;
     assert.ok(epochd !== undefined);
     await until(
-      "its log",
+      "epochd has logged LIVE as text",
       () => epochd.log.lines.some((line) => /^\d\d:\d\d:\d\d\.\d{3} INFO +envoy: epoch 0 is LIVE/.test(line)),
     );
     epochd.signal("SIGTERM");
@@ -90,7 +97,7 @@ Deno.test("on a stderr that is no terminal --log-format text gives readable line
   }
 });
 
-Deno.test("a command whose output can't be written says so in one line and exits 1", async () => {
+Deno.test("a command that cannot write to stdout exits with 1 and a one-line error", async () => {
   for (const command of [["--help"], ["config", "schema"], ["completions", "bash"]]) {
     const line = [...epochdCommand(), ...command].map((word) => `'${word}'`).join(" ");
     const { code, stderr } = await new Deno.Command("sh", { args: ["-c", `${line} > /dev/full`] }).output();

@@ -1,4 +1,8 @@
-// Owns: that Envoy's stats go on across handoffs: counters as deltas, gauges absolute. How well graphs show it is bench/continuity.ts.
+/**
+ * Tests that a stats sink sees continuous counters and correct gauges across handoffs. See also bench/continuity.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { total } from "../../../bench/continuity/promql.ts";
 import {
@@ -14,7 +18,7 @@ import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 const HANDOFF_COUNT = 3;
 
 for (const version of ENVOY_VERSIONS) {
-  Deno.test(`stats across ${HANDOFF_COUNT} handoffs, Envoy ${version} + a sink counts each request once, gauges are what is held, epochd's counters go on`, async () => {
+  Deno.test(`Envoy ${version}: a stats sink counts each request once and has correct gauges across ${HANDOFF_COUNT} handoffs`, async () => {
     const run = await runContinuity({
       version,
       program: Deno.env.get("EPOCHD_TEST_PROGRAM") === "dist" ? "dist" : "source",
@@ -29,14 +33,19 @@ for (const version of ENVOY_VERSIONS) {
       parentShutdownTimeMs: 2_000,
     });
     assert.equal(run.failed, 0);
-    assert.ok(run.sent > 0, "there must have been traffic");
+    assert.ok(run.sent > 0, "no requests were sent");
     assert.equal(run.counted, run.sent);
     const last = (name: string) => run.envoy.series.get(name)?.at(-1)?.value;
     assert.deepEqual([last(CONNECTIONS), last(SINK_CONNECTIONS), last(HELD)], [25, 25, 25]);
     assert.equal(total(run.epochd.series.get(HANDOFFS) ?? []), HANDOFF_COUNT);
-    assert.ok((run.continued.series.get(REQUESTS)?.length ?? 0) > 0, "Envoy's metrics must have come through epochd");
+    assert.ok(
+      (run.continued.series.get(REQUESTS)?.length ?? 0) > 0,
+      "Envoy's metrics must have been scraped through epochd",
+    );
     for (const [name, points] of run.epochd.series) {
-      points.forEach(({ value }, at) => assert.ok(value >= (points[at - 1]?.value ?? 0), `${name} fell to ${value}`));
+      points.forEach(({ value }, at) =>
+        assert.ok(value >= (points[at - 1]?.value ?? 0), `${name} decreased to ${value}`)
+      );
     }
   });
 }

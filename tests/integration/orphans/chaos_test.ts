@@ -1,5 +1,9 @@
-// Owns: everything that may befall supervisors, watchers, stand-ins and draining Envoys of one node, in a random order under load.
-// EPOCHD_CHAOS_SEED=7 plays another story than that of seed 1, EPOCHD_CHAOS_ROUNDS=40 a longer one.
+/**
+ * Kills and pauses supervisors, watchers, stand-ins and draining Envoys in random order under load. Set
+ * EPOCHD_CHAOS_SEED for another sequence and EPOCHD_CHAOS_ROUNDS for a longer one.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -15,7 +19,7 @@ const SEED = Number(Deno.env.get("EPOCHD_CHAOS_SEED") ?? 1);
 const ROUNDS = Number(Deno.env.get("EPOCHD_CHAOS_ROUNDS") ?? 10);
 const SETTINGS = { flags: ["--parent-shutdown-time", "3s"] };
 
-/** What befalls the node of one seed. */
+/** Applies a seeded random sequence of faults to one node and records them for the failure message. */
 class Story {
   readonly told: string[] = [];
   readonly #supervisors: Generation[] = [];
@@ -26,14 +30,14 @@ class Story {
     return this.#supervisors.filter(({ ended }) => ended === undefined);
   }
 
-  /** What each supervisor logged, without Envoy's lines. */
+  /** Returns each supervisor's log events as text, without Envoy's lines. */
   logs(): readonly string[] {
     return this.#supervisors.map(({ pid, log }) => {
       return [`--- supervisor ${pid}`, ...log.events.map((event) => JSON.stringify(event))].join("\n");
     });
   }
 
-  /** Beside the living ones. */
+  /** Starts another supervisor with a random Envoy version, even if one is already running. */
   async start(): Promise<Generation> {
     const version = ENVOY_VERSIONS[this.random.between(0, ENVOY_VERSIONS.length - 1)]!;
     const one = await this.here.start({ ...SETTINGS, version });
@@ -41,7 +45,7 @@ class Story {
     return one;
   }
 
-  /** As a service manager does. */
+  /** Starts a supervisor if none is running, as a service manager would. */
   async ensure(): Promise<void> {
     if (this.living.length === 0) await this.start();
   }
@@ -66,7 +70,7 @@ class Story {
       await living[this.random.between(0, living.length - 1)]?.kill();
     },
     "kill all": () => this.#killAll(),
-    "kill what drains": () => this.#killDraining(),
+    "kill draining Envoys": () => this.#killDraining(),
     "kill watchers": async () => {
       for (const pid of this.living.flatMap((one) => one.watchers())) end(pid);
       await Promise.resolve();
@@ -88,14 +92,14 @@ class Story {
       await pause(this.random.between(0, 6_000));
       one?.signal("SIGCONT");
     },
-    "kill what drains, then all": async () => {
+    "kill draining Envoys, then all supervisors": async () => {
       await this.#hangup();
       await pause(this.random.between(200, 3_000));
       await this.#killDraining();
       await pause(this.random.between(0, 1_500));
       await this.#killAll();
     },
-    "kill what drains in a row of handoffs": async () => {
+    "kill draining Envoys between two handoffs": async () => {
       await this.#hangup();
       await pause(this.random.between(200, 3_000));
       await this.#killDraining();
@@ -105,7 +109,7 @@ class Story {
 
   async #hangup(): Promise<void> {
     for (const one of this.living) {
-      // Before that its default would end it.
+      // Wait until the signal handler is installed, or SIGHUP would terminate the supervisor.
       await one.event("supervisor_started");
       one.signal("SIGHUP");
     }
@@ -123,14 +127,14 @@ class Story {
   }
 }
 
-Deno.test(`supervisors, watchers, stand-ins and draining Envoys killed and frozen (seed ${SEED}, ${ROUNDS} rounds) + no request is refused, a stop leaves nothing`, async () => {
+Deno.test(`random kills and pauses fail no request and leave no process behind (seed ${SEED}, ${ROUNDS} rounds)`, async () => {
   await using here = await unit();
   const story = new Story(here, new Random(SEED));
   const first = await story.start();
   await first.event("ready_changed", ({ ready }) => ready === true);
   const traffic = here.node.traffic({ keepAliveClients: 0, newConnectionClients: 2, requestsPerSecond: 100 });
   for (let round = 0; round < ROUNDS; round++) await story.round();
-  await until("one is left, and is Ready", async () => {
+  await until("exactly one supervisor is running and ready", async () => {
     await story.ensure();
     const [one, ...others] = story.living;
     return one !== undefined && others.length === 0 && await isReady(one);
@@ -152,12 +156,12 @@ async function isReady(one: Generation): Promise<boolean> {
     const { phase, ready } = await one.status();
     return phase === "serving" && ready;
   } catch {
-    // It has just begun, or ended.
+    // The API is unavailable because the supervisor is starting or has just exited.
     return false;
   }
 }
 
-/** Their first argument is the base id. */
+/** Returns the pids of this node's stand-in processes, whose first argument is the base id. */
 function standIns({ node: { baseId } }: Unit): number[] {
   return livingPids().filter((pid) => argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId));
 }
@@ -170,6 +174,6 @@ function end(pid: number): void {
   try {
     Deno.kill(pid, "SIGKILL");
   } catch {
-    // It has just ended.
+    // The process has already exited.
   }
 }

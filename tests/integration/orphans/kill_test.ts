@@ -1,4 +1,8 @@
-// Owns: the death of a supervisor on a plain node, by kill -9 and by a crash, on a real Envoy under load.
+/**
+ * Tests --on-supervisor-death serve: Envoy outlives a killed or crashed epochd, and the next one takes over.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
@@ -15,29 +19,29 @@ import { unit } from "./unit.ts";
 
 const KILLS = 20;
 
-Deno.test("epochd with --on-supervisor-death serve + Envoy is a child of init; a stop leaves no Envoy, no launcher, no segment in use", async () => {
+Deno.test("with --on-supervisor-death serve, Envoy is not epochd's child but a normal stop still terminates it", async () => {
   await using here = await unit();
   const epochd = await here.serving();
   const [pid] = [...here.envoys().values()] as [number];
   assert.notEqual(processFacts(pid)?.parentPid, epochd.pid);
-  await until("its watcher", () => epochd.watchers().length === 1);
+  await until("the epochd-launch watcher is running", () => epochd.watchers().length === 1);
   assert.equal(await epochd.stop(), 0);
   assert.deepEqual(epochd.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.deepEqual([...here.envoys()], []);
   await until("no launcher is left", () => here.launchers().length === 0);
 });
 
-Deno.test(`kill -9 of epochd ${KILLS} times in a row + each next one takes over: no request fails, streams end by protocol only`, async () => {
+Deno.test(`killing and restarting epochd ${KILLS} times fails no request and breaks no stream`, async () => {
   await using here = await unit();
   let epochd = await here.serving();
   const traffic = here.node.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   for (let kill = 0; kill < KILLS; kill++) {
     const socket = await echoing(here.node.listenPort);
     await epochd.kill();
-    assert.ok(here.envoys().size > 0, "its Envoy serves on");
-    assert.equal(await socket.ask(`${kill}`), `${kill}`, "a WebSocket outlives the supervisor");
+    assert.ok(here.envoys().size > 0, "Envoy must outlive the supervisor");
+    assert.equal(await socket.ask(`${kill}`), `${kill}`, "the WebSocket must survive the kill");
     epochd = await here.serving({ version: ENVOY_VERSIONS[kill % ENVOY_VERSIONS.length]! });
-    assert.equal(await socket.ask(`${kill} again`), `${kill} again`, "and the handoff to the next one");
+    assert.equal(await socket.ask(`${kill} again`), `${kill} again`, "the WebSocket must survive the handoff");
     await socket.close();
   }
   assertUnhurt(await traffic.stop());
@@ -46,9 +50,9 @@ Deno.test(`kill -9 of epochd ${KILLS} times in a row + each next one takes over:
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("kill -9 of epochd + the next one goes on with what Envoy had counted", async () => {
+Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
   await using here = await unit();
-  // A busy machine has time to ask a predecessor what it has counted.
+  // Give epochd enough time to read the predecessor's counters on a busy machine.
   const options = { flags: ["--parent-shutdown-time", "15s"] };
   let epochd = await here.serving(options);
   const ask = async (times: number) => {
@@ -68,7 +72,7 @@ Deno.test("kill -9 of epochd + the next one goes on with what Envoy had counted"
   }
 });
 
-Deno.test("kill -9 of epochd with a base id whose sockets have numbers from 2^31 on + the next one knows the Envoy as LIVE and takes over", async () => {
+Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers exceed 2^31", async () => {
   await using here = await unit({}, freeLargeBaseId());
   const epochd = await here.serving();
   const traffic = here.node.traffic();
@@ -76,20 +80,20 @@ Deno.test("kill -9 of epochd with a base id whose sockets have numbers from 2^31
   const next = await here.serving();
   assert.deepEqual(next.said("orphan_awaited", "orphan_ending"), []);
   const says = (words: string) => epochd.log.envoyLines.some((line) => line.includes(words));
-  await until("the Envoy of the dead one logs on", () => says("shutting down due to child"));
+  await until("the orphaned Envoy has logged its shutdown", () => says("shutting down due to child"));
   assertUnhurt(await traffic.stop());
   assert.equal(await next.stop(), 0);
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("epochd killed again and again before it has come far + no request fails, and one that is let live takes over", async () => {
+Deno.test("killing epochd repeatedly during its startup fails no request", async () => {
   await using here = await unit();
   await (await here.serving()).kill();
   const traffic = here.node.traffic();
   for (let moment = 0; moment < KILLS; moment++) {
     const epochd = await here.start();
     await epochd.event("supervisor_started");
-    // The moment is what is varied, from before its first look until after LIVE.
+    // Vary the moment of the kill, from before epochd's first check for orphans until after LIVE.
     await pause(moment * 40);
     await epochd.kill();
   }
@@ -100,18 +104,18 @@ Deno.test("epochd killed again and again before it has come far + no request fai
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("an Envoy by epochd-launch that ends before LIVE + its own words are the reason", async () => {
+Deno.test("the error of an Envoy started by epochd-launch is reported if it exits before LIVE", async () => {
   await using here = await unit();
   const epochd = await here.start({ bootstrapPath: here.node.bootstrap("unbindable", unbindable()) });
-  assert.equal((await within("its end", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [ended] = epochd.said("ended");
   assert.match(String(ended?.reason), /^epoch 0 ended before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
 });
 
-Deno.test("--on-supervisor-death serve as PID 1 + refused with 2 and one line, nothing is started", async () => {
+Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd is PID 1", async () => {
   await using here = await unit();
   const epochd = await here.start({ under: ["unshare", "--pid", "--fork", "--mount-proc", "--mount"] });
-  assert.equal((await within("its end", epochd.exit)).code, 2);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 2);
   const refused = epochd.said("start_refused");
   assert.equal(refused.length, 1);
   assert.match(
@@ -121,20 +125,23 @@ Deno.test("--on-supervisor-death serve as PID 1 + refused with 2 and one line, n
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("--on-supervisor-death serve in a Kubernetes pod, or without epochd-launch + refused with 2", async () => {
+Deno.test("--on-supervisor-death serve is refused with exit code 2 in a Kubernetes pod or without epochd-launch", async () => {
   await using here = await unit();
   const pod = await here.start({ environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } });
-  assert.equal((await within("its end", pod.exit)).code, 2);
+  assert.equal((await within("epochd's exit", pod.exit)).code, 2);
   assert.match(String(pod.said("start_refused")[0]?.problem), /this is a Kubernetes pod/);
   const bare = await here.start({ environment: { EPOCHD_LAUNCHER: "/none/epochd-launch" } });
-  assert.equal((await within("its end", bare.exit)).code, 2);
+  assert.equal((await within("epochd's exit", bare.exit)).code, 2);
   assert.match(String(bare.said("start_refused")[0]?.problem), /\/none\/epochd-launch is no executable file/);
 });
 
-Deno.test("status and doctor + say that Envoy outlives epochd", async () => {
+Deno.test("status and doctor report that Envoy outlives epochd", async () => {
   await using here = await unit();
   const epochd = await here.serving();
-  await until("its API", async () => (await runEpochd(["status", "--api-socket", epochd.apiSocket])).code === 0);
+  await until(
+    "the API responds",
+    async () => (await runEpochd(["status", "--api-socket", epochd.apiSocket])).code === 0,
+  );
   const status = await runEpochd(["status", "--api-socket", epochd.apiSocket]);
   assert.match(status.stdout, /its Envoys outlive epochd/);
   const doctor = await runEpochd(["doctor", "--api-socket", epochd.apiSocket]);
@@ -143,7 +150,7 @@ Deno.test("status and doctor + say that Envoy outlives epochd", async () => {
 });
 
 for (const signal of ["SIGABRT", "SIGSEGV"] as const) {
-  Deno.test(`epochd ends by ${signal} + its Envoy serves on, the next one takes over`, async () => {
+  Deno.test(`Envoy keeps serving after epochd dies of ${signal}, and the next epochd takes over`, async () => {
     await using here = await unit();
     const first = await here.serving();
     const traffic = here.node.traffic();
@@ -158,17 +165,17 @@ for (const signal of ["SIGABRT", "SIGSEGV"] as const) {
   });
 }
 
-Deno.test("kill -9 of the watcher + neither Envoy's death nor its end, and it is watched again", async () => {
+Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an Envoy exit", async () => {
   await using here = await unit();
   const epochd = await here.serving();
   const traffic = here.node.traffic();
   for (let kill = 0; kill < 3; kill++) {
-    const [watcher] = await until("its watcher", () => {
+    const [watcher] = await until("the watcher is running", () => {
       const found = epochd.watchers();
       return found.length === 1 ? found as [number] : undefined;
     });
     Deno.kill(watcher, "SIGKILL");
-    await until("another watcher", () => epochd.watchers().some((pid) => pid !== watcher));
+    await until("a new watcher is running", () => epochd.watchers().some((pid) => pid !== watcher));
   }
   assert.deepEqual(epochd.said("epoch_exited", "newest_died"), []);
   assertUnhurt(await traffic.stop());
@@ -176,28 +183,30 @@ Deno.test("kill -9 of the watcher + neither Envoy's death nor its end, and it is
   Deno.kill(pid, "SIGKILL");
   const died = await epochd.event("epoch_exited");
   assert.deepEqual([died.exitCode, died.exitSignal], [137, "SIGKILL"]);
-  assert.equal((await within("its end", epochd.exit)).code, 1);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });
 
-/** A WebSocket that is held, and says back what it is told. */
+/** Opens a WebSocket through Envoy to the echo upstream. */
 async function echoing(port: number) {
   const socket = new WebSocket(`ws://127.0.0.1:${port}/ws`);
   const once = (name: "open" | "message" | "close") =>
     new Promise<unknown>((resolve, reject) => {
       socket.addEventListener(name, (event) => resolve("data" in event ? event.data : undefined), { once: true });
-      if (name !== "close") socket.addEventListener("close", () => reject(new Error("it was closed")), { once: true });
+      if (name !== "close") {
+        socket.addEventListener("close", () => reject(new Error("the WebSocket was closed")), { once: true });
+      }
     });
-  await within("a WebSocket", once("open"));
+  await within("the WebSocket to open", once("open"));
   return {
     async ask(text: string) {
       const answer = once("message");
       socket.send(text);
-      return await within("its answer", answer);
+      return await within("the echoed message", answer);
     },
     async close() {
       const closed = once("close");
       socket.close();
-      await within("its end", closed);
+      await within("the WebSocket to close", closed);
     },
   };
 }

@@ -1,4 +1,8 @@
-// Owns: the death of an Envoy that drains together with its supervisor's, on a real Envoy under load: what serves must not follow.
+/**
+ * Tests recovery when epochd and one of its Envoys are killed together, with --on-supervisor-death serve.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { isAlive, processesWithArgument } from "../../support/system/procfs.ts";
@@ -8,10 +12,10 @@ import { unit } from "./unit.ts";
 
 const LONG = { flags: ["--parent-shutdown-time", "60s", "--drain-time", "30s"] };
 
-/** New connections only: what the dead one held is lost with it. */
+/** Traffic without keep-alive clients, whose connections would die with the killed Envoy. */
 const FRESH = { keepAliveClients: 0, newConnectionClients: 2 };
 
-Deno.test("epochd and the draining Envoy are killed (-9) + the next one stands by as it takes over, nothing is refused", async () => {
+Deno.test("after epochd and the draining Envoy are killed, the next epochd takes over without failed requests", async () => {
   await using here = await unit();
   const first = await here.serving(LONG);
   const traffic = here.node.traffic(FRESH);
@@ -20,7 +24,7 @@ Deno.test("epochd and the draining Envoy are killed (-9) + the next one stands b
   const draining = here.envoys().get(0)!;
   await first.kill();
   Deno.kill(draining, "SIGKILL");
-  await until("it is gone", () => !isAlive(draining));
+  await until("the draining Envoy has exited", () => !isAlive(draining));
   const second = await here.serving();
   await second.event("ready_changed", ({ ready }) => ready === true);
   assertUnhurt(await traffic.stop());
@@ -30,7 +34,7 @@ Deno.test("epochd and the draining Envoy are killed (-9) + the next one stands b
   await until("no stand-in is left", () => standIns(here.node.baseId).length === 0);
 });
 
-Deno.test("epochd is killed (-9) while its stand-in stands, and the one that serves as well + no process has a name that epoch 0 needs", async () => {
+Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks the next epoch 0", async () => {
   await using here = await unit();
   const first = await here.serving(LONG);
   first.signal("SIGHUP");
@@ -48,10 +52,10 @@ Deno.test("epochd is killed (-9) while its stand-in stands, and the one that ser
   assert.equal(await second.stop(), 0);
 });
 
-Deno.test("epochd is killed (-9) in a handoff, and the Envoy that serves as well + the orphan that waits for it is not waited for", async () => {
+Deno.test("after epochd and the serving Envoy are killed in a handoff, the next epochd does not wait for the stuck child", async () => {
   await using here = await unit();
   const first = await here.serving();
-  // A child that finds its parent stopped waits for its word.
+  // Pausing the parent makes the child block on its first hot restart request.
   const parent = here.envoys().get(0)!;
   Deno.kill(parent, "SIGSTOP");
   first.signal("SIGHUP");

@@ -1,4 +1,8 @@
-// Owns: the death of a supervisor around a push, whose Envoys outlive it. Must not: look into a push itself (../push/kill_test.ts).
+/**
+ * Tests killing epochd after a binary push, with --on-supervisor-death serve. See also ../push/kill_test.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
@@ -17,7 +21,7 @@ function versionOf(epochd: Generation): string {
   return String(epochd.said("epoch_live").at(-1)?.version).split("/")[1] ?? "";
 }
 
-Deno.test("kill -9 of epochd with --on-supervisor-death serve + a push on trial is undone by a handoff, a proven one stays: no request fails", async () => {
+Deno.test("a restarted epochd rolls back a pushed binary that was still on probation and keeps one that had passed", async () => {
   await using here = await unit();
   const flags = ["--binary-dir", here.node.directory.at("slots")];
   const start = (...more: string[]) => here.serving({ version: "1.38.3", flags: [...flags, ...more] });
@@ -34,7 +38,7 @@ Deno.test("kill -9 of epochd with --on-supervisor-death serve + a push on trial 
   const third = await start();
   assert.deepEqual(third.said("binary_store_repaired"), []);
   assert.equal(versionOf(third), "1.39.3");
-  await until("it is ready", async () => (await third.status()).ready);
+  await until("the service is ready", async () => (await third.status()).ready);
   assertUnhurt(await traffic.stop());
   assert.equal(await third.stop(), 0);
 });

@@ -1,4 +1,8 @@
-// Owns: a supervisor that is killed at each step of a start, a handoff and a stop, on a real Envoy.
+/**
+ * Kills epochd at each step of a start, a handoff and a stop, with --on-supervisor-death serve.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { segmentFlags } from "../../support/envoy/base_ids.ts";
@@ -20,7 +24,7 @@ for (
     "handoff_done",
   ]
 ) {
-  Deno.test(`kill -9 of epochd at ${fact} of a handoff + no request fails, the next one takes over and a stop ends all`, async () => {
+  Deno.test(`killing epochd at ${fact} of a handoff fails no request, and the next epochd takes over`, async () => {
     await using here = await unit();
     const epochd = await here.serving();
     const traffic = here.node.traffic();
@@ -38,20 +42,20 @@ for (
 }
 
 for (const fact of ["supervisor_started", "start_began", "epoch_spawned", "epoch_live"]) {
-  Deno.test(`kill -9 of epochd at ${fact} of the first start + one Envoy at a time, the next one serves`, async () => {
+  Deno.test(`after epochd is killed at ${fact} of its first start, the next one serves with a single Envoy`, async () => {
     await using here = await unit();
     const first = await here.start();
     await first.event(fact);
     await first.kill();
     const second = await here.serving();
     await second.event("ready_changed", ({ ready }) => ready === true);
-    await until("one Envoy", () => here.envoys().size === 1);
+    await until("exactly one Envoy is running", () => here.envoys().size === 1);
     assert.equal(await second.stop(), 0);
     assert.deepEqual([...here.envoys()], []);
   });
 }
 
-Deno.test("an orphan that never gets LIVE + what serves is not harmed, the stuck one is killed after live_timeout, and the next handoff works", async () => {
+Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_timeout, without failing requests", async () => {
   await using here = await unit();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = blackHole(xdsPort);
@@ -64,21 +68,21 @@ Deno.test("an orphan that never gets LIVE + what serves is not harmed, the stuck
   const { pid } = await second.event("epoch_spawned") as unknown as { pid: number };
   await second.event("epoch_progress");
   await second.kill();
-  assert.ok(isAlive(pid), "the stuck one has outlived its supervisor");
+  assert.ok(isAlive(pid), "the stuck Envoy must outlive its supervisor");
   const third = await here.serving({ flags: ["--live-timeout", "2s"] });
   assert.deepEqual(third.said("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]).slice(0, 1), [
     [1, "SIGKILL", "not_live"],
   ]);
   assert.ok(!isAlive(pid));
-  // Ended by its successor's protocol, not by a signal.
-  await until("epoch 0 has ended", () => !isAlive(serves));
+  // Epoch 0 must exit on its successor's Terminate request, without a signal from epochd.
+  await until("epoch 0 has exited", () => !isAlive(serves));
   await third.event("ready_changed", ({ ready }) => ready === true);
   assertUnhurt(await traffic.stop());
   assert.equal(await third.stop(), 0);
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("kill -9 in the middle of a stop + the next one serves again", async () => {
+Deno.test("after epochd is killed during a shutdown, the next one serves again", async () => {
   await using here = await unit();
   const first = await here.serving({ flags: ["--drain-time", "20s", "--parent-shutdown-time", "25s"] });
   const traffic = here.node.traffic({ newConnectionClients: 0 });
@@ -89,24 +93,24 @@ Deno.test("kill -9 in the middle of a stop + the next one serves again", async (
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("an orphan that ends while no supervisor lives + the next one starts with epoch 0", async () => {
+Deno.test("the next epochd starts at epoch 0 if the orphaned Envoy has died", async () => {
   await using here = await unit();
   const first = await here.serving();
   await first.kill();
   Deno.kill(here.envoys().get(0)!, "SIGKILL");
-  await until("it is gone", () => here.envoys().size === 0);
+  await until("the orphaned Envoy has exited", () => here.envoys().size === 0);
   const second = await here.serving();
   assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [0]);
 });
 
-Deno.test("a stop of a supervisor that has not taken over yet + the orphans are drained and ended, exit 0", async () => {
+Deno.test("stopping epochd before it has taken over terminates the orphaned Envoys and exits with 0", async () => {
   await using here = await unit();
   const first = await here.serving({ flags: ["--parent-shutdown-time", "30s"] });
   first.signal("SIGHUP");
   await first.event("handoff_live");
   await first.kill();
   assert.equal(here.envoys().size, 2);
-  // Waits for the older of the two.
+  // The new supervisor cannot take over until the older of the two Envoys has exited.
   const second = await here.start();
   await second.event("predecessor_sought");
   assert.equal(await second.stop(), 0);
@@ -116,13 +120,13 @@ Deno.test("a stop of a supervisor that has not taken over yet + the orphans are 
   await until("no Envoy is left", () => here.envoys().size === 0);
 });
 
-Deno.test("records of another boot + ignored", async () => {
+Deno.test("launch records from an earlier boot are ignored", async () => {
   await using here = await unit();
   const first = await here.serving();
   assert.equal(await first.stop(), 0);
   const path = `${here.node.stateDir}/launched-0`;
   const [, , at, ...rest] = Deno.readTextFileSync(path).trim().split(" ");
-  // A living process that is no Envoy of ours, by a record that an earlier boot has left.
+  // Write a record with another boot id that names a running process, namely this test.
   const start = Deno.readTextFileSync("/proc/self/stat").split(") ")[1]!.split(" ")[19];
   const words = [...rest.slice(0, 3), "another-boot/1"];
   Deno.writeTextFileSync(path, `${Deno.pid} ${start} ${at} ${words.join(" ")}\n`);
@@ -131,7 +135,7 @@ Deno.test("records of another boot + ignored", async () => {
   assert.equal(await second.stop(), 0);
 });
 
-Deno.test("the second supervisor is killed after it took over from a living one + the first takes over from its Envoy, no request fails", async () => {
+Deno.test("a supervisor takes the service back when the supervisor that replaced it is killed", async () => {
   await using here = await unit();
   const first = await here.serving();
   const traffic = here.node.traffic();
@@ -146,7 +150,7 @@ Deno.test("the second supervisor is killed after it took over from a living one 
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("the second supervisor is killed while its Envoy never gets LIVE + the one that lives ends that and serves on", async () => {
+Deno.test("a supervisor kills the stuck Envoy left by a killed second supervisor and keeps serving", async () => {
   await using here = await unit();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = blackHole(xdsPort);
@@ -158,14 +162,14 @@ Deno.test("the second supervisor is killed while its Envoy never gets LIVE + the
   await second.event("epoch_progress");
   await second.kill();
   await first.event("orphan_ending", ({ epoch, why }) => epoch === 1 && why === "not_live");
-  // The stuck one had taken the admin along.
+  // The stuck Envoy took the admin address, so a recovery handoff follows.
   await first.event("handoff_done");
   assertUnhurt(await traffic.stop());
   assert.equal(await first.stop(), 0);
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("an orphan that is stopped while it drains + woken, so that it does not hold its successor up", async () => {
+Deno.test("epochd resumes a paused orphaned predecessor so that it does not block its successor", async () => {
   await using here = await unit();
   const first = await here.serving();
   await first.kill();
@@ -173,19 +177,19 @@ Deno.test("an orphan that is stopped while it drains + woken, so that it does no
   const second = await here.serving({ flags: ["--parent-shutdown-time", "20s"] });
   const traffic = here.node.traffic();
   Deno.kill(orphan, "SIGSTOP");
-  await until("it is stopped", () => processFacts(orphan)?.state === "T");
-  await until("it goes on", () => processFacts(orphan)?.state !== "T");
+  await until("the orphan is paused", () => processFacts(orphan)?.state === "T");
+  await until("the orphan is resumed", () => processFacts(orphan)?.state !== "T");
   assertUnhurt(await traffic.stop());
   assert.deepEqual(second.said("epoch_hung", "newest_died"), []);
 });
 
-Deno.test("an orphan, and a next supervisor with end that shares no base id + refused with 3 and the pid, the orphan is unharmed", async () => {
+Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orphan that holds its base id", async () => {
   await using here = await unit();
   const first = await here.serving();
   await first.kill();
   const traffic = here.node.traffic();
   const second = await here.start({ flags: ["--on-supervisor-death", "end"] });
-  assert.equal((await within("its end", second.exit)).code, 3);
+  assert.equal((await within("the second epochd's exit", second.exit)).code, 3);
   const [refused] = second.said("preflight_refused");
   assert.equal(refused?.refusal, "base_id_held");
   assert.ok(String(refused?.detail).includes(String(here.envoys().get(0))), String(refused?.detail));
@@ -195,10 +199,13 @@ Deno.test("an orphan, and a next supervisor with end that shares no base id + re
   assert.deepEqual([...here.envoys()], []);
 });
 
-Deno.test("a drained restart + epoch 0 anew, launched as the one before, and a kill of epochd leaves it serving", async () => {
+Deno.test("an Envoy started by restart --drained also outlives epochd", async () => {
   await using here = await unit();
   const first = await here.serving();
-  await until("its API", async () => (await runEpochd(["status", "--api-socket", first.apiSocket])).code === 0);
+  await until(
+    "the API responds",
+    async () => (await runEpochd(["status", "--api-socket", first.apiSocket])).code === 0,
+  );
   const { code, stderr } = await runEpochd(["restart", "--drained", "--wait", "--api-socket", first.apiSocket]);
   assert.equal(code, 0, stderr);
   assert.deepEqual([...here.envoys().keys()], [0]);

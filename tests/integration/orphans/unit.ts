@@ -1,5 +1,9 @@
-// Owns: the stage of the orphan tests: a plain node with one service, whose supervisors are started one after the other, as systemd
-// would; their Envoys outlive them. Must not: judge.
+/**
+ * Fixture for --on-supervisor-death serve: a host with one service, whose supervisors are started one after another as
+ * by systemd while their Envoys keep running.
+ *
+ * @module
+ */
 
 import { cachedLauncher } from "../../../tools/native/launcher.ts";
 import { freeBaseId } from "../../support/envoy/base_ids.ts";
@@ -15,9 +19,9 @@ export interface StartOptions {
   readonly version?: EnvoyVersion;
   readonly envoyPath?: string;
   readonly bootstrapPath?: string;
-  /** A flag given here replaces the one that this helper would give. */
+  /** Extra flags. Each one replaces the fixture's default for that flag. */
   readonly flags?: readonly string[];
-  /** In front of everything, such as `unshare --pid --fork`. */
+  /** A wrapper command for epochd, such as `unshare --pid --fork`. */
   readonly under?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
 }
@@ -25,15 +29,15 @@ export interface StartOptions {
 export interface Unit extends AsyncDisposable {
   readonly node: Node;
   start(options?: StartOptions): Promise<Generation>;
-  /** And waits until its epoch serves. */
+  /** Starts a supervisor and waits until its Envoy is LIVE. */
   serving(options?: StartOptions): Promise<Generation>;
-  /** Living Envoys by epoch, of every supervisor. */
+  /** Returns a map from epoch to pid for the running Envoys of all supervisors. */
   envoys(): Map<number, number>;
-  /** Whatever runs by epochd-launch for this state directory or these Envoys. */
+  /** Returns the pids of the epochd-launch processes that belong to this fixture. */
   launchers(): number[];
 }
 
-/** One supervisor. */
+/** One epochd process. */
 export class Generation extends LoggedProcess {
   constructor(
     command: readonly string[],
@@ -50,10 +54,10 @@ export class Generation extends LoggedProcess {
 
   async kill(signal: Deno.Signal = "SIGKILL"): Promise<Deno.CommandStatus> {
     this.signal(signal);
-    // Rust's handler lets the first one pass that no access to memory has caused, and is gone with it.
+    // Repeat SIGSEGV: Rust's handler ignores the first one that no memory access caused, and then uninstalls itself.
     const again = setInterval(() => signal === "SIGSEGV" && this.signal(signal), 50);
     try {
-      return await within("the end of epochd", this.exit);
+      return await within("epochd's exit", this.exit);
     } finally {
       clearInterval(again);
     }
@@ -78,7 +82,7 @@ export async function unit(base: Partial<BootstrapOptions> = {}, baseId = freeBa
   const here = node(base, baseId);
   const bootstrapPath = here.bootstrap("service");
   const generations: Generation[] = [];
-  // Where a test is cut short: these Envoys outlive their supervisor.
+  // Kill the Envoys if the test run is aborted, because they outlive their supervisor.
   globalThis.addEventListener("unload", () => {
     for (const pid of processesWithArgument("--base-id", String(here.baseId))) Deno.kill(pid, "SIGKILL");
   });
@@ -137,7 +141,7 @@ export async function unit(base: Partial<BootstrapOptions> = {}, baseId = freeBa
       for (const generation of generations) await generation.kill();
       await here[Symbol.asyncDispose]();
       await until("no launcher is left", () => launchers().length === 0);
-      for (const { read } of generations) await within("the end of its output", read);
+      for (const { read } of generations) await within("the end of epochd's output", read);
       const logs = Deno.env.get("EPOCHD_TEST_LOGS");
       if (logs === undefined) return;
       Deno.mkdirSync(logs, { recursive: true });

@@ -7,11 +7,11 @@ import { within } from "../../support/until.ts";
 const hasTry = "tryLock" in Deno.FsFile.prototype;
 
 for (const canTry of hasTry ? [true, false] : [false]) {
-  const how = canTry ? "by tryLock" : "by a lock that waits";
-  // There a thread grants it, when it has its turn.
+  const how = canTry ? "using tryLock" : "using a blocking lock";
+  // Without tryLock the lock is taken on a worker thread, so even a free lock needs a nonzero timeout.
   const atOnceMs = canTry ? 0 : 20_000;
 
-  Deno.test(`FileLock ${how} + taken at once when it is free, twice too, and let go`, async () => {
+  Deno.test(`FileLock ${how}: a free lock can be taken, taken again and released`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTry });
     assert.equal(await lock.take(atOnceMs), true);
@@ -25,31 +25,31 @@ for (const canTry of hasTry ? [true, false] : [false]) {
     assert.equal((Deno.statSync(dir.at("lock")).mode ?? 0) & 0o777, 0o600);
   });
 
-  Deno.test(`FileLock ${how} + waits no longer than asked for one that another program holds, and gets it when that ends`, async () => {
+  Deno.test(`FileLock ${how}: times out while another process holds the lock, and succeeds after it exits`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTry });
     const holder = await holdLock(dir.at("lock"));
-    assert.equal(await within("a bounded wait", lock.take(50)), false);
+    assert.equal(await within("the lock attempt to time out", lock.take(50)), false);
     const taken = lock.take(20_000);
     await holder[Symbol.asyncDispose]();
     assert.equal(await taken, true);
     lock.release();
   });
 
-  Deno.test(`FileLock ${how} + several waits of one process don't stand in each other's way`, async () => {
+  Deno.test(`FileLock ${how}: concurrent attempts on one instance all succeed`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTry });
     assert.deepEqual(await Promise.all([lock.take(20_000), lock.take(0), lock.take(20_000)]), [true, true, true]);
     lock.release();
   });
 
-  Deno.test(`FileLock ${how} + a wish that is over is not granted later`, async () => {
+  Deno.test(`FileLock ${how}: release cancels a pending attempt`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTry });
     const holder = await holdLock(dir.at("lock"));
     const taken = lock.take(canTry ? 20_000 : 500);
     lock.release();
-    assert.equal(await within("the end of the wait", taken), false);
+    assert.equal(await within("the cancelled lock attempt to return", taken), false);
     await holder[Symbol.asyncDispose]();
     assert.equal(lock.held, false);
     const other = new FileLock(dir.at("lock"), { canTry });
@@ -57,7 +57,7 @@ for (const canTry of hasTry ? [true, false] : [false]) {
     other.release();
   });
 
-  Deno.test(`FileLock ${how} + questions disturb each other's answer as little as an owner's lock`, async () => {
+  Deno.test(`FileLock ${how}: shared locks coexist, and an exclusive lock blocks them`, async () => {
     await using dir = tempDir();
     const [one, two] = [1, 2].map(() => new FileLock(dir.at("lock"), { canTry, shared: true })) as [FileLock, FileLock];
     assert.equal(await one.take(atOnceMs), true);
@@ -73,7 +73,7 @@ for (const canTry of hasTry ? [true, false] : [false]) {
   });
 }
 
-Deno.test("FileLock + rejects where the file can't be opened", async () => {
+Deno.test("FileLock rejects if the file cannot be opened", async () => {
   await using dir = tempDir();
   await assert.rejects(new FileLock(dir.at("absent", "lock")).take(0));
 });

@@ -1,4 +1,8 @@
-// Owns: rolling from and to the Go supervisor of the same design.
+/**
+ * Tests handoffs between epochd and a Go supervisor that uses the same state files.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -8,7 +12,7 @@ import { goSupervisor } from "./support/go_supervisor.ts";
 import { node } from "./support/node.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
-Deno.test("from the Go supervisor to epochd and back + 0 failed, its concurrency is kept, neither one's lock is held for long", async () => {
+Deno.test("epochd takes over from the Go supervisor and hands back to it without failing a request", async () => {
   await using here = node();
   const common = { baseId: here.baseId, stateDir: here.stateDir, adminPort: here.adminPort, parentShutdownTimeS: 2 };
   await using before = await goSupervisor({
@@ -17,14 +21,20 @@ Deno.test("from the Go supervisor to epochd and back + 0 failed, its concurrency
     bootstrapPath: here.bootstrap("go"),
     concurrency: 2,
   });
-  await until("its beat", () => /^0 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)));
+  await until(
+    "the Go supervisor has written its heartbeat",
+    () => /^0 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)),
+  );
   const traffic = here.traffic();
   const pod = here.pod("pod", { concurrency: 1 });
   await pod.ready();
   assert.deepEqual(pod.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
-  assert.equal((await within("the Go supervisor's Envoy", before.envoy.exit)).code, 0);
+  assert.equal((await within("the exit of the Go supervisor's Envoy", before.envoy.exit)).code, 0);
   assert.equal((await serverInfo({ port: here.adminPort })).concurrency, 2);
-  await until("epochd's beat", () => /^1 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)));
+  await until(
+    "epochd has written its heartbeat",
+    () => /^1 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)),
+  );
 
   const readiness = watchReadiness([pod], here.listenPort);
   await using after = await goSupervisor({
@@ -35,7 +45,7 @@ Deno.test("from the Go supervisor to epochd and back + 0 failed, its concurrency
     drainTimeS: 1,
   });
   await pod.event("superseded");
-  assert.ok(isMarkerFresh(pod.marker), "until the new one can be Ready");
+  assert.ok(isMarkerFresh(pod.marker), "the old pod must stay ready until the new one can be");
   await pod.event("ready_changed", ({ ready }) => ready === false);
   await readiness.stop();
   assert.deepEqual(readiness.gaps().hollow, []);
@@ -45,7 +55,7 @@ Deno.test("from the Go supervisor to epochd and back + 0 failed, its concurrency
   assert.deepEqual([before.missed, after.missed], [0, 0]);
 });
 
-Deno.test("a Go supervisor's Envoy that has no admin any more + joined by its heartbeat", async () => {
+Deno.test("epochd finds the Go supervisor's epoch by its heartbeat if its admin is unreachable", async () => {
   await using here = node();
   const common = { baseId: here.baseId, stateDir: here.stateDir, parentShutdownTimeS: 2 };
   await using before = await goSupervisor({
@@ -53,13 +63,16 @@ Deno.test("a Go supervisor's Envoy that has no admin any more + joined by its he
     adminPort: here.adminPort,
     bootstrapPath: here.bootstrap("go"),
   });
-  await until("its beat", () => /^0 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)));
+  await until(
+    "the Go supervisor has written its heartbeat",
+    () => /^0 \d+\n$/.test(Deno.readTextFileSync(`${here.stateDir}/epoch`)),
+  );
   const traffic = here.traffic();
-  // It listens where this pod's bootstrap does not say.
+  // Give this pod another admin port, so that it cannot reach the running Envoy's admin.
   const [elsewhere] = (await import("../../support/ports.ts")).freePorts(1) as [number];
   const pod = here.pod("pod", { bootstrap: { adminPort: elsewhere } });
   await pod.ready();
   assert.deepEqual(pod.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "beat"]]);
-  assert.equal((await within("the Go supervisor's Envoy", before.envoy.exit)).code, 0);
+  assert.equal((await within("the exit of the Go supervisor's Envoy", before.envoy.exit)).code, 0);
   assertUnhurt(await traffic.stop());
 });

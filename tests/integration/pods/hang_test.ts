@@ -1,5 +1,9 @@
-// Owns: a predecessor that hangs while another supervisor's successor serves. Must not: repeat what holds within one supervisor
-// (tests/integration/faults/scenarios/hang.ts has that).
+/**
+ * Tests a predecessor that hangs after another pod has taken over. For a single supervisor, see
+ * faults/scenarios/hang.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { readListening } from "../../../lib/adapters/sockets/listening_sockets.ts";
@@ -12,10 +16,10 @@ import type { PodOptions } from "./support/pod.ts";
 
 await provideStandIn();
 
-/** Without a flush a LIVE successor asks its parent nothing, so it does not hang with it. */
+/** Disables stats flushes. A LIVE successor queries its parent on each flush, and would hang with it. */
 const NO_FLUSH = { statsFlushIntervalMs: 240_000 };
 
-/** Two pods, from the moment when only the second one accepts connections. */
+/** Starts two pods and waits until only the second one accepts connections. */
 async function roll(here: ReturnType<typeof node>, given: Pick<PodOptions, "parentShutdownTime" | "watchdog">) {
   const options = { drainTime: "1s", ...given };
   const old = here.pod("p0", options);
@@ -29,7 +33,7 @@ async function roll(here: ReturnType<typeof node>, given: Pick<PodOptions, "pare
   return { old, next, pid, traffic: here.traffic() };
 }
 
-Deno.test("the old pod's Envoy is stopped (SIGSTOP) while it drains + its supervisor wakes it, and the roll ends", async () => {
+Deno.test("the old pod's supervisor resumes its Envoy if that is paused while draining", async () => {
   await using here = node({ statsFlushIntervalMs: 500 });
   const { old, next, pid, traffic } = await roll(here, { parentShutdownTime: "8s" });
   Deno.kill(pid, "SIGSTOP");
@@ -39,7 +43,7 @@ Deno.test("the old pod's Envoy is stopped (SIGSTOP) while it drains + its superv
   assert.deepEqual(here.pods.flatMap((pod) => pod.said("predecessor_overdue", "newest_died")), []);
 });
 
-Deno.test("the old pod's Envoy does not obey its successor's Terminate + its supervisor kills it, and the next handoff works", async () => {
+Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
   await using here = node(NO_FLUSH);
   const { old, next, pid, traffic } = await roll(here, { parentShutdownTime: "8s", watchdog: "30s" });
   await using _ = await deadlock(pid);
@@ -51,7 +55,7 @@ Deno.test("the old pod's Envoy does not obey its successor's Terminate + its sup
   assert.deepEqual(next.said("newest_died"), []);
 });
 
-Deno.test("the old pod's Envoy does not obey the SIGTERM of drain --finish + its supervisor kills it, and the stand-in takes its place", async () => {
+Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
   await using here = node(NO_FLUSH);
   const { old, next, pid, traffic } = await roll(here, { parentShutdownTime: "900s", watchdog: "30s" });
   await using _ = await deadlock(pid);

@@ -1,4 +1,8 @@
-// Owns: kill -9 across pods, at every moment of a join and after it, on a real Envoy.
+/**
+ * Tests SIGKILL of supervisors and Envoys during and after a handoff between pods.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { segmentFlags } from "../../support/envoy/base_ids.ts";
@@ -13,32 +17,32 @@ import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 const MOMENTS = 20;
 
-Deno.test("kill -9 of a joining supervisor or its child at 20 moments + the old pod serves, Ready, and the next join works", async () => {
+Deno.test("the old pod stays ready and serving when a joining pod or its Envoy is killed at 20 different moments", async () => {
   await using here = node();
   const [xdsPort] = freePorts(1) as [number];
-  // Never LIVE, so that no moment comes too late.
+  // The unresponsive control plane keeps the joining Envoy from becoming LIVE before the kill.
   await using hole = blackHole(xdsPort);
   const gated = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
   const old = here.pod("old", { version: "1.39.3", watchdog: "30s" });
   await old.ready();
   const traffic = here.traffic();
-  await until("its marker", () => isMarkerFresh(old.marker));
+  await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
   const readiness = watchReadiness([old], here.listenPort);
   let poisoned = 0;
   for (let moment = 0; moment < MOMENTS; moment++) {
     const joining = here.pod(`joining-${moment}`, { bootstrap: gated });
     if (moment % 2 === 0) await spread(joining, moment / MOMENTS);
     else await killChild(joining, moment / MOMENTS);
-    // The last of them has come that far, however busy the machine is.
+    // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
     if (moment === MOMENTS - 2) await joining.event("epoch_progress");
     await joining.kill();
     if (segmentFlags(here.baseId) % 2n === 1n) poisoned++;
     assert.equal(old.ended, undefined);
   }
-  assert.ok(poisoned > 0, "some of them must have left the flag set");
-  assert.ok(hole.connections > 0, "some of them must have come as far as their control plane");
+  assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
+  assert.ok(hole.connections > 0, "at least one Envoy must have reached its control plane");
   const epoch = Number((await newestOf(old))?.[0]);
-  // The old pod alone was watched: it is not Ready any more from when the new one is.
+  // Stop watching readiness now, because only the old pod is watched and it is about to be replaced.
   await readiness.stop();
   const next = here.pod("next");
   await next.event("epoch_live");
@@ -50,7 +54,7 @@ Deno.test("kill -9 of a joining supervisor or its child at 20 moments + the old 
   assert.equal(await old.stop(), 0);
 });
 
-Deno.test("kill -9 of the new Envoy while the old one drains + its supervisor starts it again, the held stream is whole", async () => {
+Deno.test("the new pod restarts its Envoy if that is killed while the old pod drains", async () => {
   await using here = node();
   const old = here.pod("old", { parentShutdownTime: "5s" });
   await old.ready();
@@ -60,7 +64,7 @@ Deno.test("kill -9 of the new Envoy while the old one drains + its supervisor st
   const next = here.pod("next", { parentShutdownTime: "5s" });
   await next.live(1);
   const since = next.log.mark();
-  Deno.kill((await until("its Envoy", () => next.envoys().get(1)))!, "SIGKILL");
+  Deno.kill((await until("the new pod's Envoy is running", () => next.envoys().get(1)))!, "SIGKILL");
   await next.live(1, since);
   await assertWhole(held);
   await next.ready(since);
@@ -72,7 +76,7 @@ Deno.test("kill -9 of the new Envoy while the old one drains + its supervisor st
   assert.equal(await next.stop(), 0);
 });
 
-Deno.test("the new pod is gone while the old one drains + the old supervisor revives the successor, the held stream is whole", async () => {
+Deno.test("the old pod starts a new epoch itself if the new pod is killed during the drain", async () => {
   await using here = node();
   const old = here.pod("old", { parentShutdownTime: "6s" });
   await old.ready();
@@ -82,7 +86,7 @@ Deno.test("the new pod is gone while the old one drains + the old supervisor rev
   const next = here.pod("next", { parentShutdownTime: "6s" });
   await next.live(1);
   await old.event("successor_attached");
-  await until("its marker", () => isMarkerFresh(old.marker));
+  await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
   const readiness = watchReadiness([old], here.listenPort);
   await next.kill();
   await old.event("successor_vanished", ({ wasLive }) => wasLive === true);
@@ -91,8 +95,8 @@ Deno.test("the new pod is gone while the old one drains + the old supervisor rev
   await readiness.stop();
   const [gap] = old.said("service_gap");
   assert.ok(Number(gap?.refusedMs) < NO_TIMEOUT_MS, JSON.stringify(gap));
-  await until("it is Ready again", () => old.said("ready_changed").at(-1)?.ready === true);
-  // And another one may come.
+  await until("the old pod is ready again", () => old.said("ready_changed").at(-1)?.ready === true);
+  // A later pod can still take over.
   await old.event("handoff_done");
   const third = here.pod("third");
   await third.live(2);
@@ -100,7 +104,7 @@ Deno.test("the new pod is gone while the old one drains + the old supervisor rev
   assert.equal(await old.stop(), 0);
 });
 
-Deno.test("kill -9 of a joining supervisor that is no container + the old Envoy serves on and gets its admin back by a handoff", async () => {
+Deno.test("killing a joining supervisor outside a container leaves the old Envoy serving", async () => {
   await using here = node();
   const [xdsPort] = freePorts(1) as [number];
   await using hole = blackHole(xdsPort);
@@ -109,9 +113,9 @@ Deno.test("kill -9 of a joining supervisor that is no container + the old Envoy 
   await old.ready();
   const traffic = here.traffic();
   const joining = here.pod("joining", { bootstrap: gated, isolated: false });
-  await until("the successor asks its control plane", () => hole.connections > 0);
+  await until("the successor has connected to its control plane", () => hole.connections > 0);
   await old.event("successor_attached");
-  // Envoy alone would get SIGTERM now, by which it ends its parent as well.
+  // The child must not get SIGTERM when its supervisor dies, because it would then terminate its parent too.
   await joining.kill();
   await old.event("successor_vanished", ({ wasLive }) => wasLive === false);
   await old.live(1);
@@ -120,7 +124,7 @@ Deno.test("kill -9 of a joining supervisor that is no container + the old Envoy 
   assert.equal(await old.stop(), 0);
 });
 
-/** Any moment from the start of the process until it waits for its control plane, which takes less than a second and a half. */
+/** Waits for a `fraction` (0 to 1) of a pod's startup. The pod needs under 1.5 s to reach its control plane. */
 async function spread(joining: Pod, part: number): Promise<void> {
   if (part > 0.4) await joining.event("supervisor_started");
   await pause(part * 1_000);
@@ -129,12 +133,12 @@ async function spread(joining: Pod, part: number): Promise<void> {
 async function killChild(joining: Pod, part: number): Promise<void> {
   await joining.event("epoch_spawned");
   await pause(part * 400);
-  const pid = await until("its child", () => [...joining.envoys().values()][0]);
+  const pid = await until("the joining pod's Envoy is running", () => [...joining.envoys().values()][0]);
   const since = joining.log.mark();
   Deno.kill(pid, "SIGKILL");
   await joining.event("segment_repaired", undefined, 10_000, since).catch(() => {});
 }
 
 function newestOf(pod: Pod): Promise<[number, number] | undefined> {
-  return until("an Envoy of the old pod", () => [...pod.envoys()].sort(([a], [b]) => b - a)[0]);
+  return until("the old pod has an Envoy", () => [...pod.envoys()].sort(([a], [b]) => b - a)[0]);
 }

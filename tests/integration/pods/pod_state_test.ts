@@ -14,7 +14,7 @@ const NOW = 1_700_000_000_000;
 
 interface World {
   slots: Record<number, readonly number[]>;
-  /** Of this base id; each has the one socket at which a predecessor is asked. */
+  /** Socket indexes occupied by stand-ins, which bind only the parent socket. */
   standIns?: readonly number[];
   answers: Map<number, number>;
   asked: number[];
@@ -64,7 +64,7 @@ function supervisor(dir: TempDir, instance = "a", world: Partial<World> = {}, bo
 
 const told = (epoch: number, ready = true, admin = ADMIN) => ({ epoch, ready, admin, envoyVersion: "1.40.0" });
 
-Deno.test("SharedPodState + what one publishes the other one sees, in the format that the Go supervisor shares", async () => {
+Deno.test("SharedPodState: a peer reads the published state, in the format shared with the Go supervisor", async () => {
   await using dir = tempDir();
   const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b", { nowMs: NOW + 700 })];
   assert.equal(await a.state.publish(told(4)), undefined);
@@ -80,7 +80,7 @@ Deno.test("SharedPodState + what one publishes the other one sees, in the format
   ]);
 });
 
-Deno.test("SharedPodState + an empty, torn or foreign file is none", async () => {
+Deno.test("SharedPodState: empty, truncated and malformed files are treated as missing", async () => {
   await using dir = tempDir();
   const { state } = supervisor(dir);
   for (const text of ["", "4", "4 ", "4 17000x\n", "-1 17\n", "4 17\n5 18\n", "\0\0\0"]) {
@@ -95,7 +95,7 @@ Deno.test("SharedPodState + an empty, torn or foreign file is none", async () =>
   assert.deepEqual(parseBeat("4 17"), { epoch: 4, unixMs: 17 });
 });
 
-Deno.test("SharedPodState + asks the owner's address first, its own bootstrap's next, and takes the answer that has a socket", async () => {
+Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only an epoch that has sockets", async () => {
   await using dir = tempDir();
   await supervisor(dir, "a").state.publish(told(4, true, ELSEWHERE));
   const there = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4]]) });
@@ -106,20 +106,20 @@ Deno.test("SharedPodState + asks the owner's address first, its own bootstrap's 
   assert.deepEqual(moved.is.asked, [9902, 9901]);
   const alone = supervisor(dir, "b", { slots: { 7: [] }, answers: new Map([[9902, 4]]) });
   assert.equal((await alone.state.look({ admin: ADMIN, probeLock: false })).identity, undefined);
-  assert.deepEqual(alone.is.asked, [], "no Envoy lives, no admin is asked");
+  assert.deepEqual(alone.is.asked, [], "no admin may be queried if no Envoy is running");
   const unasked = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4]]) });
   assert.equal((await unasked.state.look({ probeLock: false })).identity, undefined);
   assert.deepEqual(unasked.is.asked, []);
 });
 
-Deno.test("SharedPodState + what stands in for a dead predecessor is no Envoy to join", async () => {
+Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", async () => {
   await using dir = tempDir();
   const { state } = supervisor(dir, "a", { slots: { 7: [2] }, standIns: [1], answers: new Map([[9901, 5]]) });
   const { slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
   assert.deepEqual([slots, identity?.epoch], [[2], 5]);
 });
 
-Deno.test("SharedPodState + the address of another boot is not asked", async () => {
+Deno.test("SharedPodState: an admin address recorded before a reboot is not queried", async () => {
   await using dir = tempDir();
   await supervisor(dir, "a", {}, "an older boot").state.publish(told(4, true, ELSEWHERE));
   const b = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4], [9901, 1]]) });
@@ -128,7 +128,7 @@ Deno.test("SharedPodState + the address of another boot is not asked", async () 
   assert.deepEqual(b.is.asked, [9901]);
 });
 
-Deno.test("SharedPodState + another base id's files say nothing, but for that its Envoy lives", async () => {
+Deno.test("SharedPodState: state of another base id is ignored, except to report that its Envoy is running", async () => {
   await using dir = tempDir();
   await supervisor(dir, "a", {}, "boot", 8).state.publish(told(4));
   for (const lives of [true, false]) {
@@ -139,7 +139,7 @@ Deno.test("SharedPodState + another base id's files say nothing, but for that it
   }
 });
 
-Deno.test("SharedPodState + a predecessor that has not seen its successor yet does not overwrite what the successor says", async () => {
+Deno.test("SharedPodState: a predecessor does not overwrite its successor's fresh state", async () => {
   await using dir = tempDir();
   const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b")];
   await a.state.publish(told(4));
@@ -148,16 +148,16 @@ Deno.test("SharedPodState + a predecessor that has not seen its successor yet do
   a.is.nowMs += 300;
   assert.equal(await a.state.publish(told(4)), undefined);
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 5);
-  // The successor has fallen silent, and the old one serves as before.
+  // After 10 s the successor's heartbeat is stale, so the predecessor publishes again.
   a.is.nowMs += 10_000;
   await a.state.publish(told(4));
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 4);
-  // A fresh start of this supervisor's own succeeds no epoch.
+  // A supervisor may lower the epoch that it published itself, as after a restart in place.
   await a.state.publish(told(0));
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 0);
 });
 
-Deno.test("SharedPodState + epoch.lock held by another: the beat is skipped, with the reason, and nothing waits for it", async () => {
+Deno.test("SharedPodState: the heartbeat is skipped with a reason while another process holds epoch.lock", async () => {
   await using dir = tempDir();
   const { state } = supervisor(dir);
   const holder = await holdLock(dir.at("epoch.lock"));
@@ -166,21 +166,25 @@ Deno.test("SharedPodState + epoch.lock held by another: the beat is skipped, wit
   assert.equal(await state.publish(told(4)), undefined);
 });
 
-Deno.test("SharedPodState + a directory that can't be written is a problem with its path, not an exception", async () => {
+Deno.test("SharedPodState: an unwritable directory is returned as a problem instead of thrown", async () => {
   const state = supervisor({ path: "/proc/self/nowhere" } as TempDir).state;
   assert.match((await state.publish(told(4))) ?? "", /^write heartbeat \/proc\/self\/nowhere\/epoch: /);
   assert.match((await state.takeHandoffLock(0)).problem ?? "", /^take \/proc\/self\/nowhere\/handoff\.lock: /);
   assert.equal((await state.look({ probeLock: true })).handoffUnderWay, false);
 });
 
-Deno.test("SharedPodState + handoff.lock: one at a time, seen by the other one, free for it when what was published is there", async () => {
+Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and released only after pending writes", async () => {
   await using dir = tempDir();
   const [a, b] = [supervisor(dir, "a").state, supervisor(dir, "b").state];
   assert.deepEqual(await a.takeHandoffLock(0), { taken: true });
   assert.deepEqual(await b.takeHandoffLock(30), { taken: false });
   const [first, second] = await Promise.all([b.look({ probeLock: true }), b.look({ probeLock: true })]);
   assert.deepEqual([first.handoffUnderWay, second.handoffUnderWay], [true, true]);
-  assert.equal((await a.look({ probeLock: true })).handoffUnderWay, false, "one's own is no news");
+  assert.equal(
+    (await a.look({ probeLock: true })).handoffUnderWay,
+    false,
+    "a supervisor's own lock must not count as a peer's handoff",
+  );
   assert.equal((await b.look({ probeLock: false })).handoffUnderWay, undefined);
   const published = a.publish(told(4));
   a.releaseHandoffLock();
@@ -193,12 +197,12 @@ Deno.test("SharedPodState + handoff.lock: one at a time, seen by the other one, 
   assert.deepEqual(
     await a.takeHandoffLock(5_000),
     { taken: true },
-    "a release that is under way is not taken for later",
+    "a pending release must not undo a later acquisition",
   );
   a.releaseHandoffLock();
 });
 
-Deno.test("SharedPodState + the other slot hears that its Envoy is to end, and only then", async () => {
+Deno.test("SharedPodState: a request to terminate the other slot's Envoy is visible only while it is active", async () => {
   await using dir = tempDir();
   const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b")];
   const isToEnd = async () => (await a.state.look({ probeLock: true, probeTakeover: true })).isToEnd === true;
@@ -209,11 +213,11 @@ Deno.test("SharedPodState + the other slot hears that its Envoy is to end, and o
   assert.equal(await isToEnd(), false);
 });
 
-Deno.test("SharedPodState + a lock that a busy machine grants late asks for no end of an Envoy", async () => {
+Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request to terminate Envoy", async () => {
   await using dir = tempDir();
   const file = Deno.FsFile.prototype as { tryLock?: unknown; lock: Deno.FsFile["lock"] };
   const { tryLock, lock } = file;
-  // As 2.6.10 has it: a thread answers, when it has its turn.
+  // Simulate Deno 2.6.10 on a busy machine: there is no tryLock, and lock() completes late on a worker thread.
   delete file.tryLock;
   file.lock = async function (this: Deno.FsFile, exclusive) {
     await pause(200);

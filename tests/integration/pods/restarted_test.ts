@@ -1,12 +1,10 @@
-// Owns: a container that is started again after another pod has taken over from it.
-
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
 import { assertUnhurt } from "../scene.ts";
 import { node } from "./support/node.ts";
 import { isMarkerFresh } from "./support/readiness.ts";
 
-Deno.test("a container started again in a succeeded pod + the successor serves on, Ready; it takes over when that pod is gone", async () => {
+Deno.test("a container restarted in a superseded pod stands by until the new pod is gone", async () => {
   await using here = node();
   const old = here.pod("old");
   await old.ready();
@@ -20,7 +18,7 @@ Deno.test("a container started again in a succeeded pod + the successor serves o
   assert.deepEqual([told.pod, told.epoch], ["next", 1]);
   next.signal("SIGHUP");
   await next.event("handoff_done");
-  await until("next is Ready as epoch 2", async () => (await next.status()).ready && isMarkerFresh(next.marker));
+  await until("the new pod is ready as epoch 2", async () => (await next.status()).ready && isMarkerFresh(next.marker));
   assert.equal((await again.status()).ready, false);
   assert.deepEqual(again.said("epoch_spawned"), []);
   assertUnhurt(await traffic.stop());

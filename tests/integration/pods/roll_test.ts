@@ -1,4 +1,8 @@
-// Owns: pods that roll into each other on a real Envoy under traffic: nothing fails, a pod is Ready at every moment, stats go on.
+/**
+ * Tests rolling updates between pods with a real Envoy under traffic.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo, stats } from "../../support/envoy/admin.ts";
@@ -13,10 +17,10 @@ const REQUESTS = 1_500;
 const PER_SECOND = 600;
 const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
 
-Deno.test("five rolls between 1.39.3 and 1.40.0 + 0 failed, streams whole, always a Ready pod that serves, stats go on", async () => {
+Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, readiness and stats intact", async () => {
   await using here = node({ statsFlushIntervalMs: 200 });
   const first = here.pod("p0", { version: "1.39.3", ...SHUTDOWN });
-  await until("its marker", () => isMarkerFresh(first.marker));
+  await until("the first pod's ready marker is fresh", () => isMarkerFresh(first.marker));
   const traffic = here.traffic({ requestsPerSecond: PER_SECOND });
   const readiness = watchReadiness(here.pods, here.listenPort);
   const sent = () => traffic.snapshot().requests + readiness.samples.length;
@@ -29,10 +33,10 @@ Deno.test("five rolls between 1.39.3 and 1.40.0 + 0 failed, streams whole, alway
     await held.opened;
     await next.live(roll);
     await assertWhole(held);
-    await until("the new pod's marker", () => isMarkerFresh(next.marker));
-    // As a DaemonSet with surge: the old pod is told to go when the new one is Ready.
+    await until("the new pod's ready marker is fresh", () => isMarkerFresh(next.marker));
+    // Like a DaemonSet with maxSurge, stop the old pod once the new one is ready.
     assert.equal(await old.stop(), 0);
-    assert.deepEqual(old.said("epoch_ending"), [], "Envoy's protocol ended it, no signal did");
+    assert.deepEqual(old.said("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
     const { epoch, state, concurrency } = await serverInfo({ port: here.adminPort });
     assert.deepEqual({ epoch, state, concurrency }, { epoch: roll, state: "LIVE", concurrency: 1 });
     const seen = await stats(
@@ -58,9 +62,9 @@ Deno.test("five rolls between 1.39.3 and 1.40.0 + 0 failed, streams whole, alway
   assertUnhurt(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4, 5]);
   assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
-  // A roll that lost the parent's last counts would dip by its part of a window, one that counted them twice would double it.
+  // Losing the parent's last counts would make a window's ratio dip, and counting them twice would make it spike.
   const windows = counted(scraped, 2_000);
-  assert.ok(windows.length >= ROLLS, `${scraped.length} samples`);
+  assert.ok(windows.length >= ROLLS, `only ${scraped.length} samples`);
   const [least, most] = [Math.min(...windows), Math.max(...windows)];
-  assert.ok(least > 0.8 && most < 1.25, `of what was sent, windows of 2 s have counted ${windows.join(", ")}`);
+  assert.ok(least > 0.8 && most < 1.25, `ratios of counted to sent requests in 2 s windows: ${windows.join(", ")}`);
 });

@@ -1,4 +1,8 @@
-// Owns: pods that differ: in concurrency, admin address, times, user, base id; and what of it the state directory says.
+/**
+ * Tests handoffs between pods that differ in concurrency, admin address, timeouts, user or base id.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -11,7 +15,7 @@ import { holdLock } from "./support/lock_holder.ts";
 import { node } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 
-Deno.test("another concurrency + the old pod's is kept and both are told, also where no owner.json says it", async () => {
+Deno.test("a new pod with a different --concurrency adopts the running Envoy's value", async () => {
   await using here = node();
   const a = here.pod("a", { concurrency: 1 });
   await a.ready();
@@ -20,7 +24,7 @@ Deno.test("another concurrency + the old pod's is kept and both are told, also w
   assert.equal((await serverInfo({ port: here.adminPort })).concurrency, 1);
   assert.deepEqual(b.said("settings_adopted").map(({ concurrency, pod }) => [concurrency, pod]), [[1, "a"]]);
   assert.match(String(b.said("concurrency_chosen")[0]?.msg), /--concurrency 1, .* not 3/);
-  // Envoy's own admin says it as well.
+  // Without owner.json, the pod must get the concurrency from Envoy's admin.
   await using _ = await holdLock(`${here.stateDir}/epoch.lock`);
   Deno.removeSync(`${here.stateDir}/owner.json`);
   const c = here.pod("c", { concurrency: 4 });
@@ -28,7 +32,7 @@ Deno.test("another concurrency + the old pod's is kept and both are told, also w
   assert.equal((await serverInfo({ port: here.adminPort })).concurrency, 1);
 });
 
-Deno.test("another admin address in each pod + the owner's is asked, the new Envoy listens at its own", async () => {
+Deno.test("a new pod with a different admin address finds the running Envoy through owner.json", async () => {
   await using here = node();
   const [firstPort, secondPort] = freePorts(2) as [number, number];
   const a = here.pod("a", { bootstrap: { adminPort: firstPort } });
@@ -39,21 +43,21 @@ Deno.test("another admin address in each pod + the owner's is asked, the new Env
   assertUnhurt(await traffic.stop());
   assert.deepEqual(b.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
   assert.equal((await serverInfo({ port: secondPort })).epoch, 1);
-  // The pod is Ready before its next heartbeat says so.
-  const owner = await until("the owner is ready", () => {
+  // owner.json only says that the pod is ready after its next heartbeat.
+  const owner = await until("owner.json says that pod b is ready", () => {
     const said = JSON.parse(Deno.readTextFileSync(`${here.stateDir}/owner.json`));
     return said.pod === "b" && said.ready && said;
   });
   assert.deepEqual([owner.epoch, owner.admin.port], [1, secondPort]);
 });
 
-Deno.test("a longer parent shutdown time than the old pod's grace period bears + it is cut to what fits", async () => {
+Deno.test("a new pod shortens its parent shutdown time to fit the old pod's grace period", async () => {
   await using here = node();
   const a = here.pod("a", { gracePeriod: "9s", parentShutdownTime: "2s" });
   await a.ready();
   const b = here.pod("b", { gracePeriod: "60s", parentShutdownTime: "20s" });
   await b.live(1);
-  const pid = await until("its Envoy", () => b.envoys().get(1));
+  const pid = await until("the new pod's Envoy is running", () => b.envoys().get(1));
   const argv = argvOf(pid);
   assert.equal(argv[argv.indexOf("--parent-shutdown-time-s") + 1], "4");
   assert.deepEqual(b.said("settings_adopted").map((said) => said.parentShutdownTimeMs), [4_000]);
@@ -61,7 +65,7 @@ Deno.test("a longer parent shutdown time than the old pod's grace period bears +
   assert.equal(await a.stop(), 0);
 });
 
-Deno.test("a connection that is kept open to the old Envoy's admin + says LIVE for ever, and is not believed", async () => {
+Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection is not mistaken for the serving epoch", async () => {
   await using here = node();
   const a = here.pod("a", { parentShutdownTime: "4s" });
   await a.ready();
@@ -71,19 +75,23 @@ Deno.test("a connection that is kept open to the old Envoy's admin + says LIVE f
   const b = here.pod("b", { parentShutdownTime: "4s" });
   await b.live(1);
   const { state, command_line_options: { restart_epoch: epoch = 0 } } = await ask();
-  assert.deepEqual({ state, epoch }, { state: "LIVE", epoch: 0 }, "the old Envoy answers on what it had accepted");
-  // In spite of that: the new one is told of as what it is, and a third one joins it.
+  assert.deepEqual(
+    { state, epoch },
+    { state: "LIVE", epoch: 0 },
+    "the old Envoy must still respond on the existing connection",
+  );
+  // A third pod must nevertheless find epoch 1 as its predecessor.
   const c = here.pod("c", { parentShutdownTime: "4s" });
   await c.live(2);
   await c.ready();
   assert.deepEqual(c.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
 });
 
-Deno.test("another user than the segment's owner + refused with what to do, exit code 3, the old pod serves", async () => {
+Deno.test("a pod whose user does not own the shared memory segment exits with 3 while the old pod keeps serving", async () => {
   await using here = node();
   const a = here.pod("a");
   await a.ready();
-  // The state directory of the other user, so that it is the segment that refuses.
+  // Give the other user its own state directory, so that the segment is the only reason for the refusal.
   Deno.chmodSync(here.directory.path, 0o755);
   const own = here.directory.at("nobody");
   for (const path of [own, `${own}/pod`]) {
@@ -93,7 +101,7 @@ Deno.test("another user than the segment's owner + refused with what to do, exit
   const path = here.bootstrap("b");
   Deno.chmodSync(path, 0o644);
   const b = here.pod("b", { isolated: false, ...asNobody(own), bootstrapPath: path });
-  assert.equal((await within("its end", b.exit)).code, 3);
+  assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
     /segment_foreign: join .* belongs to uid 0, epochd and Envoy run as uid 65534; roll delete-first/,
@@ -101,13 +109,13 @@ Deno.test("another user than the segment's owner + refused with what to do, exit
   assert.equal((await a.status()).ready, true);
 });
 
-Deno.test("another base id in one state directory + refused while its Envoy lives, free when it is gone", async () => {
+Deno.test("a state directory cannot be used with another base id while its Envoy is running", async () => {
   await using here = node();
   await using there = node();
   const a = here.pod("a");
   await a.ready();
   const b = there.pod("b", { stateDir: here.stateDir });
-  assert.equal((await within("its end", b.exit)).code, 3);
+  assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
     new RegExp(`state directory is that of base id ${here.baseId}, where an Envoy of a lives`),
@@ -118,7 +126,7 @@ Deno.test("another base id in one state directory + refused while its Envoy live
   assert.deepEqual(c.said("start_began").map(({ epoch, cause }) => [epoch, cause]), [[0, "first"]]);
 });
 
-Deno.test("torn, foreign and misdated files + the Envoy that lives is joined by its sockets and its admin", async () => {
+Deno.test("a new pod finds the running Envoy by its sockets and admin when the state files are corrupt or stale", async () => {
   await using here = node();
   let old: Pod = here.pod("p0");
   await old.ready();
@@ -135,7 +143,7 @@ Deno.test("torn, foreign and misdated files + the Envoy that lives is joined by 
   ];
   for (const [index, spoil] of spoils.entries()) {
     const traffic = here.traffic();
-    // What is spoilt stays so: no supervisor writes while the lock is held.
+    // Hold the lock so that no supervisor can repair the corrupted files.
     const lock = await holdLock(`${here.stateDir}/epoch.lock`);
     spoil();
     const next = here.pod(`p${index + 1}`);
@@ -148,30 +156,30 @@ Deno.test("torn, foreign and misdated files + the Envoy that lives is joined by 
   }
 });
 
-Deno.test("a state directory that can't be written any more + the service and its end go on, the beats are reported", async () => {
+Deno.test("with a read-only state directory the service keeps serving and reports failed heartbeats", async () => {
   await using here = node();
   const mount = (...args: string[]) => new Deno.Command("mount", { args }).outputSync();
   Deno.mkdirSync(here.stateDir, { mode: 0o700 });
-  assert.ok(mount("-t", "tmpfs", "-o", "mode=700", "none", here.stateDir).success, "tests of pods run as root");
+  assert.ok(mount("-t", "tmpfs", "-o", "mode=700", "none", here.stateDir).success, "mounting a tmpfs needs root");
   try {
     const a = here.pod("a", { isolated: false });
     await a.ready();
     const traffic = here.traffic();
-    // Not while a file in it is open for writing.
-    await until("it is read-only", () => mount("-o", "remount,ro", here.stateDir).success);
+    // The remount fails while a file is open for writing, so retry it.
+    await until("the state directory is remounted read-only", () => mount("-o", "remount,ro", here.stateDir).success);
     await a.event("publish_failed");
     a.signal("SIGHUP");
     await a.event("handoff_failed");
     assert.equal((await a.status()).ready, true);
     const b = here.pod("b", { isolated: false });
-    assert.equal((await within("its end", b.exit)).code, 2);
+    assert.equal((await within("the new pod's exit", b.exit)).code, 2);
     assert.ok(mount("-o", "remount,rw", here.stateDir).success);
     await a.event("publish_back");
     await a.event("handoff_done");
     assertUnhurt(await traffic.stop());
     assert.equal(await a.stop(), 0);
   } finally {
-    // Also where a pod still uses it: what failed is told then, and not this.
+    // Unmount lazily, so that a pod which still uses the directory cannot mask the test's real failure.
     await new Deno.Command("umount", { args: ["--lazy", here.stateDir] }).output();
   }
 });

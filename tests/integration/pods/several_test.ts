@@ -1,4 +1,3 @@
-// Owns: supervisors with several services each, taken over one after the other. Must not: hold what one service shows as well.
 import assert from "node:assert/strict";
 import { domainSockets, freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
@@ -13,7 +12,7 @@ import { startUpstream } from "../../support/traffic/upstream.ts";
 import { assertUnhurt } from "../scene.ts";
 import { holdLock } from "./support/lock_holder.ts";
 
-Deno.test("two services, one of which can't be taken over yet + the old supervisor serves it until it can, exit 0, 0 failed", async () => {
+Deno.test("when two services are taken over one at a time, the old supervisor exits only after the second", async () => {
   await using directory = tempDir();
   const names = ["edge", "core"] as const;
   const [upstreamPort, ...ports] = freePorts(5) as [number, ...number[]];
@@ -56,7 +55,7 @@ Deno.test("two services, one of which can't be taken over yet + the old supervis
     assert.deepEqual([left.core?.phase, left.core?.ready, stopping], ["serving", true, false]);
     await lock[Symbol.asyncDispose]();
     await live(next, "core", 1);
-    assert.equal((await within("its end", old.exit)).code, 0);
+    assert.equal((await within("the old supervisor's exit", old.exit)).code, 0);
     assertUnhurt(await edge.stop());
     assertUnhurt(await core.stop());
   } finally {

@@ -1,4 +1,8 @@
-// Owns: two slots of one pod on real Envoys under traffic: takeover there and back, failover, refusals. Must not: need Kubernetes.
+/**
+ * Tests takeover and failover between the two slots (containers) of one pod, without Kubernetes.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -14,7 +18,7 @@ import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
 
-/** One container of the pod; `name` begins with the slot's. */
+/** Starts one container of the pod. The first letter of `name` is its slot, a or b. */
 function container(here: Node, name: string, options: Partial<PodOptions> = {}): Pod {
   const slot = name.slice(0, 1);
   const { flags = [], ...rest } = options;
@@ -22,7 +26,7 @@ function container(here: Node, name: string, options: Partial<PodOptions> = {}):
   return here.pod(name, { ...SHUTDOWN, bootstrapPath, flags: ["--slot", slot, ...flags], ...rest });
 }
 
-/** What kubelet writes for the pod's annotation. */
+/** Writes the desired slot to a file, as kubelet does for a pod annotation, and returns the file's path. */
 function annotate(here: Node, slot: string): string {
   const path = here.directory.at("active-slot");
   Deno.writeTextFileSync(`${path}.new`, slot);
@@ -40,7 +44,7 @@ async function able(slot: Pod): Promise<void> {
   await slot.event("standby_checked", ({ refusal }) => refusal === undefined);
 }
 
-Deno.test("slots: a takes, b takes over by the annotation and a by command, on two Envoys + 0 failed, one is Ready all the time", async () => {
+Deno.test("slots take over from each other by annotation and by command, and one is always ready", async () => {
   await using here = pod();
   const file = ["--slot-file", annotate(here, "")];
   const a = container(here, "a", { version: "1.39.3", flags: file });
@@ -48,7 +52,7 @@ Deno.test("slots: a takes, b takes over by the annotation and a by command, on t
   await a.live(0);
   await able(b);
   assert.deepEqual([(await b.status()).phase, b.said("epoch_spawned")], ["standing_by", []]);
-  await until("the marker of a", () => isMarkerFresh(a.marker));
+  await until("slot a's ready marker is fresh", () => isMarkerFresh(a.marker));
   const traffic = here.traffic({ requestsPerSecond: 500 });
   const readiness = watchReadiness([a, b], here.listenPort);
   const first = traffic.hold();
@@ -65,7 +69,7 @@ Deno.test("slots: a takes, b takes over by the annotation and a by command, on t
   const { code, stdout } = await asked;
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 serves, epoch 1 has ended/);
-  // The annotation still says b: it has had its turn.
+  // The annotation still names b, but it was already acted on, so b must stay on standby.
   await b.event("stands_by", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
   assert.deepEqual([again.code, again.stdout], [0, "slot a serves already, or is about to\n"]);
@@ -74,22 +78,22 @@ Deno.test("slots: a takes, b takes over by the annotation and a by command, on t
   assertUnhurt(report);
   assert.deepEqual(report.epochs, [0, 1, 2]);
   assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
-  assert.deepEqual([...a.said("epoch_ending"), ...b.said("epoch_ending")], [], "no Envoy was signalled");
+  assert.deepEqual([...a.said("epoch_ending"), ...b.said("epoch_ending")], [], "no Envoy may get a signal from epochd");
   assert.equal(await b.stop(), 0);
   assert.equal(await a.stop(), 0);
 });
 
-Deno.test("slots: the container of the serving slot is killed, its Envoy, and both containers + the other one serves, and the dead one stands by", async () => {
+Deno.test("the standby slot takes over when the serving slot's container or Envoy is killed", async () => {
   await using here = pod();
   const a = container(here, "a", { version: "1.39.3" });
   const b = container(here, "b");
   await a.live(0);
   await able(b);
-  // Admitted last, while an edit that Envoy refuses waits.
+  // "second" is the last accepted bootstrap. The failover must use it and not the invalid edit that follows.
   here.bootstrap("envoy", { generation: "second" });
   await a.live(1);
   here.bootstrap("envoy", { generation: "third", change: (bootstrap) => bootstrap.no_such_field = 1 });
-  // Before its turn or at it, as busy as the machine is.
+  // Poll the status, because the log event for the refusal depends on whether the edit was still queued.
   await until("the edit is refused", async () => {
     const { refused } = await a.status() as unknown as { refused: readonly { refusal: { name: string } }[] };
     return refused.some(({ refusal }) => refusal.name === "bootstrap_invalid");
@@ -103,7 +107,7 @@ Deno.test("slots: the container of the serving slot is killed, its Envoy, and bo
   assert.equal(answer.headers.get("x-generation"), "second");
   const a2 = container(here, "a2", { version: "1.39.3" });
   await a2.event("stands_by");
-  // The Envoy alone: its supervisor leaves the turn to the other slot, and lives on.
+  // Kill only the Envoy: its supervisor keeps running and lets the other slot take over.
   const before = b.log.events.length;
   const newest = [...b.envoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
@@ -112,7 +116,7 @@ Deno.test("slots: the container of the serving slot is killed, its Envoy, and bo
   await a2.live(0);
   await b.event("stands_by", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
-  // Both at once: who served last comes first.
+  // Kill both containers: the slot that served last starts first.
   await Promise.all([a2.kill(), b.kill()]);
   const b3 = container(here, "b3");
   const a3 = container(here, "a3", { version: "1.39.3" });
@@ -121,7 +125,7 @@ Deno.test("slots: the container of the serving slot is killed, its Envoy, and bo
   assert.deepEqual(b3.said("epoch_spawned"), []);
 });
 
-Deno.test("slots: one whose Envoy can't run is asked to take over + it is refused with the reason, and the serving slot is untouched", async () => {
+Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not affect the serving slot", async () => {
   await using here = pod();
   const file = ["--slot-file", annotate(here, "a")];
   const a = container(here, "a", { flags: file });
@@ -141,16 +145,16 @@ Deno.test("slots: one whose Envoy can't run is asked to take over + it is refuse
   assert.equal((list as { refusal: { name: string } }[])[0]?.refusal.name, refused.refusal);
   assertUnhurt(await traffic.stop());
   assert.deepEqual([a.said("successor_attached"), b.said("epoch_spawned")], [[], []]);
-  // A file that names no slot is told of, and the last wish stays.
+  // An invalid slot name is logged, and the previously requested slot stays in effect.
   annotate(here, "c");
   await b.event("slot_file_unusable");
-  // The next container has another image: the wish still stands.
+  // A replacement container with a working Envoy carries out the pending takeover.
   await b.kill();
   annotate(here, "b");
   await container(here, "b2", { flags: file }).live(1);
 });
 
-Deno.test("slots: the serving container is told to stop, as for another image + the other slot takes over, 0 failed; without failover it drains", async () => {
+Deno.test("the standby slot takes over when the serving container stops, unless --slot-failover is off", async () => {
   await using here = pod();
   const a = container(here, "a");
   const b = container(here, "b");
@@ -174,9 +178,9 @@ Deno.test("slots: the serving container is told to stop, as for another image + 
   assert.deepEqual([second.said("epoch_spawned"), (await second.status()).phase], [[], "standing_by"]);
 });
 
-Deno.test("slots: the Envoy of the slot that took over dies soon after LIVE + the old slot serves again with its own, and no stream breaks", async () => {
+Deno.test("the old slot serves again if the new slot's Envoy dies soon after a takeover", async () => {
   await using here = pod();
-  // The old epoch is still there when the new one dies, as busy as the machine is.
+  // Keep the old epoch running until the new one is killed, even on a busy machine.
   const long = { parentShutdownTime: "40s", gracePeriod: "60s" };
   const a = container(here, "a", { version: "1.39.3", ...long });
   const b = container(here, "b", { version: "1.40.0", ...long });
@@ -198,12 +202,12 @@ Deno.test("slots: the Envoy of the slot that took over dies soon after LIVE + th
   assert.deepEqual([epoch, version], [1, "1.39.3"]);
   assert.equal((await fetchOnce({ port: here.listenPort }, { path: "/direct" })).status, 200);
   await assertWhole(held);
-  // What has failed is not tried again by itself.
+  // The failed takeover must not be retried automatically.
   const { phase, step } = await b.status();
   assert.deepEqual([phase, step, b.said("epoch_spawned").length], ["standing_by", "unable", 1]);
 });
 
-Deno.test("slots: an Envoy of another hot restart version + it takes over drained, there and back; one that does not start gives the place back", async () => {
+Deno.test("takeover --drained switches between slots with incompatible hot restart versions, and reverts on failure", async () => {
   await using here = pod();
   const a = container(here, "a");
   await a.live(0);
@@ -216,22 +220,22 @@ Deno.test("slots: an Envoy of another hot restart version + it takes over draine
     assert.equal(code, 0, stderr);
     assert.match(stdout, /epoch 0 serves, epoch 0 has ended/);
     assert.deepEqual([from.said("makes_way").length, (await from.status()).phase], [1, "standing_by"]);
-    await until("it is ready", async () => (await to.status()).ready);
+    await until("the new slot is ready", async () => (await to.status()).ready);
   }
-  // It passes every check, and does not start.
+  // This Envoy passes preflight but exits at startup.
   installIncompatible(later, "exit 41");
   const { code, stderr } = await b.command("takeover", "--drained", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\)/);
   await until("slot a serves again", async () => (await a.status()).ready);
   assert.equal((await fetchOnce({ port: here.listenPort }, { path: "/direct" })).status, 200);
-  // Both slots write to one ledger.
+  // Both slots write to the same handoff history.
   const { stdout } = await a.command("history", "--kind", "handoff");
   assert.match(stdout, /\(slot b\) +failed .*child_died/);
-  assert.ok(isAlive(a.pid ?? 0) && isAlive(b.pid ?? 0), "no container has ended");
+  assert.ok(isAlive(a.pid ?? 0) && isAlive(b.pid ?? 0), "both containers must still be running");
 });
 
-Deno.test("slots: a standby of another hot restart version + an edit of the bootstrap does not make it able", async () => {
+Deno.test("a standby with an incompatible hot restart version stays unable to take over after a bootstrap edit", async () => {
   await using here = pod();
   await container(here, "a").live(0);
   const b = container(here, "b", { envoyPath: installIncompatible(here.directory.at("later")) });
@@ -241,7 +245,7 @@ Deno.test("slots: a standby of another hot restart version + an edit of the boot
   assert.equal(b.said("standby_checked").at(-1)?.refusal, "hot_restart_version_differs");
 });
 
-Deno.test("slots: a standby that lacks a file of its bootstrap + it becomes able when the file is there", async () => {
+Deno.test("a standby whose bootstrap references a missing file can take over once the file exists", async () => {
   await using here = pod();
   await container(here, "a").live(0);
   const bootstrapPath = here.bootstrap("own");

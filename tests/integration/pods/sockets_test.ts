@@ -1,4 +1,8 @@
-// Owns: supervisors that ask for different hot restart sockets: an epoch that is joined keeps those of its chain.
+/**
+ * Tests pods that are configured with different kinds of hot restart socket (files or abstract).
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { argvOf } from "../../support/system/procfs.ts";
@@ -9,9 +13,9 @@ import type { Pod } from "./support/pod.ts";
 
 const ABSTRACT = ["--hot-restart-sockets", "abstract"];
 
-/** What its newest Envoy was told, and what the status says of it. */
+/** Returns the kind of hot restart socket that the pod's latest Envoy uses, and `keptSockets` from its status. */
 async function socketsOf(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
-  const { pid } = await until("its Envoy", () => [...pod.envoys()].map(([, pid]) => ({ pid })).at(-1));
+  const { pid } = await until("the pod's Envoy is running", () => [...pod.envoys()].map(([, pid]) => ({ pid })).at(-1));
   return [argvOf(pid).includes("--socket-path") ? "files" : "abstract", (await pod.status()).keptSockets];
 }
 
@@ -20,7 +24,7 @@ async function drain(pod: Pod): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-Deno.test("a chain keeps its sockets from pod to pod + 0 failed, said in the status, and a drained restart changes them", async () => {
+Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until a restart --drained", async () => {
   await using here = node();
   const a = here.pod("a", { flags: ABSTRACT });
   await a.ready();
@@ -36,7 +40,7 @@ Deno.test("a chain keeps its sockets from pod to pod + 0 failed, said in the sta
   await drain(b);
   assert.deepEqual(await socketsOf(b), ["files", undefined]);
   traffic = here.traffic();
-  // The same directory has another path in this pod, as hostPath volumes may have.
+  // Mount the same state directory at another path in this pod, as a hostPath volume may be.
   const elsewhere = here.directory.at("elsewhere");
   Deno.mkdirSync(elsewhere, { mode: 0o700 });
   const mount = ["sh", "-c", `mount --bind "${here.stateDir}" "${elsewhere}" && exec "$@"`, "sh"];

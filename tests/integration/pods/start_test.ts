@@ -1,4 +1,8 @@
-// Owns: several supervisors that come to one base id at once, and what lies in the state directory when they come.
+/**
+ * Tests supervisors that start on a shared base id: concurrent starts, locks, and control plane outages.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -11,7 +15,7 @@ import { type Node, node } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 
 for (const count of [2, 3]) {
-  Deno.test(`${count} supervisors at once on an empty state directory + epochs 0 to ${count - 1}, one after the other`, async () => {
+  Deno.test(`${count} supervisors started together on an empty state directory run epochs 0 to ${count - 1} in turn`, async () => {
     await using here = node();
     const pods = Array.from({ length: count }, (_, index) => here.pod(`p${index}`));
     const epochs = await Promise.all(pods.map(async (pod) => Number((await pod.event("epoch_live")).epoch)));
@@ -24,13 +28,13 @@ for (const count of [2, 3]) {
       if (pod !== last) assert.equal((await pod.event("superseded")).policy, "wait");
     }
     assert.equal((await serverInfo({ port: here.adminPort })).epoch, count - 1);
-    // Each epoch has its own concurrency and flags, also among many.
+    // No epoch may have crashed or outlived its parent shutdown time.
     assert.equal(pods.flatMap((pod) => pod.said("newest_died", "predecessor_overdue")).length, 0);
     for (const pod of pods) assert.equal(await pod.stop(), 0);
   });
 }
 
-Deno.test("a join of what serves already + proven by that, not checked again; of anything else, checked in full", async () => {
+Deno.test("a joining pod skips validation only if its bootstrap and binary match the serving pod's", async () => {
   await using here = node();
   const path = here.bootstrap("shared");
   const [a, b] = await rolled(here, path);
@@ -43,11 +47,11 @@ Deno.test("a join of what serves already + proven by that, not checked again; of
   await edited.ready();
   assert.deepEqual(edited.said("preflight_passed").map(({ cached }) => cached), [false]);
   const wrong = here.pod("wrong", { version: "1.39.3", bootstrap: { change: (bootstrap) => bootstrap.no_such = 1 } });
-  assert.equal((await within("its end", wrong.exit)).code, 3);
+  assert.equal((await within("the invalid pod's exit", wrong.exit)).code, 3);
   assert.equal((await edited.status()).ready, true);
 });
 
-Deno.test("the same edit seen by both pods + one new epoch, by the pod that serves; the other one's wish is dropped with the reason", async () => {
+Deno.test("a bootstrap edit seen by two pods triggers a handoff only in the serving pod", async () => {
   await using here = node();
   const path = here.bootstrap("shared");
   const [a, b] = await rolled(here, path);
@@ -62,7 +66,7 @@ Deno.test("the same edit seen by both pods + one new epoch, by the pod that serv
   assert.equal((await serverInfo({ port: here.adminPort })).epoch, 2);
 });
 
-Deno.test("an edit while the other pod joins + the joining one's epoch or the next has it, 0 failed", async () => {
+Deno.test("a bootstrap edit made while another pod joins is applied without failed requests", async () => {
   await using here = node();
   const path = here.bootstrap("shared");
   const flags = ["--debounce", "0s"];
@@ -72,8 +76,8 @@ Deno.test("an edit while the other pod joins + the joining one's epoch or the ne
   const b = here.pod("b", { bootstrapPath: path, flags });
   await b.event("supervisor_started");
   here.bootstrap("shared", { generation: "edited" });
-  await until("the edit serves", () => traffic.snapshot().generations.includes("edited"));
-  await until("one of the two serves alone", async () => {
+  await until("the edited bootstrap is served", () => traffic.snapshot().generations.includes("edited"));
+  await until("one pod is serving and the other is superseded", async () => {
     const states = await Promise.all([a, b].map(async (pod) => (await pod.status()).phase));
     return states.includes("superseded") && states.includes("serving");
   });
@@ -82,7 +86,7 @@ Deno.test("an edit while the other pod joins + the joining one's epoch or the ne
   assert.deepEqual(report.generations, ["shared", "edited"]);
 });
 
-Deno.test("a join while the control plane is away + waits while the old pod serves, and goes on when it is back, 0 failed", async () => {
+Deno.test("a joining pod waits for an unreachable control plane while the old pod keeps serving", async () => {
   await using here = node();
   const [xdsPort, dynamicPort] = freePorts(2) as [number, number];
   const snapshot = { listenPorts: [dynamicPort], upstreamPort: here.listenPort, generation: "dynamic" };
@@ -100,40 +104,40 @@ Deno.test("a join while the control plane is away + waits while the old pod serv
   await b.ready();
   assertUnhurt(await traffic.stop());
   assert.equal(await a.stop(), 0);
-  // And where it does not come back.
+  // If the control plane stays down, the joining pod gives up with exit code 4.
   await xds.stop();
   const c = here.pod("c", { bootstrap, flags: ["--control-plane-wait", "1s"] });
-  assert.equal((await within("its end", c.exit)).code, 4);
+  assert.equal((await within("the joining pod's exit", c.exit)).code, 4);
   assert.match(c.log.tail(), /control_plane_away: epoch 1 of another supervisor/);
   assert.equal((await b.status()).ready, true);
 });
 
-Deno.test("handoff.lock held for ever + a joining supervisor ends with exit code 4, the other one's handoff is refused", async () => {
+Deno.test("while handoff.lock is held, a joining pod exits with 4 and the serving pod's handoff is refused", async () => {
   await using here = node();
-  // Its own start has to be over within that, too.
+  // The timeout must still be long enough for this pod's own start.
   const old = here.pod("old", { flags: ["--live-timeout", "4s"] });
   await old.ready();
   const traffic = here.traffic();
   await using _ = await holdLock(`${here.stateDir}/handoff.lock`);
   old.signal("SIGHUP");
   const next = here.pod("next", { flags: ["--live-timeout", "1s"] });
-  assert.equal((await within("its end", next.exit)).code, 4);
+  assert.equal((await within("the joining pod's exit", next.exit)).code, 4);
   assert.match(String(next.said("ended")[0]?.msg), /another supervisor has held handoff\.lock for 2 s/);
   await old.event("handoff_failed", ({ msg }) => String(msg).includes("handoff.lock"));
   assert.equal((await old.status()).ready, true);
-  // Neither does the way out wait for it.
+  // Shutdown must not wait for the lock either.
   assertUnhurt(await traffic.stop());
   assert.equal(await old.stop(), 0);
 });
 
-Deno.test("epoch.lock held by another + beats are skipped and reported, the service goes on, beats come again", async () => {
+Deno.test("while epoch.lock is held, heartbeats are skipped and logged but pods can still join", async () => {
   await using here = node();
   const old = here.pod("old");
   await old.ready();
   {
     await using _ = await holdLock(`${here.stateDir}/epoch.lock`);
     await old.event("publish_failed", ({ problem }) => String(problem).includes("epoch.lock is held by another"));
-    // Without a fresh beat sockets and admin tell enough.
+    // Without a fresh heartbeat, the new pod finds the running Envoy by its sockets and admin.
     const next = here.pod("next");
     await next.live(1);
     await old.event("superseded");
@@ -143,7 +147,7 @@ Deno.test("epoch.lock held by another + beats are skipped and reported, the serv
   await next.ready();
 });
 
-Deno.test("two epoch 0 on one base id, not cross-pod + the later one names the holder and ends with 3; --base-id auto takes a free one", async () => {
+Deno.test("without --cross-pod, a base id in use fails the start with exit code 3, and --base-id auto picks a free one", async () => {
   await using here = node();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const flags = ["--no-cross-pod", "--when-superseded", "exit"];
@@ -151,7 +155,7 @@ Deno.test("two epoch 0 on one base id, not cross-pod + the later one names the h
   await first.ready();
   const elsewhere = { isolated: false, bootstrap: { listenPort, adminPort }, stateDir: here.directory.at("elsewhere") };
   const second = here.pod("second", { ...elsewhere, flags });
-  assert.equal((await within("its end", second.exit)).code, 3);
+  assert.equal((await within("the second supervisor's exit", second.exit)).code, 3);
   const [refused] = second.said("ended");
   assert.match(String(refused?.msg), /base_id_held: .* held by process \d+; stop it or use another --base-id/);
   assert.equal(first.envoys().size, 1);
@@ -164,14 +168,14 @@ Deno.test("two epoch 0 on one base id, not cross-pod + the later one names the h
   assert.equal(await first.stop(), 0);
 });
 
-Deno.test("--base-id auto with --cross-pod + refused before anything starts, exit code 2", async () => {
+Deno.test("--base-id auto with --cross-pod exits with 2", async () => {
   await using here = node();
   const pod = here.pod("pod", { flags: ["--base-id", "auto"] });
-  assert.equal((await within("its end", pod.exit)).code, 2);
+  assert.equal((await within("epochd's exit", pod.exit)).code, 2);
   assert.match(pod.log.tail(), /--base-id auto: expected a number/);
 });
 
-/** Two pods of one bootstrap, of which the second serves alone. */
+/** Starts two pods with the same bootstrap and waits until the second has superseded the first. */
 async function rolled(here: Node, bootstrapPath: string): Promise<[Pod, Pod]> {
   const a = here.pod("a", { bootstrapPath });
   await a.ready();

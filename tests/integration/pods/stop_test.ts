@@ -1,4 +1,8 @@
-// Owns: SIGTERM across pods, each branch of the design's table, on a real Envoy. Must not: judge single steps; transcripts do.
+/**
+ * Tests SIGTERM and SIGKILL of a pod's supervisor at each stage of a handoff between pods.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -13,10 +17,10 @@ import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { node } from "./support/node.ts";
 import { watchReadiness } from "./support/readiness.ts";
 
-// From source epochd finds it where this puts it.
+// Build epochd-stand-in at the path where an epochd that runs from source expects it.
 await provideStandIn();
 
-Deno.test("SIGTERM with a successor attached, twice + Envoy's protocol ends the old one, no signal is sent, exit 0", async () => {
+Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain until its successor terminates it", async () => {
   await using here = node();
   const old = here.pod("old", { version: "1.39.3", parentShutdownTime: "4s", gracePeriod: "20s" });
   await old.ready();
@@ -32,17 +36,17 @@ Deno.test("SIGTERM with a successor attached, twice + Envoy's protocol ends the 
   old.signal("SIGTERM");
   await old.event("stop_asked", ({ times }) => times === 2);
   await assertWhole(held);
-  assert.equal((await within("the old pod's end", old.exit)).code, 0);
+  assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.ready();
   await readiness.stop();
   assertUnhurt(await traffic.stop());
   assert.deepEqual(old.said("epoch_ending", "drain_began"), []);
   assert.deepEqual(old.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
-  // The old one went at once when its Envoy had ended, before kubelet has looked at the new one: only its own end may leave a gap.
+  // Do not check noneReady: the old pod exits with its Envoy, possibly before the new pod is reported ready.
   assert.deepEqual(readiness.gaps().hollow, []);
 });
 
-Deno.test("SIGTERM while the successor waits for its control plane + it serves and waits, then ends by protocol, exit 0", async () => {
+Deno.test("after SIGTERM, the old pod keeps serving while its successor waits for the control plane", async () => {
   await using here = node();
   const [xdsPort, dynamicPort] = freePorts(2) as [number, number];
   const snapshot = { listenPorts: [dynamicPort], upstreamPort: here.listenPort, generation: "dynamic" };
@@ -54,15 +58,15 @@ Deno.test("SIGTERM while the successor waits for its control plane + it serves a
   const gated = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
   const next = here.pod("next", { version: "1.39.3", bootstrap: gated, gracePeriod: "60s" });
   const readiness = watchReadiness(here.pods, here.listenPort);
-  await until("the successor asks its control plane", () => xds.requests.length > 0);
+  await until("the successor has sent an xDS request", () => xds.requests.length > 0);
   old.signal("SIGTERM");
   const asked = await old.event("stop_asked");
-  // Ten seconds in which the old pod is to go and the new one can't serve.
-  await until("ten seconds are over", () => Date.now() - asked.receivedAtMs > 10_000, { everyMs: 200 });
+  // The old pod must still be running after ten seconds in which the new one cannot serve.
+  await until("ten seconds have passed", () => Date.now() - asked.receivedAtMs > 10_000, { everyMs: 200 });
   assert.equal(old.ended, undefined);
   xds.pace({ delayMs: 0 });
   await next.live(1);
-  assert.equal((await within("the old pod's end", old.exit)).code, 0);
+  assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.ready();
   await readiness.stop();
   assertUnhurt(await traffic.stop());
@@ -70,7 +74,7 @@ Deno.test("SIGTERM while the successor waits for its control plane + it serves a
   assert.deepEqual(readiness.gaps().hollow, []);
 });
 
-Deno.test("SIGTERM while a successor is being checked and has not attached + waited for, then ends by protocol", async () => {
+Deno.test("after SIGTERM, the old pod waits for a successor that is still in preflight", async () => {
   await using here = node();
   const old = here.pod("old", { gracePeriod: "60s" });
   await old.ready();
@@ -79,22 +83,22 @@ Deno.test("SIGTERM while a successor is being checked and has not attached + wai
   const gate = here.directory.at("gate");
   slowToValidate(binary, gate);
   const next = here.pod("next", { envoyPath: binary, gracePeriod: "60s" });
-  await until("its validation is under way", () => existsSync(`${gate}.reached`));
+  await until("the new pod is validating its bootstrap", () => existsSync(`${gate}.reached`));
   old.signal("SIGTERM");
   await old.event("successor_awaited");
   assert.equal(old.envoys().size, 1);
   const readiness = watchReadiness([old, next], here.listenPort);
-  await until("some samples", () => readiness.samples.length >= 10);
+  await until("ten readiness samples are taken", () => readiness.samples.length >= 10);
   assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
   Deno.writeTextFileSync(gate, "");
   await next.live(1);
-  assert.equal((await within("the old pod's end", old.exit)).code, 0);
+  assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await readiness.stop();
   assertUnhurt(await traffic.stop());
   assert.deepEqual(old.said("epoch_ending", "drain_began"), []);
 });
 
-Deno.test("SIGTERM and the successor fails before LIVE + the old one drains and exits 0", async () => {
+Deno.test("after SIGTERM, the old pod drains and exits with 0 if its successor dies before LIVE", async () => {
   await using here = node();
   const [xdsPort] = freePorts(1) as [number];
   await using hole = blackHole(xdsPort);
@@ -102,7 +106,7 @@ Deno.test("SIGTERM and the successor fails before LIVE + the old one drains and 
   await old.ready();
   const gated = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
   const next = here.pod("next", { bootstrap: gated });
-  await until("the successor asks its control plane", () => hole.connections > 0);
+  await until("the successor has connected to its control plane", () => hole.connections > 0);
   const traffic = here.traffic();
   old.signal("SIGTERM");
   await old.event("successor_attached");
@@ -110,13 +114,13 @@ Deno.test("SIGTERM and the successor fails before LIVE + the old one drains and 
   await old.event("successor_vanished", ({ wasLive }) => wasLive === false);
   const began = await old.event("drain_began");
   assertUnhurt(await traffic.stop());
-  const { code } = await within("the old pod's end", old.exit);
+  const { code } = await within("the old pod's exit", old.exit);
   assert.equal(code, 0);
   assert.equal(began.epoch, 0);
   assert.deepEqual(old.envoys().size, 0);
 });
 
-Deno.test("SIGTERM without a successor + drains, an open stream ends whole, exit 0", async () => {
+Deno.test("SIGTERM to a pod without a successor drains it and lets an open stream finish", async () => {
   await using here = node();
   const old = here.pod("old", { drainTime: "30s", parentShutdownTime: "35s", gracePeriod: "60s" });
   await old.ready();
@@ -126,11 +130,11 @@ Deno.test("SIGTERM without a successor + drains, an open stream ends whole, exit
   old.signal("SIGTERM");
   await old.event("drain_began");
   await assertWhole(held);
-  assert.equal((await within("its end", old.exit)).code, 0);
+  assert.equal((await within("the pod's exit", old.exit)).code, 0);
   assert.deepEqual(old.said("drain_ended").map(({ why }) => why), ["quiet"]);
 });
 
-Deno.test("SIGTERM when the child has ended by protocol + gone at once, exit 0, nothing else is touched", async () => {
+Deno.test("SIGTERM to a superseded pod exits with 0 immediately and does not affect the new pod", async () => {
   await using here = node();
   const old = here.pod("old");
   await old.ready();
@@ -138,13 +142,13 @@ Deno.test("SIGTERM when the child has ended by protocol + gone at once, exit 0, 
   await old.event("superseded");
   await next.ready();
   assert.equal((await old.status()).phase, "superseded");
-  assert.equal((await old.command("restart")).code === 0, false, "there is nothing to restart");
+  assert.equal((await old.command("restart")).code === 0, false, "a superseded pod must refuse a restart");
   assert.equal(await old.stop(), 0);
-  assert.deepEqual(old.said("drain_began"), [], "there is nothing to drain");
+  assert.deepEqual(old.said("drain_began"), [], "a superseded pod has no Envoy to drain");
   assert.equal(next.envoys().size, 1);
 });
 
-Deno.test("SIGTERM to the new pod while the old one drains + the new Envoy outlives the old one, which ends by protocol", async () => {
+Deno.test("SIGTERM to the new pod waits for the old pod's Envoy to drain, and then the old pod serves again", async () => {
   await using here = node();
   const old = here.pod("old", { parentShutdownTime: "4s" });
   await old.ready();
@@ -156,14 +160,14 @@ Deno.test("SIGTERM to the new pod while the old one drains + the new Envoy outli
   next.signal("SIGTERM");
   await assertWhole(held);
   await old.event("epoch_exited");
-  assert.equal((await within("the new pod's end", next.exit)).code, 0);
-  // The traffic is the old pod's again: it has not been told to go.
+  assert.equal((await within("the new pod's exit", next.exit)).code, 0);
+  // The old pod was not asked to stop, so it starts a new Envoy.
   await old.event("successor_vanished");
   await old.live(0, old.said("epoch_live").length);
   assert.equal(await old.stop(), 0);
 });
 
-Deno.test("SIGKILL of the old supervisor while its Envoy drains + the new Envoy serves on, past the ten seconds, and hands over", async () => {
+Deno.test("the new pod's Envoy keeps serving with a stand-in parent if the old pod is killed during the drain", async () => {
   await using here = node();
   const old = here.pod("old", { parentShutdownTime: "13s" });
   await old.ready();
@@ -184,7 +188,7 @@ Deno.test("SIGKILL of the old supervisor while its Envoy drains + the new Envoy 
   assert.deepEqual({ state, epoch }, { state: "LIVE", epoch: 2 });
 });
 
-Deno.test("SIGKILL of the old supervisor while its Envoy drains + a third pod joins at once, and ends the stand-in by protocol", async () => {
+Deno.test("a third pod can take over immediately after the draining first pod is killed", async () => {
   await using here = node();
   const old = here.pod("old", { parentShutdownTime: "40s" });
   await old.ready();
@@ -200,7 +204,7 @@ Deno.test("SIGKILL of the old supervisor while its Envoy drains + a third pod jo
   assert.deepEqual((await traffic.stop()).failures, []);
 });
 
-/** Envoy, whose `--mode validate` waits for a file. */
+/** Writes an Envoy wrapper script to `path` whose `--mode validate` blocks until the file `gate` exists. */
 function slowToValidate(path: string, gate: string): void {
   const script = [
     "#!/bin/sh",

@@ -1,5 +1,8 @@
-// Owns: `drain: until_empty` and `epochd drain --finish` between pods on real Envoys under traffic. Must not: repeat what holds within one supervisor
-// (tests/integration/until_empty_test.ts has that).
+/**
+ * Tests `drain: until_empty` and `epochd drain --finish` between pods. See also ../until_empty_test.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { holdStream } from "../../support/traffic/held_stream.ts";

@@ -1,4 +1,8 @@
-// Owns: restarts without a handoff, for an Envoy that can't take over: asked for by name, counted first, and back where it fails.
+/**
+ * Tests `epochd restart --drained`, the cold restart for an Envoy that cannot be hot restarted.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
@@ -7,7 +11,7 @@ import { eventsOf, handoff, installByRename, scene } from "../scene.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-Deno.test("an incompatible Envoy is refused, and restart --drained switches to it: counted, drained, afresh", async () => {
+Deno.test("restart --drained switches to an Envoy with an incompatible hot restart version", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.40.0"), envoy);
@@ -24,19 +28,19 @@ Deno.test("an incompatible Envoy is refused, and restart --drained switches to i
   const { connections, outcome, drainTimeMs } = JSON.parse(plan.stdout);
   assert.deepEqual([plan.code, outcome, drainTimeMs], [0, "planned", SHORT.drainTimeMs]);
   assert.ok(connections >= 1, plan.stdout);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0", "a plan does nothing");
+  assert.equal((await serverInfo(here.admin)).version, "1.40.0", "a dry run must not restart Envoy");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
   assert.match(stdout, /^a drained restart of envoy ends \d+ connections?, given 1 s to leave/);
   const info = await serverInfo(here.admin);
   assert.deepEqual([info.epoch, info.version, info.state], [0, "1.39.3", "LIVE"]);
-  assert.equal((await held.outcome).kind, "broken", "what is open at the end of the drain is cut, and that was said");
+  assert.equal((await held.outcome).kind, "broken", "a stream that outlasts the drain must be cut");
   const [restart] = eventsOf(epochd, "drained_restart");
   assert.ok(Number(restart?.connections) >= 1);
   await epochd.waitForEvent("service_gap");
   const before = (await traffic.stop()).requests;
   assert.ok(before > 0);
-  // From here on it is as any other: the next epoch takes over again.
+  // After the cold restart, hot restarts work again.
   const after = here.traffic();
   installByRename(envoyPath("1.40.0"), envoy);
   epochd.signal("SIGHUP");
@@ -45,7 +49,7 @@ Deno.test("an incompatible Envoy is refused, and restart --drained switches to i
   assert.deepEqual((await after.stop()).failures, []);
 });
 
-Deno.test("a drained restart whose Envoy does not start: the one before is back, the command tells and exits 1", async () => {
+Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails to start", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.40.0"), envoy);
@@ -59,7 +63,7 @@ Deno.test("a drained restart whose Envoy does not start: the one before is back,
   assert.deepEqual(eventsOf(epochd, "newest_died").map(({ answer }) => answer), ["rollback"]);
 });
 
-Deno.test("SIGTERM while a drained restart drains: an ordinary end, nothing starts, the command is told", async () => {
+Deno.test("SIGTERM during restart --drained stops epochd normally and fails the command", async () => {
   await using here = scene();
   const epochd = await here.start({ drainTimeMs: 60_000, parentShutdownTimeMs: 61_000 });
   const traffic = here.traffic();
@@ -69,7 +73,7 @@ Deno.test("SIGTERM while a drained restart drains: an ordinary end, nothing star
   await epochd.waitForEvent("drain_began");
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("stop_asked");
-  // The drain ends when all is quiet.
+  // The drain ends once there are no more connections.
   await traffic.stop();
   const { code, stderr } = await command;
   assert.equal(code, 1);
@@ -78,7 +82,7 @@ Deno.test("SIGTERM while a drained restart drains: an ordinary end, nothing star
   assert.equal(eventsOf(epochd, "epoch_spawned").length, 1);
 });
 
-Deno.test("a drained restart on a shared base id: under the lock, as epoch 0 of a new segment, and the next handoff works", async () => {
+Deno.test("restart --drained with --cross-pod starts epoch 0, and the next handoff works", async () => {
   await using here = scene();
   const epochd = await here.start({ ...SHORT, extraArguments: ["--cross-pod"] });
   epochd.signal("SIGHUP");

@@ -1,4 +1,8 @@
-// Owns: what can go wrong with a push, on a real Envoy: each time the serving epoch is unharmed and nothing is left behind.
+/**
+ * Tests failed pushes of an Envoy binary. None may affect the serving epoch or leave files behind.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -12,7 +16,7 @@ import { assertUnhurt, eventsOf, handoff, type Scene, scene } from "../scene.ts"
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** A candidate that is Envoy but for one thing; `$real` is Envoy, `$*` its arguments. */
+/** Writes a script that runs the shell code `body` and then execs Envoy, and returns its path. */
 function wrapper(here: Scene, name: string, body: string): string {
   const path = here.directory.write(name, `#!/bin/sh\nreal=${envoyPath("1.40.0")}\n${body}\nexec "$real" "$@"\n`);
   Deno.chmodSync(path, 0o755);
@@ -25,7 +29,7 @@ async function refusedPush(epochd: Epochd, args: readonly string[], why: RegExp)
   assert.match(stderr, why);
 }
 
-/** Through a pipe, as `kubectl exec -i` does. */
+/** Pipes the first `bytes` bytes of a file into `epochd push -`, as with `kubectl exec -i`. */
 async function pushStdin(epochd: Epochd, file: string, bytes: number, ...args: string[]) {
   const [path, ...first] = epochdCommand();
   const line = `head -c ${bytes} '${file}' | "$@"`;
@@ -39,7 +43,7 @@ async function pushStdin(epochd: Epochd, file: string, bytes: number, ...args: s
 
 const sha256 = (path: string) => createHash("sha256").update(Deno.readFileSync(path)).digest("hex");
 
-Deno.test("push: what is wrong with the file is refused by name, the serving epoch unharmed, nothing left behind", async () => {
+Deno.test("push refuses each kind of invalid binary with its reason and leaves no files behind", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
   const traffic = here.traffic({ requestsPerSecond: 200 });
@@ -75,7 +79,7 @@ Deno.test("push: what is wrong with the file is refused by name, the serving epo
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("push: bad input is exit 2 with one line, and reaches no supervisor", async () => {
+Deno.test("push and rollback --binary exit with 2 on invalid arguments without contacting the supervisor", async () => {
   await using here = scene();
   here.directory.write("empty", "");
   here.directory.write("big.minisig", "x".repeat(5_000));
@@ -98,7 +102,7 @@ Deno.test("push: bad input is exit 2 with one line, and reaches no supervisor", 
   }
 });
 
-Deno.test("--binary-dir and --binary-public-key: what can't be trusted or read is exit 2, and no Envoy is started", async () => {
+Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", async () => {
   await using here = scene();
   Deno.mkdirSync(here.directory.at("open"));
   Deno.chmodSync(here.directory.at("open"), 0o777);
@@ -131,7 +135,7 @@ Deno.test("--binary-dir and --binary-public-key: what can't be trusted or read i
   }
 });
 
-Deno.test("push -: from standard input; a stream that is cut is refused by its digest, and by the ELF's own length without one", async () => {
+Deno.test("push from stdin detects a truncated upload by its digest or by the ELF length", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
   const file = envoyPath("1.40.0");
@@ -147,7 +151,7 @@ Deno.test("push -: from standard input; a stream that is cut is refused by its d
   assert.equal((await serverInfo(here.admin)).version, "1.40.0");
 });
 
-Deno.test("push: a client that goes in the middle leaves nothing, and the next push goes through", async () => {
+Deno.test("an aborted upload leaves no files behind, and the next push succeeds", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
   const bytes = Deno.readFileSync(envoyPath("1.40.0"));
@@ -157,15 +161,15 @@ Deno.test("push: a client that goes in the middle leaves nothing, and the next p
     const size = framing.startsWith("transfer") ? `${bytes.length.toString(16)}\r\n` : "";
     await connection.write(new TextEncoder().encode(head + size));
     for (let sent = 0; sent < 20_000_000;) sent += await connection.write(bytes.subarray(sent, sent + 1_000_000));
-    await until("it is being written", () => slotNames(here).some((name) => name.startsWith(".incoming-")));
+    await until("the upload is being written", () => slotNames(here).some((name) => name.startsWith(".incoming-")));
     connection.close();
-    await until("nothing is left", () => slotNames(here).length === 0);
+    await until("the partial upload is deleted", () => slotNames(here).length === 0);
   }
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);
 });
 
-Deno.test("push: two at once, one is taken and the other is busy", async () => {
+Deno.test("of two concurrent pushes, one succeeds and the other is refused as busy", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
   const both = await Promise.all(["1.39.3", "1.40.0"].map((version) => {
@@ -177,7 +181,7 @@ Deno.test("push: two at once, one is taken and the other is busy", async () => {
   assert.equal(eventsOf(epochd, "binary_switched").length, 1);
 });
 
-Deno.test("push: a full disk is refused by name, before it is filled where the size is known, and nothing is left", async () => {
+Deno.test("push reports a full disk and leaves no partial upload", async () => {
   await using here = scene();
   await using stack = new AsyncDisposableStack();
   const disk = smallFileSystem(stack, "150m");
@@ -196,7 +200,7 @@ Deno.test("push: a full disk is refused by name, before it is filled where the s
   assert.deepEqual([streamed.code, /disk.full/.test(streamed.stderr)], [1, true], streamed.stderr);
   assert.deepEqual(left().filter((name) => name.startsWith(".")), []);
   assert.equal((await slotsOf(epochd)).length, 1);
-  // And where not even a link has room.
+  // Also try a rollback when there is no space even for a symlink.
   disk.fill();
   const links = await epochd.command("rollback", "--binary", "--to", "installed");
   disk.empty();
@@ -206,7 +210,7 @@ Deno.test("push: a full disk is refused by name, before it is filled where the s
   await epochd[Symbol.asyncDispose]();
 });
 
-Deno.test("push: one that is refused after all checks of its own takes no room, so the next one goes through", async () => {
+Deno.test("a push refused in preflight frees its disk space for the next one", async () => {
   await using here = scene();
   await using stack = new AsyncDisposableStack();
   const disk = smallFileSystem(stack, "150m");
@@ -225,7 +229,7 @@ Deno.test("push: one that is refused after all checks of its own takes no room, 
   await epochd[Symbol.asyncDispose]();
 });
 
-Deno.test("--binary-public-key: only what it signed is pushed, rolled back to, or run at a start", async () => {
+Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled back to or started", async () => {
   await using here = scene();
   const [mine, other] = [signer(), signer()];
   const copy = here.directory.at("envoy-1.40.0");
@@ -236,7 +240,7 @@ Deno.test("--binary-public-key: only what it signed is pushed, rolled back to, o
   assert.equal((await unsigned.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   unsigned.signal("SIGTERM");
   await unsigned.exit;
-  // What was current is not signed: the installed one runs, and it says why.
+  // The current stored binary is unsigned, so epochd falls back to the installed one and logs why.
   const options = { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId: unsigned.baseId, extraArguments: key };
   const epochd = await startWithSlots(here, options);
   assert.equal((await serverInfo(here.admin)).version, "1.38.3");
@@ -256,7 +260,7 @@ Deno.test("--binary-public-key: only what it signed is pushed, rolled back to, o
   assert.deepEqual((await slotsOf(epochd)).find(({ running }) => running)?.signed, true);
 });
 
-Deno.test("push: a candidate that dies before LIVE is undone at once, the waiting client is told, and it is not tried again", async () => {
+Deno.test("a pushed binary that exits before LIVE is rolled back and not retried", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
   const traffic = here.traffic({ requestsPerSecond: 200 });
@@ -271,7 +275,7 @@ Deno.test("push: a candidate that dies before LIVE is undone at once, the waitin
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("push: a candidate that crashes on trial is rolled back with its links, while its predecessor drains and after", async () => {
+Deno.test("a pushed binary that crashes on probation is rolled back, during and after the drain", async () => {
   await using here = scene();
   const crash = here.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
@@ -288,17 +292,17 @@ Deno.test("push: a candidate that crashes on trial is rolled back with its links
     const undone = eventsOf(epochd, "binary_undone").length;
     const lives = eventsOf(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
-    await until("undone", () => eventsOf(epochd, "binary_undone").length > undone);
-    await until("another is LIVE", () => eventsOf(epochd, "epoch_live").length > lives);
+    await until("the push is rolled back", () => eventsOf(epochd, "binary_undone").length > undone);
+    await until("the previous binary is LIVE again", () => eventsOf(epochd, "epoch_live").length > lives);
     assert.deepEqual([linkOf(here, "current"), linkOf(here, "previous")], before, moment);
     assert.equal((await serverInfo(here.admin)).version, "1.39.3", moment);
     Deno.removeSync(crash);
-    await until("it stands alone", () => epochd.envoyPids().length === 1);
+    await until("only one Envoy is running", () => epochd.envoyPids().length === 1);
   }
   assert.deepEqual(eventsOf(epochd, "newest_died").map(({ answer }) => answer), ["rollback", "rollback"]);
 });
 
-Deno.test("push --drained: an Envoy that can't take over, counted first; one that dies on trial goes back the same way", async () => {
+Deno.test("push --drained installs an incompatible Envoy and rolls it back if it crashes on probation", async () => {
   await using here = scene();
   const crash = here.directory.at("crash");
   const incompatible = wrapper(
@@ -317,7 +321,7 @@ Deno.test("push --drained: an Envoy that can't take over, counted first; one tha
   assert.notEqual(linkOf(here, "current"), undefined);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("binary_undone");
-  await until("the one before serves", async () => (await serverInfo(here.admin)).version === "1.39.3");
+  await until("the previous binary is serving", async () => (await serverInfo(here.admin)).version === "1.39.3");
   assert.equal(linkOf(here, "current"), undefined);
   const alone = await epochd.command("rollback", "--drained");
   assert.deepEqual([alone.code, /--drained: expected --binary/.test(alone.stderr)], [2, true], alone.stderr);

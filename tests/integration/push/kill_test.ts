@@ -1,4 +1,8 @@
-// Owns: kill -9 of epochd at every step of a push and of its rollback: what starts next serves, and the directory is whole.
+/**
+ * Kills epochd at each step of a binary push. The next epochd must serve and find a consistent binary store.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { removeSegment } from "../../support/envoy/base_ids.ts";
@@ -14,7 +18,7 @@ const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 interface Step {
   readonly name: string;
   readonly reached: (here: Scene, epochd: Epochd, before: string | undefined) => boolean;
-  /** Which version may serve after it; a rollback's own are the other way round. */
+  /** Set if the pushed binary has passed probation at this step, so that the next epochd must keep it. */
   readonly proven?: true;
 }
 
@@ -26,21 +30,21 @@ const has = (here: Scene, name: string) => slotNames(here).includes(name);
 const told = (epochd: Epochd, kind: string, count = 1) => eventsOf(epochd, kind).length >= count;
 
 const STEPS: readonly Step[] = [
-  { name: "the upload begins", reached: (here) => incomingBytes(here) >= 0 },
-  { name: "the upload is half there", reached: (here) => incomingBytes(here) > 50_000_000 },
-  { name: "the upload is whole", reached: (here) => incomingBytes(here) > 100_000_000 },
-  { name: "it is in its slot", reached: (here) => slotNames(here).some((name) => name.length === 64) },
-  { name: "the record is written", reached: (here) => has(here, "trial.json") },
-  { name: "current is switched", reached: (here, _, before) => linkOf(here, "current") !== before },
-  { name: "the handoff began", reached: (_, epochd) => told(epochd, "handoff_began") },
+  { name: "the upload has started", reached: (here) => incomingBytes(here) >= 0 },
+  { name: "the upload is half done", reached: (here) => incomingBytes(here) > 50_000_000 },
+  { name: "the upload is complete", reached: (here) => incomingBytes(here) > 100_000_000 },
+  { name: "the binary is stored", reached: (here) => slotNames(here).some((name) => name.length === 64) },
+  { name: "trial.json is written", reached: (here) => has(here, "trial.json") },
+  { name: "the current link is switched", reached: (here, _, before) => linkOf(here, "current") !== before },
+  { name: "the handoff has started", reached: (_, epochd) => told(epochd, "handoff_began") },
   { name: "the epoch is spawned", reached: (_, epochd) => told(epochd, "epoch_spawned", 2) },
   { name: "the epoch is LIVE", reached: (_, epochd) => told(epochd, "epoch_live", 2) },
-  { name: "it is proven", reached: (_, epochd) => told(epochd, "binary_proven"), proven: true },
+  { name: "the binary has passed probation", reached: (_, epochd) => told(epochd, "binary_proven"), proven: true },
 ];
 
 /**
- * The kernel ends its Envoys with it, but for one that has not got to its prctl yet; neither that nor the segment of a killed one
- * is what is tested.
+ * Kills epochd and its Envoys and removes their segment. The parent-death signal would miss an Envoy that has not
+ * called prctl yet, and such leftovers are not the subject of these tests.
  */
 async function kill(epochd: Epochd): Promise<void> {
   epochd.signal("SIGKILL");
@@ -48,8 +52,8 @@ async function kill(epochd: Epochd): Promise<void> {
   for (const { pid } of eventsOf(epochd, "epoch_spawned")) {
     try {
       Deno.kill(Number(pid), "SIGKILL");
-    } catch { /* It has ended. */ }
-    await until(`Envoy ${pid} has ended`, () => !isAlive(Number(pid)));
+    } catch { /* It has already exited. */ }
+    await until(`Envoy ${pid} has exited`, () => !isAlive(Number(pid)));
   }
   removeSegment(epochd.baseId);
 }
@@ -57,10 +61,10 @@ async function kill(epochd: Epochd): Promise<void> {
 async function startsAnew(here: Scene, baseId: number, expected: readonly string[], step: string): Promise<void> {
   const later = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId });
   const { version } = await serverInfo(here.admin);
-  assert.ok(expected.includes(version), `${step}: ${version} serves, expected ${expected.join(" or ")}`);
+  assert.ok(expected.includes(version), `${step}: Envoy ${version} is serving, expected ${expected.join(" or ")}`);
   const strange = slotNames(here).filter((name) => !/^([0-9a-f]{64}|current|previous)$/.test(name));
   assert.deepEqual(strange, [], step);
-  // What the link says is what runs.
+  // The `current` link must point to the running binary.
   const running = (await slotsOf(later)).find((slot) => slot.running);
   assert.equal(linkOf(here, "current"), running?.digest, step);
   const after: EnvoyVersion = version === "1.40.0" ? "1.39.3" : "1.40.0";
@@ -70,7 +74,7 @@ async function startsAnew(here: Scene, baseId: number, expected: readonly string
 }
 
 for (const step of STEPS) {
-  Deno.test(`push: kill -9 when ${step.name}: what starts next serves, and the next push goes through`, async () => {
+  Deno.test(`epochd recovers from SIGKILL during a push when ${step.name}`, async () => {
     await using here = scene();
     const trial = step.proven === true ? ["--binary-trial", "0s"] : [];
     const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: trial });
@@ -78,12 +82,12 @@ for (const step of STEPS) {
     const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait");
     await until(step.name, () => step.reached(here, epochd, before), { everyMs: 1 });
     await kill(epochd);
-    assert.equal((await pushed).code, 1, "the client is told");
+    assert.equal((await pushed).code, 1, "the push command must fail");
     await startsAnew(here, epochd.baseId, step.proven === true ? ["1.39.3"] : ["1.38.3"], step.name);
   });
 }
 
-Deno.test("rollback --binary: kill -9 when current is switched: what starts next runs what served before", async () => {
+Deno.test("epochd recovers from SIGKILL during rollback --binary when the current link is switched", async () => {
   await using here = scene();
   const more = { extraArguments: ["--binary-trial", "0s"] };
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), ...more });
@@ -92,7 +96,7 @@ Deno.test("rollback --binary: kill -9 when current is switched: what starts next
   }
   const before = linkOf(here, "current");
   const back = epochd.command("rollback", "--binary", "--wait");
-  await until("it is switched", () => linkOf(here, "current") !== before, { everyMs: 1 });
+  await until("the current link is switched", () => linkOf(here, "current") !== before, { everyMs: 1 });
   await kill(epochd);
   await back;
   await startsAnew(here, epochd.baseId, ["1.40.0", "1.39.3"], "rollback");

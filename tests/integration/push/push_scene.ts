@@ -1,4 +1,8 @@
-// Owns: an epochd that takes executables as data, and what it says of them. Must not: know what is tested.
+/**
+ * Helpers for tests of `epochd push` and the binary store.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { Epochd, EpochdOptions } from "../../support/epochd.ts";
 import type { Scene } from "../scene.ts";
@@ -12,7 +16,7 @@ export interface Slot {
   readonly signed: boolean;
 }
 
-/** With its slots in `slots` of the scene's directory. */
+/** Starts epochd with --binary-dir set to `slots` in the fixture's directory. */
 export async function startWithSlots(here: Scene, options: Partial<EpochdOptions> = {}): Promise<Epochd> {
   const { extraArguments = [] } = options;
   return await here.start({
@@ -27,7 +31,7 @@ export async function slotsOf(epochd: Epochd): Promise<readonly Slot[]> {
   return JSON.parse(stdout).slots;
 }
 
-/** What is left in the directory of slots, but for its lock. */
+/** Lists the entries of the service's binary store, excluding its lock file. */
 export function slotNames(here: Scene): readonly string[] {
   const names = [...Deno.readDirSync(here.directory.at("slots/envoy"))].map(({ name }) => name);
   return names.filter((name) => name !== ".lock").sort();

@@ -1,4 +1,8 @@
-// Owns: executables as data on a real Envoy: push, verify, switch, roll back, under traffic.
+/**
+ * Tests `epochd push` and `epochd rollback --binary` with a real Envoy under traffic.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
@@ -9,7 +13,7 @@ import { type Slot, slotsOf, startWithSlots } from "./push_scene.ts";
 
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** Echoes through every handoff until its parent ends it. */
+/** Opens a WebSocket through Envoy to the echo upstream. It stays open until its epoch exits. */
 async function openWebSocket(here: Scene) {
   const socket = new WebSocket(`ws://127.0.0.1:${here.listener.port}/ws`);
   await new Promise((resolve, reject) => {
@@ -40,7 +44,7 @@ async function push(epochd: Epochd, file: string, ...more: string[]): Promise<Re
 const roles = (slots: readonly Slot[]) =>
   Object.fromEntries(slots.map(({ version, running, current, previous }) => [version, { running, current, previous }]));
 
-Deno.test("push: 1.38.3 -> 1.39.3 -> 1.40.0 and back under traffic, a stream and a WebSocket across each, nothing failed", async () => {
+Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or WebSocket", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
   const traffic = here.traffic({ requestsPerSecond: 200 });
@@ -75,7 +79,7 @@ Deno.test("push: 1.38.3 -> 1.39.3 -> 1.40.0 and back under traffic, a stream and
   });
 });
 
-Deno.test("push: the same digest again is current already and causes nothing, unless it is forced", async () => {
+Deno.test("pushing the current binary again starts no handoff without --force", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
@@ -87,7 +91,7 @@ Deno.test("push: the same digest again is current already and causes nothing, un
   assert.deepEqual([forced.outcome, forced.to], ["live", 2]);
 });
 
-Deno.test("rollback --binary: to the one before, to the installed one, to a digest; then there is nothing before", async () => {
+Deno.test("rollback --binary returns to the previous binary, the installed one or a given digest", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
   const none = await epochd.command("rollback", "--binary");
@@ -107,7 +111,7 @@ Deno.test("rollback --binary: to the one before, to the installed one, to a dige
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("push: a supervisor that starts anew runs what was current", async () => {
+Deno.test("a restarted supervisor runs the last pushed binary", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
@@ -118,11 +122,11 @@ Deno.test("push: a supervisor that starts anew runs what was current", async () 
   assert.deepEqual(eventsOf(later, "binary_store_repaired"), []);
 });
 
-Deno.test("push: without --binary-dir it is refused, and says what to do", async () => {
+Deno.test("push is refused without --binary-dir", async () => {
   await using here = scene();
   const epochd = await here.start();
   const { code, stderr } = await epochd.command("push", envoyPath("1.39.3"));
   assert.equal(code, 1);
   assert.match(stderr, /slots_off.*--binary-dir/);
-  await until("it serves", async () => (await serverInfo(here.admin)).state === "LIVE");
+  await until("Envoy is LIVE", async () => (await serverInfo(here.admin)).state === "LIVE");
 });

@@ -1,4 +1,8 @@
-// Owns: the way from one Envoy version to another and back, by the file alone.
+/**
+ * Tests Envoy upgrades and downgrades that replace the installed binary.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
@@ -17,7 +21,7 @@ import {
 const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 type Install = typeof installByRename;
 
-Deno.test("--watch-binary: 1.38.3 -> 1.39.3 -> 1.40.0 and back under traffic, by rename and by unlink, nothing failed", async () => {
+Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failing a request", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.38.3"), envoy);
@@ -46,7 +50,7 @@ Deno.test("--watch-binary: 1.38.3 -> 1.39.3 -> 1.40.0 and back under traffic, by
   assertEndedByProtocol(epochd, [0, 1, 2, 3]);
 });
 
-Deno.test("--watch-binary: the same content under a new inode, and a touch, cause nothing", async () => {
+Deno.test("--watch-binary ignores a touch and a reinstall with the same content", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
@@ -54,7 +58,8 @@ Deno.test("--watch-binary: the same content under a new inode, and a touch, caus
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   Deno.utimeSync(envoy, new Date(), new Date());
   installByRename(envoyPath("1.39.3"), envoy);
-  // SIGHUP looks at the binary again: by then the watch has had what came before, and the digest is the same.
+  // SIGHUP rereads the binary. By then the watch has seen the changes above, and a cached preflight shows an equal
+  // digest.
   epochd.signal("SIGHUP");
   await handoff(epochd, 1);
   const passed = eventsOf(epochd, "preflight_passed");
@@ -65,7 +70,7 @@ Deno.test("--watch-binary: the same content under a new inode, and a touch, caus
   assert.deepEqual(eventsOf(epochd, "content_changed").map(({ subject }) => subject), ["binary"]);
 });
 
-Deno.test("without --watch-binary a new binary waits for SIGHUP; a binary that is gone does not harm the serving epoch", async () => {
+Deno.test("without --watch-binary a new binary is applied on SIGHUP, and a missing one is refused", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
@@ -79,5 +84,5 @@ Deno.test("without --watch-binary a new binary waits for SIGHUP; a binary that i
   epochd.signal("SIGHUP");
   await handoff(epochd, 2);
   assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  await until("no other Envoy was started", () => eventsOf(epochd, "epoch_spawned").length === 2);
+  await until("exactly two Envoys were started", () => eventsOf(epochd, "epoch_spawned").length === 2);
 });

@@ -1,4 +1,8 @@
-// Owns: executables that come into the slots by other means than a push, watched: rsync, a node agent, a DaemonSet.
+/**
+ * Tests --watch-binary when another tool, such as rsync or a node agent, writes to the binary store.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { serverInfo } from "../../support/envoy/admin.ts";
@@ -15,7 +19,7 @@ function digestOf(version: EnvoyVersion): string {
   return createHash("sha256").update(Deno.readFileSync(envoyPath(version))).digest("hex");
 }
 
-/** Moves `current` as a careful tool does. */
+/** Atomically points the binary store's `current` link at a digest. */
 function point(here: Scene, digest: string): void {
   const path = here.directory.at("slots/envoy/current");
   Deno.symlinkSync(digest, `${path}.new`);
@@ -29,7 +33,7 @@ function slot(here: Scene, digest: string): string {
   return `${path}/envoy`;
 }
 
-Deno.test("--watch-binary with slots: a slot that is filled and then linked, and one that is linked while it is being written", async () => {
+Deno.test("--watch-binary applies a stored binary once it is linked as current and completely written", async () => {
   await using here = scene();
   const options = { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH };
   const epochd = await startWithSlots(here, options);
@@ -41,7 +45,7 @@ Deno.test("--watch-binary with slots: a slot that is filled and then linked, and
   await handoff(epochd, 1);
   assert.equal((await serverInfo(here.admin)).version, "1.39.3");
   await handoff(epochd, 1, "done");
-  // As `rsync --inplace` in a hurry: the link first, the bytes in pieces.
+  // Like `rsync --inplace`, switch the link first and then write the file in pieces.
   const second = digestOf("1.40.0");
   const bytes = Deno.readFileSync(envoyPath("1.40.0"));
   {
@@ -50,7 +54,7 @@ Deno.test("--watch-binary with slots: a slot that is filled and then linked, and
     for (let sent = 0; sent < bytes.length;) {
       sent += file.writeSync(bytes.subarray(sent, sent + 20_000_000));
       await new Promise((resolve) => setTimeout(resolve, 150));
-      assert.equal(eventsOf(epochd, "epoch_spawned").length, 2, "half a binary was taken");
+      assert.equal(eventsOf(epochd, "epoch_spawned").length, 2, "a partially written binary was started");
     }
   }
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
@@ -58,7 +62,7 @@ Deno.test("--watch-binary with slots: a slot that is filled and then linked, and
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("--watch-binary with slots: the installed executable counts until there is a current one", async () => {
+Deno.test("--watch-binary follows the installed binary only until the store has a current one", async () => {
   await using here = scene();
   const envoy = here.directory.at("envoy");
   installByRename(envoyPath("1.38.3"), envoy);
@@ -70,18 +74,18 @@ Deno.test("--watch-binary with slots: the installed executable counts until ther
   assert.equal((await epochd.command("push", envoyPath("1.40.0"), "--wait=drained")).code, 0);
   installByRename(envoyPath("1.38.3"), envoy);
   epochd.signal("SIGHUP");
-  await until("SIGHUP has its epoch", () => eventsOf(epochd, "handoff_live").length === 3);
+  await until("the handoff for SIGHUP is LIVE", () => eventsOf(epochd, "handoff_live").length === 3);
   assert.equal((await serverInfo(here.admin)).version, "1.40.0");
 });
 
-Deno.test("--watch-binary with slots: content under another digest, others' write permission and a missing signature are not run", async () => {
+Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe permissions or no signature", async () => {
   await using here = scene();
   const mine = signer();
   const extraArguments = [...WATCH, "--binary-public-key", mine.publicKey];
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const traffic = here.traffic({ requestsPerSecond: 200 });
-  // Answered when the look is over: no look sees one file before and the next one after a change.
+  // Use `restart --wait`, which returns after the check, so that no check overlaps the test's next change.
   const restartIsRefused = async (refusal: string) => {
     const { code, stdout } = await epochd.command("restart", "--wait", "--json");
     assert.deepEqual([code, JSON.parse(stdout).refusal], [1, refusal]);
@@ -106,7 +110,7 @@ Deno.test("--watch-binary with slots: content under another digest, others' writ
   assertUnhurt(await traffic.stop());
 });
 
-Deno.test("--watch-binary with slots: one that crashes on trial is gone back from, and current follows what serves", async () => {
+Deno.test("--watch-binary rolls back a stored binary that crashes on probation and resets the current link", async () => {
   await using here = scene();
   const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
@@ -121,6 +125,6 @@ Deno.test("--watch-binary with slots: one that crashes on trial is gone back fro
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("newest_died", ({ answer }) => answer === "rollback");
-  await until("current follows", () => linkOf(here, "current") === good);
-  await until("the one before serves", async () => (await serverInfo(here.admin)).version === "1.39.3");
+  await until("the current link is reset", () => linkOf(here, "current") === good);
+  await until("the previous binary is serving", async () => (await serverInfo(here.admin)).version === "1.39.3");
 });

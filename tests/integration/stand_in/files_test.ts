@@ -1,4 +1,8 @@
-// Owns: epochd-stand-in where the hot restart sockets are files. Must not: repeat what it answers (native_test.ts has that).
+/**
+ * Tests epochd-stand-in with hot restart sockets that are files. native_test.ts covers its replies.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";

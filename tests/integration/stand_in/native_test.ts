@@ -1,4 +1,8 @@
-// Owns: epochd-stand-in alone: whom it answers, what it answers, how it ends. Must not: start an Envoy.
+/**
+ * Tests epochd-stand-in without an Envoy: which senders it replies to, its replies, and how it exits.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";

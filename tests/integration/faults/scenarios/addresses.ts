@@ -1,4 +1,8 @@
-// Owns: bootstraps whose static addresses can't be had: refused before a child costs a drain. Must not: hold what fails only later.
+/**
+ * Bootstraps with static addresses that cannot be bound. Preflight must refuse them before Envoy starts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
@@ -29,13 +33,13 @@ const HELD_BY_TEST = `in use by process ${Deno.pid} \\(deno\\)`;
 
 const TAKEN: readonly Taken[] = [
   {
-    what: "a listener's port that another process holds",
+    what: "a listener port in use by another process",
     change: (stage) => ({ extraListenPorts: [heldPort(stage)] }),
     refusal: "address_in_use",
     says: new RegExp(`^bind tcp 127\\.0\\.0\\.1:\\d+ for listener \\S+: ${HELD_BY_TEST}$`),
   },
   {
-    what: "a wildcard listener whose port another process holds at one address",
+    what: "a wildcard listener whose port is in use on one address",
     change: (stage) => ({
       extraListenPorts: [heldPort(stage)],
       change: (it) => it.static_resources.listeners[1].address.socket_address.address = "0.0.0.0",
@@ -44,7 +48,7 @@ const TAKEN: readonly Taken[] = [
     says: new RegExp(`^bind tcp 0\\.0\\.0\\.0:\\d+ for .*: ${HELD_BY_TEST}$`),
   },
   {
-    what: "a listener of one IPv6 address whose port another process holds at all of them",
+    what: "an IPv6 listener whose port is in use on the wildcard address",
     change: (stage) => ({
       extraListenPorts: [heldPort(stage, "::")],
       change: (it) => it.static_resources.listeners[1].address.socket_address.address = "::1",
@@ -53,13 +57,13 @@ const TAKEN: readonly Taken[] = [
     says: new RegExp(`^bind tcp \\[::1\\]:\\d+ for .*: ${HELD_BY_TEST}$`),
   },
   {
-    what: "an admin port that another process holds",
+    what: "an admin port in use by another process",
     change: (stage) => ({ adminPort: heldPort(stage) }),
     refusal: "address_in_use",
     says: new RegExp(`^bind tcp 127\\.0\\.0\\.1:\\d+ for admin: ${HELD_BY_TEST}$`),
   },
   {
-    what: "an admin socket by whose path another process listens",
+    what: "an admin socket path in use by another process",
     change: (stage, scene) => {
       const path = scene.directory.at("other.sock");
       stage.use(Deno.listen({ transport: "unix", path }));
@@ -69,7 +73,7 @@ const TAKEN: readonly Taken[] = [
     says: new RegExp(`^bind unix:.*/other\\.sock for admin: ${HELD_BY_TEST}$`),
   },
   {
-    what: "a listener's address that this machine does not have",
+    what: "a listener address that is not local",
     change: () => ({
       extraListenPorts: [freePort()],
       change: (it) => it.static_resources.listeners[1].address.socket_address.address = "192.0.2.1",
@@ -78,13 +82,13 @@ const TAKEN: readonly Taken[] = [
     says: /^bind tcp 192\.0\.2\.1:\d+ for .*: this machine does not have the address$/,
   },
   {
-    what: "an admin socket in a directory that is not there",
+    what: "an admin socket in a missing directory",
     change: (_stage, scene) => ({ adminPath: scene.directory.at("nowhere", "admin.sock") }),
     refusal: "address_unavailable",
     says: /nowhere\/admin\.sock for admin: .*\/nowhere does not exist$/,
   },
   {
-    what: "an admin socket where a directory is",
+    what: "an admin socket path that is a directory",
     change: (_stage, scene) => {
       Deno.mkdirSync(scene.directory.at("taken"), { recursive: true });
       return { adminPath: scene.directory.at("taken") };
@@ -97,7 +101,7 @@ const TAKEN: readonly Taken[] = [
 const areLowPortsPrivileged = Deno.readTextFileSync("/proc/sys/net/ipv4/ip_unprivileged_port_start").trim() === "1024";
 
 export const scenarios: readonly Scenario[] = [{
-  name: "static addresses that can't be had: each is refused before a fork with its reason, and a long stream lives on",
+  name: "preflight refuses each kind of unbindable static address with its reason",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: NO_RETRY });
     const begun = scene.mark();
@@ -111,11 +115,12 @@ export const scenarios: readonly Scenario[] = [{
     await scene.unharmed(0);
     assert.deepEqual([scene.count("epoch_spawned", begun), scene.count("admin_lost")], [0, 0]);
     assert.equal(await scene.goodChange(), 1);
-    return `${TAKEN.length} refused, epoch 0 untouched`;
+    return `${TAKEN.length} bootstraps refused; epoch 0 unaffected`;
   },
 }, {
-  name: "a listener's port below 1024 without the right to bind it: refused before a fork, named, epoch 0 untouched",
-  skipReason: rootSkipReason ?? (areLowPortsPrivileged ? undefined : "every user may bind low ports here"),
+  name: "preflight refuses a port below 1024 without CAP_NET_BIND_SERVICE",
+  skipReason: rootSkipReason ??
+    (areLowPortsPrivileged ? undefined : "unprivileged users can bind low ports on this machine"),
   async run(stage) {
     const program = ["setpriv", "--bounding-set", "-net_bind_service", "--", ...epochdCommand()] as const;
     const scene = await stage.serve({ program });
@@ -130,10 +135,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(scene.count("epoch_spawned", since), 0);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return "refused, epoch 0 untouched";
+    return "refused; epoch 0 unaffected";
   },
 }, {
-  name: "port held, released later: a retry takes the wished bootstrap, and no try before it costs a drain",
+  name: "a bootstrap refused for a port in use is applied by a retry once the port is free",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ["--retry-limit", "5"] });
     const port = freePort();
@@ -145,32 +150,32 @@ export const scenarios: readonly Scenario[] = [{
     } finally {
       holder.close();
     }
-    await until("the wished bootstrap serves", () => scene.traffic.snapshot().generations.includes("wished"));
+    await until("the new bootstrap is served", () => scene.traffic.snapshot().generations.includes("wished"));
     assert.equal(scene.count("epoch_spawned", since), 1);
-    return "the wished bootstrap serves after a retry";
+    return "the new bootstrap is served after a retry";
   },
 }, {
-  name: "port held, retries: the same content is tried as often as it may be, and no oftener",
+  name: "retries for a port in use stop at retry_limit",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ["--retry-limit", "1"] });
     const extraListenPorts = [heldPort(stage)];
     const since = scene.mark();
     scene.write({ extraListenPorts });
-    await until("two failures", () => scene.count("handoff_failed", since) === 2);
+    await until("two handoffs have failed", () => scene.count("handoff_failed", since) === 2);
     await scene.unharmed(0);
     const again = scene.mark();
     scene.write();
     await scene.event("content_changed", undefined, again);
     scene.write({ extraListenPorts });
     const refused = await scene.event("handoff_failed", undefined, again);
-    // What is found before a fork is found anew: the port may be free by now.
+    // This refusal is not cached as refused_before, because the port may have become free.
     assert.equal(refused.refusal, "address_in_use");
     assert.equal(scene.count("epoch_spawned", since), 0);
     assert.equal(await scene.goodChange(), 1);
-    return "2 tries, nothing was forked";
+    return "2 attempts; no Envoy started";
   },
 }, {
-  name: "what the serving epoch listens on, without reuse_port and at a unix path: handed over, and no address in use",
+  name: "the serving epoch's own addresses do not count as in use, even without reuse_port",
   async run(stage) {
     const path = pipePath();
     stage.use({ [Symbol.dispose]: () => Deno.removeSync(path.slice(0, -2), { recursive: true }) });
@@ -191,7 +196,7 @@ export const scenarios: readonly Scenario[] = [{
     return "two handoffs";
   },
 }, {
-  name: "first start with a port that another process holds: exit 3 with the address and its holder",
+  name: "the first start exits with 3 and names the process that holds its port",
   async run(stage) {
     const port = heldPort(stage);
     const scene = stage.prepare({ bootstrap: { extraListenPorts: [port] } });

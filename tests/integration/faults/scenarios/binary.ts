@@ -1,4 +1,8 @@
-// Owns: executables that preflight must refuse. Must not: hold those that run and then die.
+/**
+ * Envoy binaries that preflight must refuse.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
@@ -11,7 +15,7 @@ import type { Stage } from "../support/stage.ts";
 
 const WATCH = ["--watch-binary"];
 
-/** Epoch 0 of a copy of a real Envoy, whose file the scenario may replace. */
+/** Starts epochd with a copy of Envoy 1.39.3, and returns the copy's path so that the scenario can replace it. */
 async function serveCopy(
   stage: Stage,
   extraArguments: readonly string[] = WATCH,
@@ -22,7 +26,7 @@ async function serveCopy(
   return { scene: await stage.serve({ envoyPath: path, directory, extraArguments }), path };
 }
 
-/** As a careful operator does it: a new file, then a rename. */
+/** Replaces a file atomically: `make` writes a temporary file, which is then renamed onto `path`. */
 function place(path: string, make: (draft: string) => void): void {
   make(`${path}.new`);
   Deno.renameSync(`${path}.new`, path);
@@ -35,7 +39,7 @@ function placeText(path: string, text: string, mode = 0o755): void {
   });
 }
 
-/** The header of the real one, with another machine in it, and enough of the rest. */
+/** Returns the real Envoy binary with its ELF header patched to another CPU architecture. */
 function foreignBinary(): Uint8Array {
   const bytes = Deno.readFileSync(envoyPath());
   // e_machine 183: aarch64.
@@ -48,13 +52,13 @@ interface Bad {
   readonly place: (path: string, scene: Scene) => void;
   readonly refusal: string;
   readonly says: RegExp;
-  /** Where the watch takes it for something that may still get better: a person asks. */
+  /** Set if the file watch treats this state as temporary and starts no handoff, so the scenario must request one. */
   readonly asked?: true;
 }
 
 const BAD: readonly Bad[] = [
   {
-    what: "that is not there",
+    what: "that is missing",
     place: (path) => Deno.removeSync(path),
     refusal: "binary_missing",
     says: /no such file/,
@@ -85,7 +89,7 @@ const BAD: readonly Bad[] = [
     asked: true,
   },
   {
-    what: "that is cut short",
+    what: "that is truncated",
     place: (path) =>
       place(path, (draft) => {
         Deno.copyFileSync(envoyPath(), draft);
@@ -96,7 +100,7 @@ const BAD: readonly Bad[] = [
     asked: true,
   },
   {
-    what: "of another architecture",
+    what: "for another architecture",
     place: (path) =>
       place(path, (draft) => {
         Deno.writeFileSync(draft, foreignBinary(), { mode: 0o755 });
@@ -105,37 +109,37 @@ const BAD: readonly Bad[] = [
     says: /built for aarch64/,
   },
   {
-    what: "that is text",
+    what: "that is a text file",
     place: (path) => placeText(path, "no program\n"),
     refusal: "binary_not_elf",
     says: /not an ELF executable/,
   },
   {
-    what: "that is a script of another program",
+    what: "that is an unrelated script",
     place: (path) => placeText(path, "#!/bin/sh\necho usage: not Envoy >&2\nexit 64\n"),
     refusal: "spawn_failed",
     says: /ended with 64 and said usage: not Envoy/,
   },
   {
-    what: "whose interpreter is not there",
+    what: "whose interpreter is missing",
     place: (path) => placeText(path, "#!/no/such/interpreter\n"),
     refusal: "spawn_failed",
     says: /interpreter/,
   },
   {
-    what: "that ends without a word",
+    what: "that exits without output",
     place: (path) => placeText(path, "#!/bin/sh\nexit 0\n"),
     refusal: "spawn_failed",
     says: /said nothing/,
   },
   {
-    what: "that is killed when it is asked (too little memory)",
+    what: "that is killed during preflight (as by the OOM killer)",
     place: (path) => placeText(path, "#!/bin/sh\nkill -9 $$\n"),
     refusal: "spawn_failed",
     says: /ended with 137/,
   },
   {
-    what: "of another hot restart version",
+    what: "with another hot restart version",
     place: (path, scene) => {
       const { path: fake } = fakeEnvoy(scene.directory.path, { hotRestartVersion: "12.104" }, "fake");
       placeText(path, `#!/bin/sh\nexec '${fake}' "$@"\n`);
@@ -144,7 +148,7 @@ const BAD: readonly Bad[] = [
     says: /12\.104.*11\.104/,
   },
   {
-    what: "that hangs when it is asked",
+    what: "that hangs during preflight",
     place: (path) => placeText(path, "#!/bin/sh\nexec sleep 600\n"),
     refusal: "binary_hangs",
     says: /did not end within 5000 ms/,
@@ -152,7 +156,7 @@ const BAD: readonly Bad[] = [
 ];
 
 const refusals: readonly Scenario[] = BAD.map(({ what, place: placeBad, refusal, says, asked }) => ({
-  name: `executable ${what}: ${refusal}, nothing is forked, the next good one goes through`,
+  name: `a binary ${what} is refused as ${refusal}, and the next valid one is applied`,
   async run(stage) {
     const { scene, path } = await serveCopy(stage);
     const since = scene.mark();
@@ -174,12 +178,12 @@ const refusals: readonly Scenario[] = BAD.map(({ what, place: placeBad, refusal,
     const live = await scene.event("epoch_live", undefined, good);
     assert.match(String(live.version), /1\.40\.0/);
     await scene.unharmed(1);
-    return "refused in preflight, epoch 0 served on, then epoch 1 of the good one";
+    return "refused in preflight; epoch 0 served until the valid binary became epoch 1";
   },
 }));
 
 export const scenarios: readonly Scenario[] = [...refusals, {
-  name: "executable replaced while a handoff to the one before is under way: it follows as the next epoch",
+  name: "a binary that is replaced again during a handoff is applied by the next handoff",
   async run(stage) {
     const { scene, path } = await serveCopy(stage);
     const since = scene.mark();
@@ -189,17 +193,16 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     place(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
     await replaced;
     await scene.event("epoch_live", ({ version }) => /1\.38\.3/.test(String(version)), since);
-    const { epochs } = await until("the last one serves alone", async () => {
+    const { epochs } = await until("only the last binary is running", async () => {
       const shown = await scene.shown();
       return shown.phase === "serving" && shown.epochs.length === 1 && shown;
     });
     assert.equal(epochs[0]?.version, "1.38.3");
     await scene.unharmed(epochs[0]?.epoch ?? 0);
-    return `epoch ${epochs[0]?.epoch} runs what was put there last`;
+    return `epoch ${epochs[0]?.epoch} runs the last installed binary`;
   },
 }, {
-  name:
-    "executable replaced by garbage, not watched: the next handoff is refused, a bootstrap change is refused, then healed",
+  name: "while an unwatched binary is corrupt, every handoff is refused until it is replaced",
   async run(stage) {
     const { scene, path } = await serveCopy(stage, []);
     placeText(path, "no program\n");
@@ -212,12 +215,12 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     place(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
     const live = await scene.hup();
     await scene.event("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-    await until("the change serves", () => scene.traffic.snapshot().generations.includes("waits"));
+    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waits"));
     await scene.unharmed(1);
-    return "both refused, epoch 0 served on";
+    return "both handoffs refused; epoch 0 kept serving";
   },
 }, {
-  name: "executable replaced by garbage, newest killed while its predecessor drains: revived from the living image",
+  name: "a crashed epoch restarts from its predecessor's /proc/PID/exe if the binary on disk is corrupt",
   mayFail: ["refused", "reset", "closed_early"],
   async run(stage) {
     const { scene, path } = await serveCopy(stage, []);
@@ -228,6 +231,6 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const { version } = await scene.event("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await scene.unharmed(1);
-    return "epoch 1 again, from /proc/PID/exe of epoch 0";
+    return "epoch 1 restarted from /proc/PID/exe of epoch 0";
   },
 }];

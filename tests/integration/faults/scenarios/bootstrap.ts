@@ -1,4 +1,8 @@
-// Owns: bootstraps that preflight must refuse. Must not: hold those that pass and then fail to run.
+/**
+ * Bootstraps that preflight must refuse. See run_failure.ts for those that pass preflight and then fail.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
@@ -12,7 +16,7 @@ interface Bad {
   readonly what: string;
   readonly text: (scene: Scene) => string;
   readonly refusal: string;
-  /** What the reason must name, so that a person finds it. */
+  /** Pattern that the refusal's detail must match, so that a user can locate the problem. */
   readonly says: RegExp;
 }
 
@@ -48,13 +52,13 @@ const BAD: readonly Bad[] = [
     says: /port_?value/i,
   },
   {
-    what: "a route to a cluster that is not there",
+    what: "a route to an unknown cluster",
     text: (scene) => changed(scene, (it) => it.static_resources.clusters.shift()),
     refusal: "bootstrap_invalid",
     says: /unknown cluster 'upstream'/,
   },
   {
-    what: "a certificate file that is not there",
+    what: "a missing certificate file",
     text: (scene) =>
       scene.text({
         tls: {
@@ -67,13 +71,13 @@ const BAD: readonly Bad[] = [
     says: /no\.(crt|key)/,
   },
   {
-    what: "a secret (SDS) file that is not there",
+    what: "a missing SDS file",
     text: (scene) => scene.text({ tlsSecret: { port: freePort(), sdsPath: scene.directory.at("no-sds.yaml") } }),
     refusal: "bootstrap_invalid",
     says: /no-sds\.yaml/,
   },
   {
-    what: "a body file that is not there",
+    what: "a missing response body file",
     text: (scene) => scene.text({ bodyPath: scene.directory.at("no.txt") }),
     refusal: "bootstrap_invalid",
     says: /no\.txt/,
@@ -85,19 +89,19 @@ const BAD: readonly Bad[] = [
     says: /no admin; expected an admin with a fixed address/,
   },
   {
-    what: "an admin that may not be asked who it is",
+    what: "an admin whose allow_paths excludes /server_info",
     text: (scene) => changed(scene, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
     refusal: "admin_paths_missing",
     says: /leaves out \/server_info, .*; expected to allow/,
   },
   {
-    what: "a list in place of a map",
+    what: "a list at the top level",
     text: () => "- a\n- b\n",
     refusal: "bootstrap_invalid",
     says: /not a YAML map/,
   },
   {
-    what: "bytes that are no text",
+    what: "binary content",
     text: () => "\u0000\u0001\u0002\u0003",
     refusal: "bootstrap_invalid",
     says: /not YAML|not a YAML map/,
@@ -105,7 +109,7 @@ const BAD: readonly Bad[] = [
 ];
 
 const refusals: readonly Scenario[] = BAD.map(({ what, text, refusal, says }) => ({
-  name: `bootstrap with ${what}: ${refusal}, nothing is forked, restoring it restarts nothing`,
+  name: `a bootstrap with ${what} is refused as ${refusal}, and restoring the file restarts nothing`,
   async run(stage) {
     const scene = await stage.serve();
     const good = scene.text();
@@ -121,16 +125,15 @@ const refusals: readonly Scenario[] = BAD.map(({ what, text, refusal, says }) =>
     scene.writeText(good);
     await scene.event("content_changed", undefined, restored);
     const next = await scene.hup();
-    // Handoffs are numbered: there was none between the refused one and the one by SIGHUP.
+    // Consecutive handoff numbers prove that restoring the file started no handoff.
     assert.deepEqual([failed.handoff, next.handoff], [1, 2]);
     assert.equal(scene.count("epoch_spawned"), 2);
-    return "refused in preflight, epoch 0 serves on";
+    return "refused in preflight; epoch 0 kept serving";
   },
 }));
 
 export const scenarios: readonly Scenario[] = [...refusals, {
-  name:
-    "first start without an admin though --admin-address is given, or with one that may not be asked: exit 3 with the reason",
+  name: "the first start exits with 3 if the bootstrap has no admin or blocks the admin paths that epochd needs",
   async run(stage) {
     const without = stage.prepare({
       bootstrap: { change: (it) => delete it.admin },
@@ -144,10 +147,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
       assert.match(String((await scene.event("ended", undefined, 0)).reason), reason);
       assert.equal(scene.count("epoch_spawned"), 0);
     }
-    return "refused before an Envoy is started";
+    return "refused before Envoy was started";
   },
 }, {
-  name: "the same bad bootstrap again and again: validated once, never forked, and told to each client that asks",
+  name: "a repeated invalid bootstrap is validated once and refused from the cache after that",
   async run(stage) {
     const counted = countingEnvoy(stage, envoyPath());
     const scene = await stage.serve({ envoyPath: counted.path });
@@ -173,10 +176,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     assert.equal(counted.starts(), 1);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return "one validation for six tries, exit code 1 and the reason for `restart --wait`";
+    return "one validation for six attempts; `restart --wait` exits with 1 and the reason";
   },
 }, {
-  name: "bootstrap emptied, removed, unreadable by form: no handoff, told, back by itself",
+  name: "an empty, deleted or unreadable bootstrap is logged and triggers no handoff",
   async run(stage) {
     const scene = await stage.serve();
     const good = scene.text();
@@ -202,10 +205,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     await scene.event("content_back", undefined, since);
     assert.equal(scene.count("epoch_spawned"), 1);
     assert.equal(await scene.goodChange(), 1);
-    return "no handoff, epoch 0 serves on, the returned content restarts nothing";
+    return "no handoff; epoch 0 kept serving, also after the file was restored";
   },
 }, {
-  name: "secret file that comes after the refusal: the same bootstrap goes through when asked for",
+  name: "a bootstrap refused for a missing file is accepted on SIGHUP once the file exists",
   async run(stage) {
     const scene = await stage.serve();
     const bodyPath = scene.directory.at("late.txt");
@@ -216,10 +219,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const live = await scene.hup();
     assert.equal(live.to, 1);
     await scene.unharmed(1);
-    return "refused, then epoch 1 without a change of the bootstrap";
+    return "refused, then epoch 1 with the same bootstrap";
   },
 }, {
-  name: "bootstrap with two listeners of one name: Envoy keeps the first and no request fails",
+  name: "a bootstrap with duplicate listener names is applied without failed requests",
   async run(stage) {
     const scene = await stage.serve();
     const epoch = await scene.goodChange({
@@ -229,9 +232,9 @@ export const scenarios: readonly Scenario[] = [...refusals, {
         it.static_resources.listeners.push(copy);
       },
     });
-    // Neither validation nor a start minds (1.38.3 to 1.40.0), so there is nothing that epochd could refuse.
+    // Envoy 1.38.3 to 1.40.0 accepts this both in validation and at startup, so epochd has no reason to refuse it.
     assert.equal(epoch, 1);
     await scene.unharmed(1);
-    return "a handoff like any other: the second listener is ignored by Envoy";
+    return "normal handoff; Envoy ignores the second listener";
   },
 }];

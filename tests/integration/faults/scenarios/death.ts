@@ -1,4 +1,8 @@
-// Owns: epochs that served and end, with and without a predecessor. Must not: hold children before LIVE.
+/**
+ * Serving epochs that crash or exit, with and without a predecessor. See kill.ts for deaths before LIVE.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { adminRequest } from "../../../support/envoy/admin.ts";
@@ -13,14 +17,14 @@ import type { EpochShown, Scene } from "../support/scene.ts";
 import type { Stage } from "../support/stage.ts";
 
 const RESTART = ["--on-crash", "restart"];
-/** A predecessor that is still there when all is done with its successor. */
+/** Keeps the predecessor draining until the scenario has finished with its successor. */
 const LONG_DRAIN = { parentShutdownTimeMs: 8_000 };
-/** Requests under way when the epoch dies, and new connections until the next one serves; held streams must live on. */
+/** Request failures allowed between the crash and the next LIVE epoch. Streams on the predecessor must survive. */
 const GAP = ["refused", "reset", "closed_early"] as const;
 
-/** The end with exit code 1 and nothing left behind. */
+/** Asserts that epochd exits with `code` and leaves no ready marker, Envoy or hot restart socket behind. */
 async function endsWith(scene: Scene, code: number): Promise<void> {
-  assert.equal((await within("the end of epochd", scene.epochd.exit)).code, code);
+  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, code);
   assert.equal(scene.hasMarker(), false);
   await until(
     "no Envoy is left",
@@ -28,7 +32,10 @@ async function endsWith(scene: Scene, code: number): Promise<void> {
   );
 }
 
-/** The child of an edit waits for its control plane when the Envoy that serves dies. */
+/**
+ * Calls `die` to kill the serving epoch while its successor is stuck waiting for xDS, then asserts that the last good
+ * bootstrap serves again. Returns the scenario's outcome text.
+ */
 async function diesBesideStuckChild(stage: Stage, die: (scene: Scene) => void | Promise<void>): Promise<string> {
   const hole = stage.use(blackHole(freePort()));
   const scene = await stage.serve({ extraArguments: [...RESTART, "--retry-limit", "0"] });
@@ -37,10 +44,10 @@ async function diesBesideStuckChild(stage: Stage, die: (scene: Scene) => void | 
   await scene.event("epoch_progress", undefined, since);
   await die(scene);
   await scene.event("service_gap", undefined, since);
-  // Of two exits at once epochd may see either first. A child that ended first has used its one try.
+  // epochd may see two simultaneous exits in either order. If it sees the child's first, that was the only attempt.
   const { refusal: first } = await scene.event("handoff_failed", undefined, since);
   if (first !== "child_died") {
-    // The death interrupted its try: it is tried once more, and is given up.
+    // The crash interrupted the handoff, so epochd tries the stuck bootstrap once more and then times out.
     await scene.set({ live_timeout: "2s" });
     await scene.event("handoff_failed", ({ refusal }) => refusal === "live_timeout", since);
     await scene.set({ live_timeout: "60s" });
@@ -49,19 +56,19 @@ async function diesBesideStuckChild(stage: Stage, die: (scene: Scene) => void | 
   await scene.unharmed(epoch);
   assert.ok(!scene.traffic.snapshot().generations.includes("stuck"));
   await scene.goodChange();
-  return `epoch ${epoch} of the last good bootstrap`;
+  return `epoch ${epoch} serves the last good bootstrap`;
 }
 
-/** How long new connections were refused, as epochd measures it; the report of `make faults` shows the figure. */
+/** Waits for the service_gap event and returns for how many milliseconds epochd says connections were refused. */
 async function toldGap(scene: Scene, since: number): Promise<number> {
   const { refusedMs } = await scene.event("service_gap", undefined, since);
-  assert.ok(Number(refusedMs) < NO_TIMEOUT_MS, `refused for ${refusedMs} ms`);
+  assert.ok(Number(refusedMs) < NO_TIMEOUT_MS, `connections were refused for ${refusedMs} ms`);
   return Math.round(Number(refusedMs));
 }
 
-/** The epoch that serves in the end. */
+/** Waits until exactly one epoch is running and ready, and returns it. */
 function oneServes(scene: Scene): Promise<EpochShown> {
-  return until("one serves alone", async () => {
+  return until("exactly one epoch is serving", async () => {
     const { phase, epochs, ready } = await scene.shown();
     return phase === "serving" && ready && epochs.length === 1 && epochs[0]!;
   });
@@ -72,7 +79,7 @@ function quit(scene: Scene): Promise<unknown> {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "newest killed (-9) while its predecessor drains: same epoch again, the held stream lives on, the gap is told",
+  name: "a serving epoch killed during a drain is restarted, and the predecessor's stream survives",
   mayFail: GAP,
   async run(stage) {
     const scene = await stage.serve(LONG_DRAIN);
@@ -87,11 +94,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.unharmed(1);
     assert.equal(scene.count("handoff_done"), 1);
     assert.equal(await scene.goodChange(), 2);
-    return `epoch 1 again, connections refused for ${gap} ms, the stream complete`;
+    return `epoch 1 restarted; connections refused for ${gap} ms; the stream completed`;
   },
 }, {
-  name:
-    "newest killed (-9) again and again while its predecessor drains: revived a bounded number of times, then exit 1",
+  name: "epochd exits with 1 if the serving epoch is killed repeatedly during one drain",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ parentShutdownTimeMs: 30_000 });
@@ -105,12 +111,12 @@ export const scenarios: readonly Scenario[] = [{
       revivals++;
       await scene.event("epoch_live", undefined, since);
     }
-    assert.ok(revivals >= 1 && revivals <= 5, `${revivals} revivals`);
+    assert.ok(revivals >= 1 && revivals <= 5, `${revivals} restarts`);
     await endsWith(scene, 1);
-    return `${revivals} revivals, exit 1`;
+    return `${revivals} restarts, then exit 1`;
   },
 }, {
-  name: "newest killed (-9) while its predecessor drains and a change waits: the change goes through after it",
+  name: "a queued change is still applied after the serving epoch is killed during a drain",
   mayFail: GAP,
   async run(stage) {
     const scene = await stage.serve(LONG_DRAIN);
@@ -122,12 +128,12 @@ export const scenarios: readonly Scenario[] = [{
     await toldGap(scene, since);
     const live = await scene.event("handoff_live", undefined, since);
     assert.equal(live.to, 2);
-    await until("the change serves", () => scene.traffic.snapshot().generations.includes("waiting"));
+    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waiting"));
     await scene.unharmed(2);
-    return "epoch 1 again, then epoch 2 with the change";
+    return "epoch 1 restarted, then epoch 2 with the change";
   },
 }, {
-  name: "newest killed (-9) without a predecessor, on_crash exit: exit 1, no marker, nothing left",
+  name: "on_crash exit: epochd exits with 1 and cleans up when the only epoch is killed",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve();
@@ -136,7 +142,7 @@ export const scenarios: readonly Scenario[] = [{
     return "exit 1";
   },
 }, {
-  name: "newest killed (-9) without a predecessor, on_crash restart: epoch 0 in place, the next change goes through",
+  name: "on_crash restart: the only epoch is restarted in place after SIGKILL",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: RESTART });
@@ -146,10 +152,10 @@ export const scenarios: readonly Scenario[] = [{
     const gap = await toldGap(scene, since);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return `epoch 0 in place, connections refused for ${gap} ms`;
+    return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
-  name: "newest killed (-9) more often than crash_budget: backoff, then exit 1",
+  name: "epochd backs off and then exits with 1 when crashes exceed crash_budget",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: [...RESTART, "--crash-budget", "2 in 10m"] });
@@ -161,10 +167,10 @@ export const scenarios: readonly Scenario[] = [{
     }
     assert.equal(scene.count("restart_paused"), 1);
     await endsWith(scene, 1);
-    return "two restarts, the second after a pause, then exit 1";
+    return "two restarts, the second after a backoff, then exit 1";
   },
 }, {
-  name: "both generations killed (-9) at once, on_crash restart: an epoch serves again",
+  name: "on_crash restart: the service recovers when both epochs are killed together",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ ...LONG_DRAIN, extraArguments: RESTART });
@@ -172,23 +178,23 @@ export const scenarios: readonly Scenario[] = [{
     const since = scene.mark();
     for (const epoch of [0, 1]) Deno.kill(scene.pidOf(epoch), "SIGKILL");
     const gap = await toldGap(scene, since);
-    // Whichever exit is seen first decides whether the other can be a parent still.
+    // The new epoch's number depends on which of the two exits epochd sees first.
     const { epoch } = await oneServes(scene);
     await scene.unharmed(epoch);
     assert.equal(await scene.goodChange(), epoch + 1);
-    return `epoch ${epoch} in place, connections refused for ${gap} ms`;
+    return `restarted as epoch ${epoch}; connections refused for ${gap} ms`;
   },
 }, {
-  name: "both generations killed (-9) at once, on_crash exit: exit 1, or an epoch that came up without its parent",
+  name: "on_crash exit: when both epochs are killed together, epochd exits with 1 or restarts epoch 1",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve(LONG_DRAIN);
     await scene.hup();
     const since = scene.mark();
     for (const epoch of [1, 0]) Deno.kill(scene.pidOf(epoch), "SIGKILL");
-    // Until then status may show a newest epoch that is dead and alone.
+    // Before this event, the status can still show the dead epoch as the only serving one.
     await scene.event("newest_died", undefined, since);
-    // Where the newest's exit is seen first, its revival is on its way when the parent's is.
+    // If epochd sees epoch 1 exit first, it has already restarted it by the time it sees epoch 0 exit.
     const serves = oneServes(scene).then(({ epoch }) => epoch);
     const ended = scene.epochd.exit.then(() => undefined);
     const epoch = await Promise.race([serves.catch(() => undefined), ended]);
@@ -197,10 +203,10 @@ export const scenarios: readonly Scenario[] = [{
       return "exit 1";
     }
     await scene.unharmed(1);
-    return "epoch 1 again, without a parent";
+    return "epoch 1 restarted without a parent";
   },
 }, {
-  name: "serving epoch killed (-9) while its successor waits for xDS, on_crash restart: the last good bootstrap serves",
+  name: "on_crash restart: the last good bootstrap serves after a crash while the successor waits for xDS",
   mayFail: NO_EPOCH_SERVES,
   run: (stage) =>
     diesBesideStuckChild(stage, async (scene) => {
@@ -209,7 +215,7 @@ export const scenarios: readonly Scenario[] = [{
       assert.equal((await failed).refusal, "superseded_by_crash");
     }),
 }, {
-  name: "serving epoch killed (-9) while its successor starts, on_crash restart: one of them serves",
+  name: "on_crash restart: the service recovers from a crash while the successor is starting",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const held = heldEnvoy(stage, envoyPath());
@@ -217,7 +223,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = scene.mark();
     scene.epochd.log.onEvent(({ event, epoch }) => {
       if (event !== "epoch_spawned" || epoch !== 1) return;
-      // The next change has an epoch 1 as well, perhaps.
+      // Kill only once: the later handoff may spawn another epoch 1.
       if (scene.count("newest_died", since) === 0) Deno.kill(scene.pidOf(0), "SIGKILL");
       held.letAllGo();
     });
@@ -229,7 +235,7 @@ export const scenarios: readonly Scenario[] = [{
     return `epoch ${epoch} serves`;
   },
 }, {
-  name: "newest ends by itself (/quitquitquit), on_crash exit: exit 1, never without an Envoy for ever",
+  name: "on_crash exit: epochd exits with 1 after /quitquitquit",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve();
@@ -240,7 +246,7 @@ export const scenarios: readonly Scenario[] = [{
     return "exit 1";
   },
 }, {
-  name: "newest ends by itself (/quitquitquit), on_crash restart: epoch 0 in place",
+  name: "on_crash restart: Envoy is restarted in place after /quitquitquit",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: RESTART });
@@ -249,10 +255,10 @@ export const scenarios: readonly Scenario[] = [{
     const gap = await toldGap(scene, since);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return `epoch 0 in place, connections refused for ${gap} ms`;
+    return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
-  name: "newest gets SIGTERM from another process, on_crash restart: epoch 0 in place",
+  name: "on_crash restart: Envoy is restarted in place after an external SIGTERM",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: RESTART });
@@ -260,10 +266,10 @@ export const scenarios: readonly Scenario[] = [{
     Deno.kill(scene.pidOf(0), "SIGTERM");
     const gap = await toldGap(scene, since);
     await scene.unharmed(0);
-    return `epoch 0 in place, connections refused for ${gap} ms`;
+    return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
-  name: "newest gets SIGTERM from another process while its predecessor drains: both end, a new epoch serves",
+  name: "on_crash restart: the service recovers from an external SIGTERM during a drain",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ ...LONG_DRAIN, extraArguments: RESTART });
@@ -274,19 +280,17 @@ export const scenarios: readonly Scenario[] = [{
     const { epoch } = await oneServes(scene);
     await scene.unharmed(epoch);
     assert.equal(await scene.goodChange(), epoch + 1);
-    return `epoch ${epoch} serves; Envoy's orderly end told the predecessor to end as well`;
+    return `epoch ${epoch} serves; the terminated Envoy also terminated its predecessor`;
   },
 }, {
-  name:
-    "every Envoy gets SIGTERM (pkill envoy) while a child waits for xDS, on_crash restart: the last good bootstrap serves",
+  name: "on_crash restart: the last good bootstrap serves after `pkill envoy` while the successor waits for xDS",
   mayFail: NO_EPOCH_SERVES,
   run: (stage) =>
     diesBesideStuckChild(stage, (scene) => {
       for (const epoch of [0, 1]) Deno.kill(scene.pidOf(epoch), "SIGTERM");
     }),
 }, {
-  name:
-    "a child that waits for xDS ends just before the serving epoch, on_crash restart: the last good bootstrap serves",
+  name: "on_crash restart: the last good bootstrap serves if a stuck successor dies just before the serving epoch",
   mayFail: NO_EPOCH_SERVES,
   run: (stage) =>
     diesBesideStuckChild(stage, async (scene) => {

@@ -1,4 +1,8 @@
-// Owns: epochs that are stopped or answer nothing. Must not: hold children that are slow (stuck.ts).
+/**
+ * Epochs that are paused or unresponsive. See stuck.ts for successors that are slow to start.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
@@ -17,7 +21,9 @@ import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 const QUICK = ["--watchdog", "1s"];
 const KILL = ["--on-hang", "kill"];
 
-/** Stops the process; the result lets it go on. A scenario that fails does not leave it stopped. */
+/**
+ * Sends SIGSTOP to a process. It is resumed by `resume()` or on disposal, so a failed scenario leaves nothing paused.
+ */
 function stop(pid: number): Disposable & { goOn(): void } {
   Deno.kill(pid, "SIGSTOP");
   let isStopped = true;
@@ -29,26 +35,31 @@ function stop(pid: number): Disposable & { goOn(): void } {
     try {
       goOn();
     } catch {
-      // It was killed.
+      // The process has been killed.
     }
   };
   return { goOn, [Symbol.dispose]: quietly };
 }
 
-/** epochd must notice it within the bound, which is counted from the first question that is not answered. */
+/**
+ * Waits until epochd reports the epoch as hung and not ready, asserts that this was timely for the given watchdog
+ * timeout, and returns the elapsed milliseconds.
+ */
 async function noticed(scene: Scene, since: number, boundMs: number): Promise<number> {
   const stoppedAtMs = Date.now();
   const hung = await scene.event("epoch_hung", undefined, since);
   await scene.event("ready_changed", ({ ready }) => ready === false, since);
-  // Where a hung epoch is killed, the marker of the next one may be there before this process looks.
-  await until("the marker is gone", () => !scene.hasMarker() || scene.count("epoch_live", since) > 0);
+  // With on_hang kill, the replacement epoch may recreate the marker before this test polls for it.
+  await until("the ready marker is removed", () => !scene.hasMarker() || scene.count("epoch_live", since) > 0);
   const tookMs = hung.receivedAtMs - stoppedAtMs;
-  // A question takes a second at most, and one is asked each third of the bound.
-  assert.ok(tookMs < boundMs * 2 + NO_TIMEOUT_MS, `noticed after ${tookMs} ms`);
+  // epochd polls the admin three times per watchdog period, and each request takes at most a second.
+  assert.ok(tookMs < boundMs * 2 + NO_TIMEOUT_MS, `the hang was detected only after ${tookMs} ms`);
   return Math.round(tookMs);
 }
 
-/** The short bound holds for the stopped epoch alone: a good one that gets no CPU for a second must not be killed. */
+/**
+ * Shortens the watchdog only until the hang is detected, so that a healthy but CPU-starved replacement is not killed.
+ */
 async function noticedAndKilled(scene: Scene, since: number): Promise<void> {
   await scene.set({ watchdog: "1s" });
   const relaxed = scene.event("epoch_hung", undefined, since).then(() => scene.set({ watchdog: "30s" }));
@@ -56,7 +67,7 @@ async function noticedAndKilled(scene: Scene, since: number): Promise<void> {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "newest stopped (SIGSTOP) with the default bound: noticed, Ready withdrawn, Ready again when it goes on",
+  name: "a serving epoch paused by SIGSTOP becomes not ready, and ready again after SIGCONT",
   async run(stage) {
     const scene = await stage.serve();
     const since = scene.mark();
@@ -70,10 +81,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("ready_changed", (event) => event.ready === true, again);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return `noticed after ${tookMs} ms, Ready again after SIGCONT, requests only waited`;
+    return `detected after ${tookMs} ms; ready again after SIGCONT; requests were only delayed`;
   },
 }, {
-  name: "newest stopped (SIGSTOP), on_hang kill, on_crash restart: killed, epoch 0 in place",
+  name: "on_hang kill: a paused serving epoch is killed and restarted in place",
   mayFail: ["refused", "reset", "closed_early", "timeout"],
   async run(stage) {
     const scene = await stage.serve({ extraArguments: [...KILL, "--on-crash", "restart"] });
@@ -84,10 +95,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("epoch_live", undefined, since);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return "killed, epoch 0 in place";
+    return "killed and restarted as epoch 0";
   },
 }, {
-  name: "newest stopped (SIGSTOP) while its predecessor drains, on_hang kill: killed, the same epoch again",
+  name: "on_hang kill: a serving epoch paused during a drain is killed and restarted with the same number",
   mayFail: ["refused", "reset", "closed_early", "timeout"],
   async run(stage) {
     const scene = await stage.serve({ parentShutdownTimeMs: 12_000, extraArguments: KILL });
@@ -98,11 +109,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await scene.event("newest_died", undefined, since)).answer, "revival");
     assert.equal((await scene.event("epoch_live", undefined, since)).epoch, 1);
     await scene.unharmed(1);
-    return "killed, epoch 1 again";
+    return "killed and restarted as epoch 1";
   },
 }, {
-  name:
-    "newest stopped (SIGSTOP), then a change and a SIGHUP: nothing is forked, they go through when it answers again",
+  name: "handoffs are queued while the serving epoch is hung and run once it responds",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: QUICK });
     const since = scene.mark();
@@ -116,12 +126,12 @@ export const scenarios: readonly Scenario[] = [{
     stopped.goOn();
     await scene.event("ready_changed", ({ ready }) => ready === true, since);
     assert.equal((await scene.event("handoff_live", undefined, since)).to, 1);
-    await until("the change serves", () => scene.traffic.snapshot().generations.includes("waits"));
+    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waits"));
     await scene.unharmed(1);
-    return "held back while it was stopped, then epoch 1 with the change";
+    return "queued while paused, then epoch 1 with the change";
   },
 }, {
-  name: "epochd stopped (SIGSTOP) while a child starts, until that has ended its parent: the child serves on",
+  name: "a handoff completes even if epochd is paused until the predecessor has exited",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve();
@@ -132,7 +142,7 @@ export const scenarios: readonly Scenario[] = [{
       if (event === "epoch_progress") stopped ??= stage.use(stop(scene.epochd.pid));
     });
     scene.write({ generation: "slow", xds: { kind: "ads", port: hole.port, initialFetchTimeoutMs: 1_000 } });
-    await until("the child has ended its parent", () => stopped !== undefined && !isAlive(parent));
+    await until("the predecessor has exited", () => stopped !== undefined && !isAlive(parent));
     stopped?.goOn();
     await scene.event("handoff_done", undefined, since);
     await scene.unharmed(1);
@@ -140,7 +150,7 @@ export const scenarios: readonly Scenario[] = [{
     return "epoch 1 serves";
   },
 }, {
-  name: "serving epoch stopped (SIGSTOP) in the middle of a handoff: noticed, and the handoff goes on after SIGCONT",
+  name: "a serving epoch paused during a handoff is detected, and the handoff continues after SIGCONT",
   async run(stage) {
     const held = heldEnvoy(stage, envoyPath());
     const scene = await stage.serve({ envoyPath: held.path, extraArguments: QUICK });
@@ -158,11 +168,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("handoff_live", undefined, since);
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "not Ready while it was stopped, then epoch 1 serves";
+    return "not ready while paused, then epoch 1 serves";
   },
 }, {
-  name:
-    "predecessor stopped (SIGSTOP) while it drains: told to go on before its successor counts as hung, nothing fails",
+  name: "epochd resumes a paused predecessor before it makes the successor hang",
   async run(stage) {
     const scene = await stage.serve({ parentShutdownTimeMs: 8_000, extraArguments: ["--on-hang", "kill"] });
     const live = await scene.hup();
@@ -173,24 +182,23 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(scene.count("predecessor_overdue", since), 0);
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "sent SIGCONT, ended by protocol, epoch 1 serves";
+    return "epochd sent SIGCONT; the predecessor exited normally; epoch 1 serves";
   },
 }, {
-  name: "predecessor stopped (SIGSTOP) for a moment while it drains: nothing fails",
+  name: "briefly pausing a draining predecessor drops no request",
   async run(stage) {
     const scene = await stage.serve({ parentShutdownTimeMs: 6_000 });
     const live = await scene.hup();
     const stopped = stage.use(stop(scene.pidOf(0)));
-    // A flush of counters comes each second: the newest asks its stopped parent.
+    // Stats are flushed every second, and each flush makes the successor query its paused parent.
     await scene.goesOn(400);
     stopped.goOn();
     await scene.event("handoff_done", ({ handoff }) => handoff === live.handoff, 0);
     await scene.unharmed(1);
-    return "epoch 1 serves on";
+    return "epoch 1 kept serving";
   },
 }, {
-  name:
-    "newest stopped (SIGSTOP) while the ready marker's disk is full: noticed all the same, and back when it goes on",
+  name: "a hung epoch is detected even while the ready marker's disk is full",
   skipReason: namespaceSkipReason,
   async run(stage) {
     const disk = smallFileSystem(stage);
@@ -203,7 +211,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = scene.mark();
     const stopped = stage.use(stop(scene.pidOf(0)));
     const hung = await scene.event("epoch_hung", undefined, since);
-    assert.ok(Number(hung.silentMs) < NO_TIMEOUT_MS, `noticed after ${hung.silentMs} ms`);
+    assert.ok(Number(hung.silentMs) < NO_TIMEOUT_MS, `the hang was detected only after ${hung.silentMs} ms`);
     stopped.goOn();
     await scene.event("admin_back", undefined, since);
     disk.empty();
@@ -211,10 +219,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.goesOn();
     const live = await scene.hup();
     assert.equal(live.to, 1);
-    return "noticed within its bound, the marker back when there was room";
+    return "detected in time; the marker was written again once there was space";
   },
 }, {
-  name: "admin that accepts and never answers (fake Envoy): noticed, Ready withdrawn, Ready again when it answers",
+  name: "an admin that accepts connections but never responds (fake Envoy) makes the service not ready",
   async run(stage) {
     const fakes = stage.use(tempDir());
     const envoy = fakeEnvoy(fakes.path);
@@ -227,6 +235,6 @@ export const scenarios: readonly Scenario[] = [{
     envoy.behave({ admin: "answer" });
     await scene.event("admin_back", undefined, again);
     await scene.event("ready_changed", ({ ready }) => ready === true, again);
-    return "not Ready while it was silent";
+    return "not ready while the admin was unresponsive";
   },
 }];

@@ -1,4 +1,8 @@
-// Owns: children that are killed before they are LIVE. Must not: hold epochs that served.
+/**
+ * Successors that are killed before they are LIVE. See death.ts for epochs that were already serving.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { setInitializingFlag } from "../../../support/envoy/base_ids.ts";
@@ -11,10 +15,10 @@ import type { Scene } from "../support/scene.ts";
 const NO_RETRY = ["--retry-limit", "0"];
 const MOMENTS = 20;
 
-/** What became of a handoff whose child was killed at some moment. */
+/** How epochd treated a killed successor: as a failed handoff, or as a crash after LIVE that it recovered from. */
 type Fate = "failed" | "revived";
 
-/** Sends SIGKILL to the child the given time after its spawn was told; resolves when all that follows is over. */
+/** Starts a handoff, kills the successor `afterMs` after its epoch_spawned event, and waits for epochd to recover. */
 async function killChildAfter(scene: Scene, afterMs: number): Promise<{ readonly fate: Fate; readonly epoch: number }> {
   const since = scene.mark();
   const from = (await scene.shown()).epochs[0]?.epoch ?? 0;
@@ -23,7 +27,7 @@ async function killChildAfter(scene: Scene, afterMs: number): Promise<{ readonly
     scene.epochd.log.onEvent((event) => {
       if (done || event.event !== "epoch_spawned") return;
       done = true;
-      // Passing time is the point: the moment is what is tried.
+      // A fixed delay is intended here: the test varies the moment of the kill.
       const kill = () => {
         Deno.kill(Number(event.pid), "SIGKILL");
         resolve();
@@ -42,20 +46,20 @@ async function settled(
   since: number,
   from: number,
 ): Promise<{ readonly fate: Fate; readonly epoch: number }> {
-  const { fate } = await until("it is known what became of the child", () => {
+  const { fate } = await until("epochd has noticed the killed successor", () => {
     const events = scene.epochd.log.events.slice(since);
     const told = events.find(({ event }) => event === "handoff_failed" || event === "newest_died");
     return told !== undefined && { fate: told.event === "handoff_failed" ? "failed" as const : "revived" as const };
   });
-  const { epoch } = await until("an epoch serves alone, with its admin", async () => {
+  const { epoch } = await until("exactly one epoch is serving and has its admin", async () => {
     const { phase, epochs, note } = await scene.shown();
     return phase === "serving" && epochs.length === 1 && note === undefined && epochs[0]!;
   });
-  assert.ok(epoch === from || epoch === from + 1, `epoch ${epoch} after ${from}`);
+  assert.ok(epoch === from || epoch === from + 1, `unexpected epoch ${epoch} after a handoff from ${from}`);
   return { fate, epoch };
 }
 
-/** Fractions of a start, by the log's own figure for a good one. */
+/** Performs one normal handoff and returns the milliseconds from spawn to LIVE. */
 async function measuredStart(scene: Scene): Promise<number> {
   const since = scene.mark();
   const live = scene.event("epoch_live", undefined, since);
@@ -66,12 +70,14 @@ async function measuredStart(scene: Scene): Promise<number> {
   return Number(tookMs);
 }
 
-/** Two handoffs take their time to drain; the moments are spread over several scenes so that none takes long. */
+/**
+ * Returns a scenario that kills the successor at the given indexes of `KILL_POINTS` evenly spaced points between spawn
+ * and LIVE. Each point costs two drains, so the points are split over several scenarios.
+ */
 function moments(name: string, indices: readonly number[]): Scenario {
   return {
-    name:
-      `child killed (-9) at ${indices.length} moments from spawn to LIVE (${name}): none harms, the next handoff works each time`,
-    // A child that is LIVE and not yet seen to be so has closed its parent's listeners.
+    name: `epochd recovers from a successor killed at ${indices.length} points between spawn and LIVE (${name})`,
+    // The successor may already be LIVE, and its parent's listeners closed, before epochd notices.
     mayFail: ["refused", "reset", "closed_early"],
     async run(stage) {
       const scene = await stage.serve({ extraArguments: NO_RETRY });
@@ -85,21 +91,31 @@ function moments(name: string, indices: readonly number[]): Scenario {
         await scene.unharmed(epoch);
         const failed = scene.traffic.snapshot().failed - before;
         const gap = scene.epochd.log.events.slice(since).find(({ event }) => event === "service_gap");
-        assert.equal(gap === undefined ? "no gap told" : "gap told", fate === "failed" ? "no gap told" : "gap told");
+        assert.equal(
+          gap === undefined ? "no gap reported" : "gap reported",
+          fate === "failed" ? "no gap reported" : "gap reported",
+        );
         const isExplained = gap !== undefined || metStaleAnswer(scene, since);
-        assert.ok(isExplained || failed === 0, `${failed} failed at moment ${index}, and no gap was told`);
-        assert.ok(gap === undefined || Number(gap.refusedMs) < NO_TIMEOUT_MS, `refused for ${gap?.refusedMs} ms`);
+        assert.ok(
+          isExplained || failed === 0,
+          `${failed} requests failed at kill point ${index}, but no service gap was reported`,
+        );
+        assert.ok(
+          gap === undefined || Number(gap.refusedMs) < NO_TIMEOUT_MS,
+          `connections were refused for ${gap?.refusedMs} ms`,
+        );
         const live = await scene.hup();
         await scene.event("handoff_done", ({ handoff }) => handoff === live.handoff, 0);
       }
-      return `${fates.failed} failed before LIVE, ${fates.revived} revived after it; each next handoff went through`;
+      return `${fates.failed} failed before LIVE, ${fates.revived} restarted after LIVE; every following handoff succeeded`;
     },
   };
 }
 
 /**
- * Envoy repeats an answer each second until the child takes it. The answer to the killed child may reach the next one, which has the
- * same socket name and serves already: Envoy 1.40 aborts on it, and takes what it has accepted with it.
+ * Returns true if a successor aborted, presumably on a hot restart reply meant for the killed one. The parent resends a
+ * reply every second, and the next successor uses the same socket name. Envoy 1.40 aborts on the unexpected reply and
+ * drops the connections that it has already accepted.
  */
 function metStaleAnswer(scene: Scene, since: number): boolean {
   return scene.epochd.log.events.slice(since).some(({ event, role, exitSignal }) =>
@@ -123,7 +139,7 @@ const kills: readonly Scenario[] = [
  */
 function killedBeforeClearingFlag(pauseAt: "epoch_spawned" | "epoch_progress"): Scenario {
   return {
-    name: `child killed (-9) after its parent began to drain, INITIALIZING still set (after ${pauseAt}): gap reported`,
+    name: `a successor killed after the drain began but with INITIALIZING still set is reported as a gap (${pauseAt})`,
     mayFail: ["refused", "reset", "closed_early"],
     async run(stage) {
       const hole = stage.use(blackHole(freePort()));
@@ -156,7 +172,7 @@ function killedBeforeClearingFlag(pauseAt: "epoch_spawned" | "epoch_progress"): 
 const flagStillSet = [killedBeforeClearingFlag("epoch_spawned"), killedBeforeClearingFlag("epoch_progress")];
 
 export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
-  name: "child killed (-9) when its progress was seen, waiting for xDS: the serving epoch is replaced by its own plan",
+  name: "a successor killed while waiting for xDS is replaced by an epoch with the last good bootstrap",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve({ extraArguments: NO_RETRY });
@@ -168,6 +184,6 @@ export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
     assert.deepEqual({ fate, epoch }, { fate: "failed", epoch: 1 });
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "as a successor that can't run";
+    return "treated as a successor that failed to start";
   },
 }];

@@ -1,5 +1,9 @@
-// Owns: predecessors that end before their time, and what stands in for them.
-// Must not: hold deaths of the newest epoch.
+/**
+ * Predecessors that exit before parent_shutdown_time. A stand-in process then replies to their successor's hot restart
+ * requests, because Envoy aborts after ten seconds without its parent.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../../support/envoy/admin.ts";
@@ -11,9 +15,9 @@ import { NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { Scene } from "../support/scene.ts";
 import type { SceneOptions, Stage } from "../support/stage.ts";
 
-/** Longer than the ten seconds after which an Envoy gives a dead parent up: by its end the serving one has lived on or not. */
+/** A parent shutdown time longer than the ten seconds after which Envoy aborts without its parent. */
 const PAST_THE_ABORT = { parentShutdownTimeMs: 13_000, drainTimeMs: 1_000 };
-/** What a predecessor holds dies with it, so that only connections to the serving epoch are counted. */
+/** Traffic without keep-alive clients, whose connections would die with the predecessor. */
 const NEW_CONNECTIONS = { keepAliveClients: 0, newConnectionClients: 4 };
 
 type Serve = Pick<
@@ -21,7 +25,7 @@ type Serve = Pick<
   "bootstrap" | "extraArguments" | "parentShutdownTimeMs" | "drainTimeMs" | "environment"
 >;
 
-/** One epoch serves, and its predecessor drains. */
+/** Starts epochd and performs one handoff, so that epoch 1 serves and epoch 0 drains. */
 async function draining(stage: Stage, version: EnvoyVersion, options: Serve = PAST_THE_ABORT): Promise<Scene> {
   const scene = await stage.serve({ envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, ...options });
   await scene.hup();
@@ -29,7 +33,7 @@ async function draining(stage: Stage, version: EnvoyVersion, options: Serve = PA
   return scene;
 }
 
-/** The predecessor ends by this signal, and a stand-in answers in its place; resolves to the stand-in's pid. */
+/** Sends `signal` to the predecessor, waits for its stand-in to start and returns the stand-in's pid. */
 async function killPredecessor(scene: Scene, epoch: number, signal: Deno.Signal = "SIGKILL"): Promise<number> {
   const since = scene.mark();
   Deno.kill(scene.pidOf(epoch), signal);
@@ -37,7 +41,7 @@ async function killPredecessor(scene: Scene, epoch: number, signal: Deno.Signal 
   return Number(pid);
 }
 
-/** Its successor has told it to terminate, as a living predecessor is told. */
+/** Waits until the stand-in of `epoch` has exited on its successor's normal Terminate request. */
 function terminated(scene: Scene, epoch: number, since = 0): Promise<unknown> {
   const where = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
   return scene.event("stand_in_ended", where, since);
@@ -45,17 +49,17 @@ function terminated(scene: Scene, epoch: number, since = 0): Promise<unknown> {
 
 interface Ending {
   readonly scene: Scene;
-  /** Waits for the predecessor's name. */
+  /** Pid of the stand-in, which is waiting for the predecessor's socket name to become free. */
   readonly standIn: number;
-  /** Lets the predecessor end now, and not when epochd kills it. */
+  /** Resumes the paused predecessor, so that it exits before epochd has to kill it. */
   readonly letEnd: () => void;
 }
 
-/** epochd has told the predecessor to end, as it tells one that is empty; stopped, it can't do so yet. */
+/** Pauses the predecessor and runs `epochd drain --finish`, so that the predecessor has a pending SIGTERM. */
 async function ending(stage: Stage): Promise<Ending> {
   const scene = await draining(stage, "1.40.0", {
     parentShutdownTimeMs: 60_000,
-    // Its successor would ask it for statistics, and wait.
+    // Avoid stats flushes, which would block the successor on its paused parent.
     bootstrap: { statsFlushIntervalMs: 200_000 },
     extraArguments: ["--on-crash", "restart"],
   });
@@ -65,7 +69,7 @@ async function ending(stage: Stage): Promise<Ending> {
   assert.equal(code, 0, stderr);
   await scene.event("drain_finished", undefined, 0);
   const [standIn] = processesWithArgument(String(scene.epochd.baseId), "0");
-  assert.ok(standIn !== undefined, "no stand-in waits");
+  assert.ok(standIn !== undefined, "no stand-in was started");
   const letEnd = () => {
     if (isAlive(predecessor)) Deno.kill(predecessor, "SIGCONT");
   };
@@ -77,8 +81,7 @@ async function eachVersion(run: (version: EnvoyVersion) => Promise<unknown>): Pr
 }
 
 const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scenario => ({
-  name:
-    `predecessor ended by ${signal} while it drains, on each version: its successor serves on, and hands over as ever`,
+  name: `the successor keeps serving when its draining predecessor dies of ${signal}, on every Envoy version`,
   async run(stage) {
     await eachVersion(async (version) => {
       const scene = await draining(stage, version);
@@ -89,14 +92,13 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
       assert.equal((await scene.hup()).to, 2);
       assert.equal(scene.count("newest_died") + scene.count("epoch_hung"), 0);
     });
-    return "epoch 1 serves past the ten seconds, told its stand-in to terminate, epoch 2 follows";
+    return "epoch 1 outlived the ten seconds and terminated the stand-in; epoch 2 followed";
   },
 }));
 
-/** Where it is looked for by an epochd that runs from source. */
+/** Only an epochd that runs from source looks for epochd-stand-in in TOOLS_DIR, so skip this for a compiled one. */
 const elsewhere: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== undefined ? [] : [{
-  name:
-    "predecessor killed (-9) and no epochd-stand-in is there, on_crash restart: told with the path, epoch 0 in place",
+  name: "without epochd-stand-in, killing the predecessor logs the missing path and ends in a restart in place",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const restart = { parentShutdownTimeMs: 60_000, extraArguments: ["--on-crash", "restart"] };
@@ -108,12 +110,12 @@ const elsewhere: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== u
     const { exitSignal } = await scene.event("newest_died", undefined, since);
     assert.equal(exitSignal, "SIGABRT");
     await scene.unharmed(0);
-    return "as without a stand-in: epoch 0 in place";
+    return "epoch 1 aborted and was restarted as epoch 0";
   },
 }];
 
 export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
-  name: "predecessor after predecessor killed (-9), handoffs in quick succession: every stand-in goes by protocol",
+  name: "each stand-in exits normally when six predecessors in a row are killed",
   async run(stage) {
     await eachVersion(async (version) => {
       const scene = await draining(stage, version, { ...PAST_THE_ABORT, extraArguments: ["--min-gap", "0"] });
@@ -126,10 +128,10 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
       await scene.goesOn();
       assert.equal(scene.count("newest_died"), 0);
     });
-    return "six in a row, epoch 7 serves";
+    return "six predecessors killed; epoch 7 serves";
   },
 }, {
-  name: "predecessor killed (-9) with a change waiting: it goes through at once, no epoch is left to drain",
+  name: "a queued change is applied immediately when the draining predecessor is killed",
   async run(stage) {
     const scene = await draining(stage, "1.40.0", { parentShutdownTimeMs: 60_000 });
     const since = scene.mark();
@@ -138,32 +140,37 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     await killPredecessor(scene, 0);
     assert.equal((await scene.event("handoff_live", undefined, since)).to, 2);
     await terminated(scene, 0, since);
-    await until("the change serves", () => scene.traffic.snapshot().generations.includes("waiting"));
-    return "epoch 2 with the change, the stand-in told to terminate";
+    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waiting"));
+    return "epoch 2 serves the change; the stand-in was terminated";
   },
 }, {
-  name:
-    "predecessor killed (-9) while it is stopped and owes its successor an answer, on each version: the stand-in answers, the handoff ends",
+  name: "the stand-in replies to a request that the killed predecessor left unanswered, on every Envoy version",
   async run(stage) {
     await eachVersion(async (version) => {
       const scene = await draining(stage, version, { parentShutdownTimeMs: 60_000 });
       const admin = { port: scene.adminPort };
-      // epochd wakes it; in between it must be met asleep, with a question on its socket.
+      // epochd resumes a paused predecessor, so keep pausing it until a request is pending on its socket.
       const hold = setInterval(() => Deno.kill(scene.pidOf(0), "SIGSTOP"), 5);
       try {
-        await until("the successor waits for an answer", () => serverInfo(admin, 300).then(() => false, () => true));
+        await until(
+          "the successor is blocked on its parent",
+          () => serverInfo(admin, 300).then(() => false, () => true),
+        );
       } finally {
         clearInterval(hold);
       }
       await killPredecessor(scene, 0);
-      await until("its admin answers", () => serverInfo(admin).then(({ epoch }) => epoch === 1, () => false));
+      await until(
+        "the successor's admin responds",
+        () => serverInfo(admin).then(({ epoch }) => epoch === 1, () => false),
+      );
       await scene.goesOn();
       assert.equal((await scene.hup()).to, 2);
     });
-    return "the stand-in answers what the dead one was asked, epoch 2 follows";
+    return "the stand-in replied to the pending request; epoch 2 followed";
   },
 }, {
-  name: "stand-in killed (-9): another one takes its place",
+  name: "a killed stand-in is restarted",
   async run(stage) {
     const scene = await draining(stage, "1.39.3");
     const first = await killPredecessor(scene, 0);
@@ -174,11 +181,10 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     assert.notEqual(Number(pid), first);
     await terminated(scene, 0, since);
     await scene.unharmed(1);
-    return "started again, epoch 1 serves on";
+    return "stand-in restarted; epoch 1 kept serving";
   },
 }, {
-  name:
-    "stand-in killed (-9) again and again, on_crash restart: given up, Envoy aborts its successor, epoch 0 in place",
+  name: "epochd gives up on a stand-in that is killed repeatedly, then restarts the aborted Envoy in place",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await draining(stage, "1.40.0", {
@@ -197,39 +203,42 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     assert.equal(exitSignal, "SIGABRT");
     await scene.unharmed(0);
     assert.equal((await scene.hup()).to, 1);
-    return "five tries, then as without one: epoch 0 in place";
+    return "five attempts, then epoch 1 aborted and was restarted as epoch 0";
   },
 }, {
-  name: "stop while a stand-in answers: exit 0 without a kill, nothing left",
+  name: "stopping epochd while a stand-in runs exits with 0 and leaves no process behind",
   async run(stage) {
     await eachVersion(async (version) => {
       const scene = await draining(stage, version, { parentShutdownTimeMs: 60_000 });
       const pid = await killPredecessor(scene, 0);
       await scene.traffic.stop();
       scene.epochd.signal("SIGTERM");
-      assert.equal((await within("the end of epochd", scene.epochd.exit)).code, 0);
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
       const killed = scene.epochd.log.events.filter(({ event, signal }) =>
         event === "epoch_ending" && signal === "SIGKILL"
       );
       assert.deepEqual(killed, []);
-      await until("nothing is left", () => !isAlive(pid) && domainSockets(scene.epochd.baseId).length === 0);
+      await until(
+        "the stand-in and the hot restart sockets are gone",
+        () => !isAlive(pid) && domainSockets(scene.epochd.baseId).length === 0,
+      );
     });
-    return "exit 0, the newest told its stand-in to terminate and ended by SIGTERM";
+    return "exit 0; the serving epoch terminated the stand-in and exited on SIGTERM";
   },
 }, {
-  name: "epochd killed (-9) while a stand-in answers: nothing is left",
+  name: "killing epochd while a stand-in runs leaves no process behind",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await draining(stage, "1.38.3", { parentShutdownTimeMs: 60_000 });
     const pid = await killPredecessor(scene, 0);
     Deno.kill(scene.epochd.pid, "SIGKILL");
-    await until("the stand-in has ended", () => !isAlive(pid));
-    // An Envoy that ends tells its parent's place first, in vain, ten times.
-    await until("nothing is left", () => domainSockets(scene.epochd.baseId).length === 0);
-    return "the stand-in ends with epochd, Envoy by its own rule";
+    await until("the stand-in has exited", () => !isAlive(pid));
+    // This is slow: before it exits, Envoy tries ten times to send Terminate to its missing parent.
+    await until("the hot restart sockets are gone", () => domainSockets(scene.epochd.baseId).length === 0);
+    return "the stand-in exited with epochd, and Envoy after its retries";
   },
 }, {
-  name: "stand-in killed (-9) while the predecessor that it waits for ends: another one takes its place",
+  name: "a stand-in that is killed while it waits for the predecessor to exit is restarted",
   async run(stage) {
     const { scene, standIn, letEnd } = await ending(stage);
     const since = scene.mark();
@@ -241,10 +250,10 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     assert.equal((await scene.hup()).to, 2);
     await terminated(scene, 0, since);
     assert.equal(scene.count("newest_died"), 0);
-    return "started again, epoch 1 serves on, epoch 2 follows";
+    return "stand-in restarted; epoch 1 kept serving; epoch 2 followed";
   },
 }, {
-  name: "newest killed (-9) while its predecessor ends before its time, on_crash restart: epoch 0 in place",
+  name: "a serving epoch killed while its predecessor is being terminated is restarted as epoch 0",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const { scene, standIn, letEnd } = await ending(stage);
@@ -253,23 +262,23 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     await scene.event("newest_died", undefined, since);
     letEnd();
     await scene.unharmed(0);
-    await until("its stand-in is gone", () => !isAlive(standIn));
+    await until("the stand-in has exited", () => !isAlive(standIn));
     assert.equal((await scene.hup()).to, 1);
-    return "the predecessor is no parent any more: epoch 0 in place";
+    return "restarted as epoch 0, because the exiting predecessor cannot be a parent";
   },
 }, {
-  name: "epochd killed (-9) while a predecessor ends before its time: nothing is left",
+  name: "killing epochd while a predecessor is being terminated leaves no process behind",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const { scene, standIn, letEnd } = await ending(stage);
     Deno.kill(scene.epochd.pid, "SIGKILL");
-    await until("the stand-in has ended", () => !isAlive(standIn));
+    await until("the stand-in has exited", () => !isAlive(standIn));
     letEnd();
-    await until("nothing is left", () => domainSockets(scene.epochd.baseId).length === 0);
-    return "both Envoys and the stand-in end with epochd";
+    await until("the hot restart sockets are gone", () => domainSockets(scene.epochd.baseId).length === 0);
+    return "both Envoys and the stand-in exited with epochd";
   },
 }, {
-  name: "stand-in killed (-9) and a handoff at the same moment: the handoff waits for the next stand-in, nothing fails",
+  name: "a handoff that starts just as the stand-in is killed waits for its replacement",
   async run(stage) {
     const scene = await draining(stage, "1.40.0", { parentShutdownTimeMs: 60_000 });
     const standIn = await killPredecessor(scene, 0);
@@ -279,6 +288,6 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
     await terminated(scene, 0, since);
     await scene.goesOn();
     assert.equal(scene.count("newest_died"), 0);
-    return "another one answers, epoch 2 follows";
+    return "stand-in restarted; epoch 2 followed";
   },
 }];

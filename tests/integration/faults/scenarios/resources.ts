@@ -1,4 +1,9 @@
-// Owns: resources that the serving Envoy has and a new epoch could not have again, from files. Must not: hold a control plane over gRPC.
+/**
+ * File-based xDS resources that become invalid. The serving Envoy keeps its old copy, but a new epoch would start
+ * without the resource, so the restart must be refused.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { stringify } from "yaml";
@@ -24,7 +29,7 @@ function listenerFile(port: number, type: string): string {
   return stringify({ resources: [listener] });
 }
 
-/** As careful operators do: whole, or not there. */
+/** Replaces a file atomically with a rename. */
 function replace(directory: TempDir, name: string, text: string): void {
   Deno.renameSync(directory.write(`${name}.new`, text), directory.at(name));
 }
@@ -39,7 +44,7 @@ async function echoes(port: number): Promise<boolean> {
   }
 }
 
-/** The stat of the serving epoch says that it has seen the new file. */
+/** Waits until an Envoy stat that matches the regular expression `stat` is nonzero. */
 async function seen(scene: Scene, stat: string): Promise<void> {
   await until(`${stat} is not 0`, async () => {
     const text = await (await fetch(`http://127.0.0.1:${scene.adminPort}/stats?filter=${encodeURIComponent(stat)}`))
@@ -59,8 +64,7 @@ async function refuses(scene: Scene, epoch: number, says: RegExp): Promise<void>
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "listeners from a file that is replaced by one that Envoy rejects: a restart is refused with the file and Envoy's reason, echo goes on; --force goes on",
+  name: "an invalid LDS file blocks a restart unless --force is given",
   async run(stage) {
     const [port, directory] = [freePort(), stage.use(tempDir())];
     replace(directory, "lds.yaml", listenerFile(port, "Echo"));
@@ -81,16 +85,15 @@ export const scenarios: readonly Scenario[] = [{
     const since = scene.mark();
     const forced = await scene.epochd.command("restart", "--force", "--wait=live");
     assert.equal(forced.code, 0, forced.stderr);
-    assert.equal(await echoes(port), false, "asked for");
+    assert.equal(await echoes(port), false, "the forced restart must lose the listener");
     replace(directory, "lds.yaml", listenerFile(port, "Echo"));
-    await until("Envoy takes the mended file", () => echoes(port));
+    await until("Envoy has loaded the corrected file", () => echoes(port));
     await scene.event("handoff_done", undefined, since);
     assert.equal((await scene.hup()).to, 3);
-    return "refused before the fork, echo went on";
+    return "refused in preflight; the listener kept working";
   },
 }, {
-  name:
-    "certificate from a file, replaced by one of another key: a restart is refused, handshakes go on with the one of before",
+  name: "an SDS certificate file that does not match its key blocks a restart",
   skipReason: hasOpenssl ? undefined : "openssl is missing",
   async run(stage) {
     const [port, directory] = [freePort(), stage.use(tempDir())];
@@ -120,10 +123,10 @@ export const scenarios: readonly Scenario[] = [{
     copy(other.keyPath, "tls.key");
     assert.equal((await scene.hup()).to, 2);
     assert.equal(await handshakes(port), true);
-    return "refused before the fork, TLS went on";
+    return "refused in preflight; TLS kept working";
   },
 }, {
-  name: "routes from a file that is replaced by one that Envoy rejects: a restart is refused, requests go on",
+  name: "an invalid RDS file blocks a restart",
   async run(stage) {
     const directory = stage.use(tempDir());
     const routes = (action: Json) =>
@@ -154,7 +157,7 @@ export const scenarios: readonly Scenario[] = [{
     await refuses(scene, 0, /resource_invalid\): read \S+rds\.yaml: /);
     replace(directory, "rds.yaml", routes({ route: { cluster: "upstream" } }));
     assert.equal((await scene.hup()).to, 1);
-    return "refused before the fork, requests went on";
+    return "refused in preflight; requests kept working";
   },
 }];
 

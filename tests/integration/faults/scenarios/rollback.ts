@@ -1,4 +1,8 @@
-// Owns: bootstraps and executables that serve and die soon. Must not: hold those that never serve.
+/**
+ * Automatic rollback of bootstraps and binaries that crash soon after they become LIVE.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
@@ -16,7 +20,7 @@ function install(version: EnvoyVersion, path: string): void {
   Deno.renameSync(`${path}.new`, path);
 }
 
-/** Epoch 0 of 1.39.3, then epoch 1 of 1.40.0 in its place. */
+/** Starts Envoy 1.39.3 as epoch 0 and upgrades to 1.40.0 as epoch 1. With `drained`, waits for epoch 0 to exit. */
 async function upgraded(stage: Stage, extraArguments: readonly string[], options: { drained: boolean }) {
   const directory = stage.use(tempDir());
   const path = directory.at("envoy");
@@ -34,19 +38,19 @@ async function upgraded(stage: Stage, extraArguments: readonly string[], options
   return { scene, path };
 }
 
-/** A change that is LIVE, and its epoch killed as a crash would. */
+/** Applies a bootstrap named "bad" and kills its epoch after LIVE. Returns the log position just before the kill. */
 async function crashes(scene: Scene, options: { drained: boolean }): Promise<number> {
   const since = scene.mark();
   scene.write({ generation: "bad" });
   const live = await scene.event("handoff_live", undefined, since);
-  await until("the bad one answers", () => scene.traffic.snapshot().generations.includes("bad"));
+  await until("the bad bootstrap is served", () => scene.traffic.snapshot().generations.includes("bad"));
   if (options.drained) await scene.event("handoff_done", ({ handoff }) => handoff === live.handoff, since);
   const died = scene.mark();
   Deno.kill(scene.pidOf(Number(live.to)), "SIGKILL");
   return died;
 }
 
-/** What serves now, asked on a connection of its own. */
+/** Returns the x-generation header, which identifies the serving bootstrap, from a request on a new connection. */
 async function generation(scene: Scene): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${scene.listenPort}/direct`, { headers: { connection: "close" } });
   await response.body?.cancel();
@@ -56,13 +60,12 @@ async function generation(scene: Scene): Promise<string> {
 async function rolledBack(scene: Scene, since: number): Promise<number> {
   assert.equal((await scene.event("newest_died", undefined, since)).answer, "rollback");
   const { refusedMs } = await scene.event("service_gap", undefined, since);
-  assert.ok(Number(refusedMs) < NO_TIMEOUT_MS, `refused for ${refusedMs} ms`);
+  assert.ok(Number(refusedMs) < NO_TIMEOUT_MS, `connections were refused for ${refusedMs} ms`);
   return Math.round(Number(refusedMs));
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "bootstrap whose epoch dies soon, predecessor still there: the last good one as the same epoch, the bad one remembered",
+  name: "a bootstrap that crashes during the drain is rolled back and not applied again",
   mayFail: GAP,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ROLLBACK, parentShutdownTimeMs: 8_000 });
@@ -74,7 +77,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await held.finish()).kind, "complete");
     const { refused } = await scene.unharmed(1);
     assert.equal(refused[0]?.refusal.name, "child_died");
-    // Put back and made again: known, and not tried.
+    // Restore the file and write the bad bootstrap again: epochd must refuse it without starting Envoy.
     const again = scene.mark();
     scene.write();
     await scene.event("content_changed", undefined, again);
@@ -82,10 +85,10 @@ export const scenarios: readonly Scenario[] = [{
     const failed = await scene.event("handoff_failed", undefined, again);
     assert.equal(failed.refusal, "refused_before");
     assert.equal(await scene.goodChange(), 2);
-    return `epoch 1 of the last good bootstrap, connections refused for ${gap} ms`;
+    return `epoch 1 serves the last good bootstrap; connections refused for ${gap} ms`;
   },
 }, {
-  name: "bootstrap whose epoch dies soon, predecessor gone: the last good one as epoch 0, whatever on_crash says",
+  name: "a bootstrap that crashes after the drain is rolled back as epoch 0, regardless of on_crash",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ROLLBACK });
@@ -94,24 +97,24 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(await generation(scene), "first");
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return `epoch 0 of the last good bootstrap, connections refused for ${gap} ms`;
+    return `epoch 0 serves the last good bootstrap; connections refused for ${gap} ms`;
   },
 }, {
-  name: "bootstrap whose epoch dies after the time of rollback: on_crash decides",
+  name: "a crash after the rollback window is handled by on_crash",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const extraArguments = ["--rollback", "on-crash-within 1s", "--on-crash", "restart"];
     const scene = await stage.serve({ extraArguments });
-    // The drain takes longer than the second.
+    // The drain outlasts the 1 s rollback window.
     const since = await crashes(scene, { drained: true });
     assert.equal((await scene.event("newest_died", undefined, since)).answer, "restart");
     await scene.event("service_gap", undefined, since);
     assert.equal(await generation(scene), "bad");
     await scene.unharmed(0);
-    return "the same bootstrap again, as epoch 0";
+    return "restarted as epoch 0 with the same bootstrap";
   },
 }, {
-  name: "bootstrap whose epoch dies soon, rollback off: the same one again",
+  name: "with rollback off, a bootstrap that crashes early is restarted unchanged",
   mayFail: GAP,
   async run(stage) {
     const scene = await stage.serve({ parentShutdownTimeMs: 8_000 });
@@ -119,10 +122,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await scene.event("newest_died", undefined, since)).answer, "revival");
     await scene.event("service_gap", undefined, since);
     assert.equal(await generation(scene), "bad");
-    return "the same bootstrap again, as epoch 1";
+    return "restarted as epoch 1 with the same bootstrap";
   },
 }, {
-  name: "the last good bootstrap dies soon as well: no way back, on_crash decides",
+  name: "a second crash after a rollback is handled by on_crash",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ROLLBACK });
@@ -134,7 +137,7 @@ export const scenarios: readonly Scenario[] = [{
     return "exit 1";
   },
 }, {
-  name: "executable that dies soon, predecessor still there: the last good one again",
+  name: "a binary that crashes during the drain is rolled back",
   mayFail: GAP,
   async run(stage) {
     const { scene } = await upgraded(stage, ROLLBACK, { drained: false });
@@ -144,10 +147,10 @@ export const scenarios: readonly Scenario[] = [{
     const { version } = await scene.event("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await scene.unharmed(1);
-    return `epoch 1 of 1.39.3, connections refused for ${gap} ms`;
+    return `epoch 1 runs 1.39.3; connections refused for ${gap} ms`;
   },
 }, {
-  name: "executable that dies soon, predecessor and file gone: the last good one again, from where it was kept",
+  name: "a binary that crashes after the drain is rolled back even though the old file was replaced",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const { scene, path } = await upgraded(stage, ROLLBACK, { drained: true });
@@ -157,17 +160,17 @@ export const scenarios: readonly Scenario[] = [{
     const { version } = await scene.event("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await scene.unharmed(0);
-    // Not tried again, and a handoff from the one that was kept works; so does the next executable.
+    // The bad binary is not retried, and a handoff from the restored binary to a new one works.
     assert.equal(scene.count("handoff_began", since), 0);
     const next = scene.mark();
     install("1.38.3", path);
     const live = await scene.event("epoch_live", undefined, next);
     assert.match(String(live.version), /1\.38\.3/);
     await scene.unharmed(1);
-    return `epoch 0 of 1.39.3, connections refused for ${gap} ms, then epoch 1 of 1.38.3`;
+    return `epoch 0 runs 1.39.3; connections refused for ${gap} ms; then epoch 1 runs 1.38.3`;
   },
 }, {
-  name: "executables one after another: no more than the two that may be started are held open",
+  name: "after several upgrades, epochd holds open only the current and the last good binary",
   async run(stage) {
     const { scene, path } = await upgraded(stage, ROLLBACK, { drained: true });
     for (const version of ["1.38.3", "1.39.3", "1.40.0"] as const) {
@@ -185,6 +188,6 @@ export const scenarios: readonly Scenario[] = [{
     }).filter((target) => target.replace(/ \(deleted\)$/, "").startsWith(path));
     assert.ok(held.length >= 2 && held.length <= 3, held.join(", "));
     await scene.unharmed(4);
-    return `${held.length} descriptors after five executables`;
+    return `${held.length} open descriptors after five binaries`;
   },
 }];

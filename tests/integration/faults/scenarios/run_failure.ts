@@ -1,4 +1,8 @@
-// Owns: bootstraps that pass preflight and can't run. Must not: hold slow starts or kills.
+/**
+ * Bootstraps that pass preflight but make Envoy exit at startup.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
@@ -11,14 +15,14 @@ import type { Scenario } from "../support/scenario.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];
 
-/** Acts, and waits until the failed handoff and what it entails are over; resolves to the epoch that serves then. */
+/** Calls `act`, waits for the resulting handoff to fail and for epochd to recover, and returns the serving epoch. */
 async function fails(scene: Scene, act: () => void): Promise<number> {
   const since = scene.mark();
   const from = (await scene.shown()).epochs[0]?.epoch;
   act();
   const failed = await scene.event("handoff_failed", undefined, since);
   assert.deepEqual([failed.refusal, failed.from, failed.to], ["child_died", from, Number(from) + 1]);
-  const recovered = await until("the handoff's consequences are over", async () => {
+  const recovered = await until("epochd has recovered from the failed handoff", async () => {
     const { phase, epochs, note } = await scene.shown();
     const lost = scene.epochd.log.events.slice(since).some(({ event }) => event === "admin_lost");
     return phase === "serving" && epochs.length === 1 && note === undefined && { lost, epoch: epochs[0]?.epoch };
@@ -28,8 +32,7 @@ async function fails(scene: Scene, act: () => void): Promise<number> {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "bootstrap that can't run: the child dies, a new epoch of the last good plan follows once, and no retry costs a second drain",
+  name: "a bootstrap that fails at startup costs one recovery handoff and is not retried",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ["--retry-limit", "2"] });
     const bad = unbindable();
@@ -40,9 +43,9 @@ export const scenarios: readonly Scenario[] = [{
     assert.match(
       (await scene.epochd.command("status")).stdout,
       /refused .* ago: child_died/,
-      "after a recovery as well",
+      "the refusal must still be shown after the recovery",
     );
-    // The same content by another write: known, refused without a fork.
+    // Writing the same content again must be refused without starting Envoy.
     const again = scene.mark();
     scene.write();
     await scene.event("content_changed", undefined, again);
@@ -51,22 +54,22 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(scene.count("epoch_spawned", again), 0);
     assert.equal(await scene.goodChange(), epoch + 1);
     assert.doesNotMatch((await scene.epochd.command("status")).stdout, /refused .* ago/);
-    return "one try, one drain";
+    return "one attempt, one drain";
   },
 }, {
-  name: "bootstrap that can't run, on_lost_admin keep: a try costs no drain, and as many follow as retry_limit says",
+  name: "on_lost_admin keep: a bootstrap that fails at startup is retried up to retry_limit without a drain",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ["--retry-limit", "1", "--on-lost-admin", "keep"] });
     const since = scene.mark();
     scene.write(unbindable());
-    await until("two failures", () => scene.count("handoff_failed", since) === 2);
+    await until("two handoffs have failed", () => scene.count("handoff_failed", since) === 2);
     await scene.unharmed(0);
     assert.equal(scene.count("epoch_live", since), 0);
     assert.equal(await scene.goodChange(), 1);
-    return "two tries, epoch 0 served on";
+    return "two attempts; epoch 0 kept serving";
   },
 }, {
-  name: "ten bootstraps in a row that can't run, on_lost_admin handoff: no request fails, the eleventh goes through",
+  name: "on_lost_admin handoff: ten bootstraps in a row that fail at startup drop no request",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: NO_RETRY });
     const bad = unbindable();
@@ -77,11 +80,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.unharmed(epoch);
     assert.equal(await scene.goodChange(), epoch + 1);
     assert.ok(scene.traffic.snapshot().generations.every((generation) => !generation.startsWith("bad-")));
-    return `ten refused, epoch ${epoch} of the first bootstrap serves`;
+    return `ten refused; epoch ${epoch} serves the first bootstrap`;
   },
 }, {
-  name:
-    "ten bootstraps in a row that can't run, on_lost_admin keep: epoch 0 serves without its admin, the eleventh goes through",
+  name: "on_lost_admin keep: epoch 0 serves without its admin through ten bootstraps that fail at startup",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
     const bad = unbindable();
@@ -97,11 +99,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(await scene.goodChange(), 1);
     const { note: after } = await scene.unharmed(1);
     assert.equal(after, undefined);
-    return "epoch 0 served Ready without its admin, epoch 1 has one again";
+    return "epoch 0 stayed ready without its admin; epoch 1 has an admin again";
   },
 }, {
-  name:
-    "admin lost and its port then taken by another process: serves on, a bootstrap with another admin port goes through",
+  name: "if another process takes the lost admin port, a bootstrap with a different admin port is applied",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
     let since = scene.mark();
@@ -115,10 +116,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.unharmed(0);
     assert.equal(await scene.goodChange({ adminPort: freePort() }), 1);
     await scene.unharmed(1);
-    return "epoch 0 served on, epoch 1 has its admin elsewhere";
+    return "epoch 0 kept serving; epoch 1 uses another admin port";
   },
 }, {
-  name: "admin lost with its port taken, on_lost_admin handoff: a bounded number of tries, then serves on without",
+  name: "on_lost_admin handoff: if the admin port is taken, epochd stops retrying and serves without an admin",
   async run(stage) {
     const held = heldEnvoy(stage, envoyPath());
     const scene = await stage.serve({ envoyPath: held.path, extraArguments: NO_RETRY });
@@ -126,17 +127,17 @@ export const scenarios: readonly Scenario[] = [{
     held.letOneGo();
     scene.write(unbindable());
     await scene.event("handoff_failed", undefined, since);
-    // The failed child has let go of it, and the next one is held.
+    // The port is free now: the failed successor has released it and the next one is still blocked.
     stage.use(Deno.listen({ hostname: "127.0.0.1", port: scene.adminPort }));
     held.letAllGo();
     await scene.event("admin_lost", ({ policy }) => policy === "keep", since);
     const { note } = await scene.unharmed(0);
     assert.match(note ?? "", /took the admin/);
     assert.equal(await scene.goodChange({ adminPort: freePort() }), 1);
-    return `${scene.count("handoff_failed", since)} failed handoffs, epoch 0 served on, then epoch 1`;
+    return `${scene.count("handoff_failed", since)} failed handoffs; epoch 0 kept serving; then epoch 1`;
   },
 }, {
-  name: "admin on a unix socket: handoffs, a failed one and the next good one, all on one path",
+  name: "recovery from a failed handoff also works with a unix admin socket",
   async run(stage) {
     const adminPath = `${Deno.makeTempDirSync({ prefix: "epd-" })}/a`;
     stage.use({ [Symbol.dispose]: () => Deno.removeSync(adminPath.slice(0, -2), { recursive: true }) });
@@ -150,6 +151,6 @@ export const scenarios: readonly Scenario[] = [{
     await scene.unharmed(epoch);
     assert.equal(await scene.goodChange(), epoch + 1);
     await scene.unharmed(epoch + 1);
-    return "as with a port";
+    return "same as with a TCP admin";
   },
 }];

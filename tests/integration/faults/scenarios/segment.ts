@@ -1,4 +1,8 @@
-// Owns: what is found in shared memory at the start. Must not: hold what a running supervisor does to it.
+/**
+ * Leftover or foreign shared memory segments that epochd finds at startup.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freeBaseId, segmentFlags, segmentPath } from "../../../support/envoy/base_ids.ts";
@@ -13,7 +17,7 @@ import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
 import { rootSkipReason } from "../../../support/system/privileges.ts";
 
-/** As Envoy lays it out: size, layout version, two mutexes, flags. */
+/** Builds the bytes of a hot restart segment in Envoy's layout: size, layout version, two mutexes, flags. */
 function segment(sizeBytes: number, says: { readonly size: number; readonly layout: number; readonly flags: number }) {
   const bytes = new Uint8Array(sizeBytes);
   const view = new DataView(bytes.buffer);
@@ -31,12 +35,12 @@ interface Found {
 
 const REFUSED: readonly Found[] = [
   {
-    what: "of another size",
+    what: "whose size does not match its header",
     put: (path) => Deno.writeFileSync(path, segment(208, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
     says: /not made by an Envoy/,
   },
   {
-    what: "of another size, as its Envoy says",
+    what: "of another size",
     put: (path) => Deno.writeFileSync(path, segment(208, { size: 208, layout: 11, flags: 0 }), { mode: 0o600 }),
     says: /layout 11\.208, expected 11\.104/,
   },
@@ -46,7 +50,7 @@ const REFUSED: readonly Found[] = [
     says: /layout 12\.104, expected 11\.104/,
   },
   {
-    what: "that is cut short",
+    what: "that is truncated",
     put: (path) => Deno.writeFileSync(path, segment(16, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
     says: /not made by an Envoy/,
   },
@@ -56,7 +60,7 @@ const REFUSED: readonly Found[] = [
     says: /not a regular file/,
   },
   {
-    what: "that is a link",
+    what: "that is a symlink",
     put: (path) => Deno.symlinkSync("/etc/hostname", path),
     says: /not a regular file/,
   },
@@ -64,7 +68,7 @@ const REFUSED: readonly Found[] = [
 
 async function refusedStart(stage: Stage, baseId: number, says: RegExp, name = "segment_foreign"): Promise<void> {
   const scene = stage.prepare({ baseId });
-  assert.equal((await within("the end of epochd", scene.epochd.exit)).code, 3);
+  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 3);
   const refused = await scene.event("preflight_refused", undefined, 0);
   assert.equal(refused.refusal, name);
   assert.match(String(refused.detail), says);
@@ -74,24 +78,24 @@ async function refusedStart(stage: Stage, baseId: number, says: RegExp, name = "
 }
 
 const refusals: readonly Scenario[] = REFUSED.map(({ what, put, says }) => ({
-  name: `segment ${what}, found at the start: named and refused, exit 3, left as it is`,
+  name: `a shared memory segment ${what} fails the start with exit code 3 and is left untouched`,
   async run(stage) {
     const baseId = freeBaseId();
     const path = segmentPath(baseId);
     put(path);
-    // What removes segments does not remove a directory.
+    // The usual segment cleanup cannot remove a directory.
     stage.use({ [Symbol.dispose]: () => void Deno.remove(path, { recursive: true }).catch(() => {}) });
     const before = Deno.lstatSync(path);
     await refusedStart(stage, baseId, says);
     const after = Deno.lstatSync(path);
     assert.deepEqual([after.ino, after.size, after.mtime], [before.ino, before.size, before.mtime]);
-    return "exit 3, nothing started, nothing touched";
+    return "exit 3; nothing started or modified";
   },
 }));
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "poisoned segment (INITIALIZING) found at the start: made anew, handoffs work",
+    name: "a leftover segment with INITIALIZING set is recreated at startup",
     async run(stage) {
       const baseId = freeBaseId();
       Deno.writeFileSync(segmentPath(baseId), segment(104, { size: 104, layout: 11, flags: 1 }), { mode: 0o600 });
@@ -99,11 +103,11 @@ export const scenarios: readonly Scenario[] = [
       assert.equal(segmentFlags(baseId) & 1n, 0n);
       assert.equal(await scene.goodChange(), 1);
       await scene.unharmed(1);
-      return "made anew, handoffs work";
+      return "segment recreated; handoffs work";
     },
   },
   {
-    name: "everything killed (-9) in the middle of a handoff, then a new start: the poisoned segment is no obstacle",
+    name: "epochd starts after both Envoys of an earlier handoff were killed",
     async run(stage) {
       const baseId = freeBaseId();
       const { path } = stage.use(tempDir());
@@ -111,7 +115,7 @@ export const scenarios: readonly Scenario[] = [
       const bootstrapPath = writeBootstrap(`${path}/envoy.yaml`, { listenPort, adminPort });
       const parent = stage.use(spawnEnvoy({ baseId, bootstrapPath }));
       await parent.untilLive({ port: adminPort });
-      // It waits for xDS, so the flag stays until this process looks.
+      // This child waits for xDS forever, so INITIALIZING stays set.
       const { port } = stage.use(blackHole(holePort));
       const waiting = writeBootstrap(`${path}/waiting.yaml`, {
         listenPort,
@@ -119,18 +123,18 @@ export const scenarios: readonly Scenario[] = [
         xds: { kind: "ads", port, initialFetchTimeoutMs: 0 },
       });
       const child = stage.use(spawnEnvoy({ baseId, bootstrapPath: waiting, epoch: 1 }));
-      await until("the child has set the flag", () => (segmentFlags(baseId) & 1n) === 1n, { everyMs: 1 });
+      await until("the child has set INITIALIZING", () => (segmentFlags(baseId) & 1n) === 1n, { everyMs: 1 });
       for (const envoy of [child, parent]) envoy.kill("SIGKILL");
       await Promise.all([child.exit, parent.exit]);
       const scene = await stage.serve({ baseId });
       assert.equal(await scene.goodChange(), 1);
       await scene.unharmed(1);
-      return "made anew, handoffs work";
+      return "segment recreated; handoffs work";
     },
   },
   ...refusals,
   {
-    name: "segment of another user, found at the start: named with both users and refused, exit 3",
+    name: "another user's segment fails the start with exit code 3 and names both uids",
     skipReason: rootSkipReason,
     async run(stage) {
       const nobody = 65_534;
@@ -142,15 +146,15 @@ export const scenarios: readonly Scenario[] = [
       const asNobody = ["setpriv", "--reuid", `${nobody}`, "--regid", `${nobody}`, "--clear-groups"] as const;
       const program = [...asNobody, ...epochdCommand()] as unknown as readonly [string, ...string[]];
       const scene = stage.prepare({ baseId, directory, program, environment: { HOME: directory.path } });
-      assert.equal((await within("the end of epochd", scene.epochd.exit)).code, 3);
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 3);
       const refused = await scene.event("preflight_refused", undefined, 0);
       assert.equal(refused.refusal, "segment_foreign");
       assert.match(String(refused.detail), /belongs to uid 0, epochd and Envoy run as uid 65534/);
-      return "exit 3, nothing started";
+      return "exit 3; nothing started";
     },
   },
   {
-    name: "segment of another user, found by root: replaced, as Envoy itself does",
+    name: "root replaces another user's segment, as Envoy does",
     skipReason: rootSkipReason,
     async run(stage) {
       const baseId = freeBaseId();
@@ -159,11 +163,11 @@ export const scenarios: readonly Scenario[] = [
       const scene = await stage.serve({ baseId });
       assert.equal(await scene.goodChange(), 1);
       assert.equal(Deno.statSync(segmentPath(baseId)).uid, 0);
-      return "replaced, handoffs work";
+      return "segment replaced; handoffs work";
     },
   },
   {
-    name: "base id that a living Envoy uses: named with its process and refused, exit 3, that Envoy unharmed",
+    name: "a base id in use by another Envoy fails the start with exit code 3 and leaves that Envoy serving",
     async run(stage) {
       const baseId = freeBaseId();
       const { path } = stage.use(tempDir());
@@ -173,11 +177,11 @@ export const scenarios: readonly Scenario[] = [
       await other.untilLive({ port: adminPort });
       const traffic = stage.load(listenPort);
       await refusedStart(stage, baseId, new RegExp(`held by process ${other.pid}`), "base_id_held");
-      await until("the other serves on", () => traffic.snapshot().requests > 50);
+      await until("the other Envoy is still serving", () => traffic.snapshot().requests > 50);
       await traffic.stop();
-      // Before the scene ends: what lives on its base id then would be taken for epochd's.
+      // Stop it now, or the fixture's cleanup would mistake it for an Envoy leaked by epochd.
       await other[Symbol.asyncDispose]();
-      return "exit 3, the other serves on";
+      return "exit 3; the other Envoy kept serving";
     },
   },
 ];

@@ -1,4 +1,8 @@
-// Owns: successors that are slow or never LIVE. Must not: hold those that die by themselves.
+/**
+ * Successors that are slow to become LIVE or never do.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { LogEvent } from "../../../support/log_lines.ts";
@@ -9,7 +13,7 @@ import type { Scene } from "../support/scene.ts";
 
 const ONE_TRY = ["--retry-limit", "0"];
 
-/** The successor under way is given up after 2 s; the next one has its time again. */
+/** Shortens live_timeout to 2 s until the current handoff fails, then restores it. Returns the handoff_failed event. */
 async function givenUp(scene: Scene, since: number): Promise<LogEvent> {
   await scene.set({ live_timeout: "2s" });
   const failed = await scene.event("handoff_failed", undefined, since);
@@ -18,7 +22,7 @@ async function givenUp(scene: Scene, since: number): Promise<LogEvent> {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "xDS that never answers: given up at live_timeout with its progress shown, ended, repaired",
+  name: "a successor stuck on an unresponsive control plane is killed at live_timeout",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve({ extraArguments: ONE_TRY });
@@ -33,10 +37,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.deepEqual([live.from, live.to], [0, 1]);
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "given up after 2 s, a new epoch of the last good bootstrap took over";
+    return "timed out after 2 s; a new epoch with the last good bootstrap took over";
   },
 }, {
-  name: "xDS that never answers, on_lost_admin keep: epoch 0 serves without its admin",
+  name: "on_lost_admin keep: epoch 0 serves without its admin after a stuck successor times out",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve({ extraArguments: [...ONE_TRY, "--on-lost-admin", "keep"] });
@@ -46,10 +50,10 @@ export const scenarios: readonly Scenario[] = [{
     await givenUp(scene, since);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return "given up after 2 s, epoch 0 served on";
+    return "timed out after 2 s; epoch 0 kept serving";
   },
 }, {
-  name: "xDS that never answers, initial_fetch_timeout below live_timeout: slow is not stuck",
+  name: "a slow successor succeeds if initial_fetch_timeout is shorter than live_timeout",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve({ extraArguments: ["--live-timeout", "20s"] });
@@ -59,10 +63,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.ok(scene.count("epoch_progress", since) > 0);
     assert.equal(live.to, 1);
     await scene.unharmed(1);
-    return "LIVE after Envoy's own timeouts, with its progress shown";
+    return "LIVE after Envoy's fetch timeouts, with progress logged";
   },
 }, {
-  name: "control plane whose port no process listens on: given up at live_timeout",
+  name: "a successor whose control plane refuses connections is killed at live_timeout",
   async run(stage) {
     const scene = await stage.serve({ extraArguments: ONE_TRY });
     const since = scene.mark();
@@ -72,10 +76,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("handoff_live", undefined, since);
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "given up after 2 s, a new epoch of the last good bootstrap took over";
+    return "timed out after 2 s; a new epoch with the last good bootstrap took over";
   },
 }, {
-  name: "child stopped (SIGSTOP) before it is LIVE: is killed, the next change goes through",
+  name: "a successor paused by SIGSTOP before LIVE is killed at live_timeout",
   async run(stage) {
     const hole = stage.use(blackHole(freePort()));
     const scene = await stage.serve({ extraArguments: ONE_TRY });
@@ -89,6 +93,6 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("handoff_live", undefined, since);
     await scene.unharmed(1);
     assert.equal(await scene.goodChange(), 2);
-    return "killed, then as above";
+    return "killed; a new epoch with the last good bootstrap took over";
   },
 }];

@@ -1,5 +1,9 @@
-// Owns: what epochd was started in and with: a directory that is removed, signals that its parent ignored or blocked, a supervisor that was
-// killed just after it had started an Envoy. Must not: hold faults of an epoch.
+/**
+ * Faults in epochd's process environment: a bind-mounted bootstrap, a deleted working directory, inherited signal
+ * masks, and an Envoy left behind by a killed supervisor.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freeBaseId } from "../../../support/envoy/base_ids.ts";
@@ -12,7 +16,7 @@ import type { Scenario } from "../support/scenario.ts";
 import type { Stage } from "../support/stage.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
-/** epochd started by `python3 -c CODE COMMAND...`, which ends in an exec. */
+/** Returns start options that run the Python `code` and then exec epochd in the same process. */
 function startedBy(code: string): { readonly program: readonly [string, ...string[]] } {
   return {
     program: [
@@ -43,7 +47,7 @@ async function killEarly(
   scene.epochd.signal("SIGKILL");
   await scene.epochd.exit;
   envoy.letAllGo();
-  const orphaned = await until("it is LIVE or gone", () => {
+  const orphaned = await until("the Envoy is listening or has exited", () => {
     if (!isAlive(Number(spawned.pid))) return { orphaned: false };
     return listens(scene.listenPort) && { orphaned: true };
   });
@@ -71,7 +75,7 @@ function listens(port: number): boolean {
   }
 }
 
-/** The file `source`, mounted over `path`; false where this user may not mount. */
+/** Bind-mounts the file `source` over `path` for the duration of the scenario. Returns false if that is not allowed. */
 function mountFile(stage: Stage, source: string, path: string): boolean {
   const run = (command: string, ...args: string[]) =>
     new Deno.Command(command, { args, stdout: "null", stderr: "null" }).outputSync().success;
@@ -81,8 +85,7 @@ function mountFile(stage: Stage, source: string, path: string): boolean {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "bootstrap that is a mount of its own: status and log say that a replacement outside is never seen; a write into it is",
+  name: "a bind-mounted bootstrap is polled, with a warning that replacing the source file has no effect",
   skipReason: namespaceSkipReason,
   async run(stage) {
     let mounted = false;
@@ -95,16 +98,16 @@ export const scenarios: readonly Scenario[] = [{
     });
     assert.ok(mounted, "cannot bind-mount the bootstrap");
     scene.directory.write("outside.yaml", scene.text({ generation: "written" }));
-    await until("it is followed", () => scene.traffic.snapshot().generations.includes("written"));
+    await until("the in-place write is applied", () => scene.traffic.snapshot().generations.includes("written"));
     const told = await scene.event("watch_changed", ({ mode }) => mode === "mount", 0);
     assert.match(String(told.why), /envoy\.yaml is a mount of its own; mount its directory instead$/);
     const { stdout } = await scene.epochd.command("status");
     assert.match(stdout, /watching the bootstrap by polling, and never sees what replaces it outside/);
     await scene.unharmed(1);
-    return "told in log and status";
+    return "warning shown in log and status";
   },
 }, {
-  name: "working directory removed: edits and a crash go on as before, and it can be put back",
+  name: "handoffs and crash recovery work after epochd's working directory is deleted",
   async run(stage) {
     const gone = Deno.makeTempDirSync({ prefix: "epd-release-" });
     stage.use({ [Symbol.dispose]: () => Deno.removeSync(gone, { recursive: true }) });
@@ -121,35 +124,34 @@ export const scenarios: readonly Scenario[] = [{
     const since = scene.mark();
     Deno.kill(scene.pidOf(2), "SIGKILL");
     await scene.event("epoch_live", ({ epoch }) => epoch === 0, since);
-    // Put back, as the next deploy does.
+    // Recreate the directory, as the next deployment would.
     Deno.mkdirSync(gone);
     await scene.hup();
-    return "two handoffs and a restart in place from a directory that is gone";
+    return "two handoffs and a restart in place from a deleted directory";
   },
 }, {
-  name:
-    "signals that the parent ignored and blocked: edits follow, children are reaped, Envoy has clean ones, SIGTERM ends it",
+  name: "epochd works with inherited ignored and blocked signals, and does not pass them on to Envoy",
   async run(stage) {
     const scene = await stage.serve(startedBy(UNCLEAN));
     assert.equal(await scene.goodChange(), 1);
     assert.equal(scene.count("bug"), 0);
     assert.equal(signalBits(scene.pidOf(1), "SigBlk"), 0n);
-    assert.equal((signalBits(scene.pidOf(1), "SigIgn") >> 16n) & 1n, 0n, "SIGCHLD is ignored");
+    assert.equal((signalBits(scene.pidOf(1), "SigIgn") >> 16n) & 1n, 0n, "Envoy must not ignore SIGCHLD");
     await scene.hup();
     await scene.traffic.stop();
     scene.epochd.signal("SIGTERM");
     scene.epochd.signal("SIGTERM");
     assert.equal((await scene.epochd.exit).code, 0);
-    return "as with clean ones";
+    return "same as with default signal handling";
   },
 }, {
-  name: "epochd killed just after it started an Envoy: the next one ends what is left, and serves",
+  name: "an Envoy orphaned by killing epochd right after the spawn is terminated by the next epochd",
   async run(stage) {
     assert.equal((await killEarly(stage)).orphaned, true);
     return "the orphan was terminated";
   },
 }, {
-  name: "the same with --cross-pod, where another pod may serve: the Envoy goes with its epochd, however early",
+  name: "with --cross-pod, Envoy exits with its epochd even if epochd is killed right after the spawn",
   async run(stage) {
     for (let round = 0; round < 5; round++) {
       assert.equal((await killEarly(stage, ["--cross-pod"])).orphaned, false);

@@ -1,4 +1,8 @@
-// Owns: a serving Envoy that another program takes out of service through its admin. Must not: hold stops by epochd.
+/**
+ * A serving Envoy that another program takes out of service through the admin API.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { until } from "../../../support/until.ts";
@@ -12,22 +16,24 @@ async function post(scene: Scene, path: string): Promise<void> {
 }
 
 async function notReady(scene: Scene, note: RegExp): Promise<void> {
-  await until("not Ready, by status and marker", async () => !(await scene.shown()).ready && !scene.hasMarker());
+  await until(
+    "the status is not ready and the ready marker is gone",
+    async () => !(await scene.shown()).ready && !scene.hasMarker(),
+  );
   const { phase, note: said } = await scene.shown();
   assert.equal(phase, "serving");
   assert.match(said ?? "", note);
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "listeners closed by a stray POST /drain_listeners: not Ready, told once, not healed by itself; a handoff heals it",
+  name: "an external POST /drain_listeners makes the service not ready until the next handoff",
   mayFail: NO_EPOCH_SERVES,
   async run(stage) {
     const scene = await stage.serve();
-    // epochd looks at the sockets as often as it refreshes the marker; an Envoy that was never seen to listen has closed nothing.
-    await until("the marker", () => scene.hasMarker());
+    // epochd checks the listen sockets on each marker refresh, and must have seen them open to notice that they close.
+    await until("the ready marker exists", () => scene.hasMarker());
     const first = Deno.readTextFileSync(scene.epochd.readyMarker);
-    await until("the marker is refreshed", () => Deno.readTextFileSync(scene.epochd.readyMarker) !== first);
+    await until("the ready marker is refreshed", () => Deno.readTextFileSync(scene.epochd.readyMarker) !== first);
     const since = scene.mark();
     await post(scene, "/drain_listeners");
     const told = await scene.event("epoch_withdrawn", undefined, since);
@@ -39,10 +45,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.done(live);
     await scene.unharmed(1);
     assert.equal(scene.count("epoch_withdrawn", since), 1);
-    return "not Ready while connections are refused";
+    return "not ready while connections were refused";
   },
 }, {
-  name: "health check failed by a shutdown manager: not Ready, told, requests go on; Ready again when it is put back",
+  name: "an external POST /healthcheck/fail makes the service not ready until /healthcheck/ok",
   async run(stage) {
     const scene = await stage.serve();
     const since = scene.mark();
@@ -55,6 +61,6 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("epoch_restored", undefined, since);
     await scene.unharmed(0);
     assert.equal(await scene.goodChange(), 1);
-    return "reported, and nothing else";
+    return "reported as not ready; requests kept working";
   },
 }];

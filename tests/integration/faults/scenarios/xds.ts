@@ -1,5 +1,9 @@
-// Owns: what an Envoy has of its control plane (a real ADS server over gRPC) and a new one would not have, and listeners that are not there
-// yet. Must not: hold control planes that are away during a handoff (triggers/scenarios/control_plane.ts does).
+/**
+ * Rejected, unanswered and missing xDS resources from a real ADS server. For control plane outages during a handoff,
+ * see triggers/scenarios/control_plane.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freePort } from "../../../support/ports.ts";
@@ -10,8 +14,7 @@ import { serveManaged } from "../../triggers/support/control_plane.ts";
 import type { Scenario } from "../support/scenario.ts";
 
 export const scenarios: readonly Scenario[] = [{
-  name:
-    "updates over ADS that the serving Envoy rejects: restarts are refused with their names, requests go on, the next good update lets the last one through",
+  name: "a restart is refused while the serving Envoy has rejected an xDS update, and runs after the next valid one",
   async run(stage) {
     const { scene, xds, snapshot } = await serveManaged(stage);
     const since = scene.mark();
@@ -19,12 +22,13 @@ export const scenarios: readonly Scenario[] = [{
       const [broken, name] of [[RDS, /^http\.dynamic_\d+\.rds\.routes$/], [LDS, /\blistener_manager\.lds\b/]] as const
     ) {
       const begun = scene.mark();
-      // Again and again, as control planes do: of a good one and a bad one between two looks the good one is believed.
-      await until("it is told", () => {
+      // Keep resending, as control planes do: if epochd sees an accepted and a rejected update in one poll interval, it
+      // assumes that the accepted one was last.
+      await until("the rejected update is logged", () => {
         xds.serve({ ...snapshot, broken });
         return scene.count("update_rejected", begun) > 0;
       }, { everyMs: 500 });
-      // A look between two answers on one stream still has the routes in it.
+      // If epochd polled between two responses on the stream, the LDS event also still lists the routes.
       const told = await scene.event("update_rejected", undefined, begun);
       assert.match(String(told.subscriptions), name);
       const { code, stderr } = await scene.epochd.command("restart", "--wait=live");
@@ -33,7 +37,7 @@ export const scenarios: readonly Scenario[] = [{
       if (broken === LDS) assert.match(stderr, /lds \(dynamic-\d+: Didn't find a registered implementation.*Ruter'\)/);
     }
     const { refusal } = (await scene.shown()).refused[0] ?? {};
-    assert.equal(refusal, undefined, "it says nothing about the bootstrap");
+    assert.equal(refusal, undefined, "the bootstrap itself must not be recorded as refused");
     const { stdout } = await scene.epochd.command("status");
     assert.match(stdout, /2 listeners, 5 clusters, control plane connected for /);
     assert.match(stdout, /rejected the last update of listener_manager\.lds/);
@@ -42,11 +46,10 @@ export const scenarios: readonly Scenario[] = [{
     await scene.event("handoff_live", undefined, since);
     await scene.unharmed(1);
     assert.equal(scene.count("successor_has_fewer"), 0);
-    return "refused before the fork, handed over when it was mended";
+    return "refused in preflight; the handoff ran after the valid update";
   },
 }, {
-  name:
-    "routes over ADS that a new epoch gets no answer for: given up before it would serve without them, requests go on, a later one has them",
+  name: "a successor that gets no RDS response is killed before it serves without routes",
   async run(stage) {
     const { scene, xds } = await serveManaged(stage, { routesTimeoutS: 12 });
     const since = scene.mark();
@@ -57,16 +60,15 @@ export const scenarios: readonly Scenario[] = [{
       String(failed.detail),
       /^epoch 1 got no answer from its control plane to http\.dynamic_\d+\.rds\.routes, /,
     );
-    // Its admin is taken: the next one follows by itself.
+    // The failed successor took the admin address, so epochd starts a recovery handoff by itself.
     xds.pace({ delayMs: 0 });
     await scene.event("handoff_live", undefined, since);
     await scene.unharmed(1);
     assert.equal(scene.count("successor_has_fewer"), 0);
-    return "given up before LIVE, whole afterwards";
+    return "killed before LIVE; the next epoch had all routes";
   },
 }, {
-  name:
-    "all listeners by ADS, control plane away at the first start: LIVE is not Ready until it gives one; not Ready when it takes them away",
+  name: "a service whose listeners all come from ADS is ready only while it has a listener",
   async run(stage) {
     const [port, listenPort] = [freePort(), freePort()];
     const scene = stage.prepare({
@@ -83,16 +85,16 @@ export const scenarios: readonly Scenario[] = [{
     const xds = stage.use(await startXdsServer(port, snapshot));
     await scene.event("ready_changed", ({ ready }) => ready === true, 0);
     const traffic = stage.load(listenPort, { path: "/" });
-    await until("it serves", () => traffic.snapshot().requests > 50);
+    await until("the listener serves requests", () => traffic.snapshot().requests > 50);
     await traffic.stop();
     const since = scene.mark();
     xds.serve({ ...snapshot, listenPorts: [] });
     const told = await scene.event("epoch_withdrawn", undefined, since);
     assert.equal(told.why, "listeners_removed");
-    await until("not Ready", async () => !(await scene.shown()).ready && !scene.hasMarker());
+    await until("the service is not ready", async () => !(await scene.shown()).ready && !scene.hasMarker());
     xds.serve(snapshot);
     await scene.event("epoch_restored", undefined, since);
     await until("Ready", async () => (await scene.shown()).ready && scene.hasMarker());
-    return "Ready only with a listener";
+    return "ready only while a listener exists";
   },
 }];

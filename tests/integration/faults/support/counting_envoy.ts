@@ -1,15 +1,14 @@
-// Owns: an Envoy that notes how it was called. Must not: change what it does.
-
 import { tempDir } from "../../../support/tempdir.ts";
 import type { Stage } from "./stage.ts";
 
 export interface CountingEnvoy {
   readonly path: string;
   validations(): number;
-  /** As an epoch. */
+  /** Returns how often Envoy was started to serve, as opposed to validating. */
   starts(): number;
 }
 
+/** Creates a wrapper script around Envoy that records each invocation's arguments. */
 export function countingEnvoy(stage: Stage, envoyPath: string): CountingEnvoy {
   const directory = stage.use(tempDir());
   const calls = directory.write("calls", "");

@@ -1,17 +1,17 @@
-// Owns: an Envoy whose successors start when the scenario lets them, so that what is done to a start can't come too late.
-// Must not: change what they do then.
-
 import { tempDir } from "../../../support/tempdir.ts";
 import type { Stage } from "./stage.ts";
 
 export interface HeldEnvoy {
   readonly path: string;
-  /** The next successor, or the one that waits. */
+  /** Lets one Envoy start: the one that is blocked now, or else the next one. */
   letOneGo(): void;
   letAllGo(): void;
 }
 
-/** Epoch 0 starts immediately, unless `holdsEpoch0` is set. */
+/**
+ * Creates a wrapper script that blocks each Envoy start until the scenario releases it, so that a fault cannot be
+ * injected too late. Epoch 0 starts immediately unless `holdsEpoch0` is set.
+ */
 export function heldEnvoy(stage: Stage, envoyPath: string, { holdsEpoch0 = false } = {}): HeldEnvoy {
   const directory = stage.use(tempDir());
   const [one, all] = [directory.at("one"), directory.at("all")];

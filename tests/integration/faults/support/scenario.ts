@@ -1,18 +1,24 @@
-// Owns: the shape of a fault scenario, how one is performed, and the row that comes of it. Must not: know any fault.
-// A test asserts on the row, the bench prints it: nothing is written twice.
+/**
+ * Defines and runs fault scenarios, for both the test suites and the `deno task faults` report.
+ *
+ * @module
+ */
 
 import { Stage } from "./stage.ts";
 
 export type Failure = "refused" | "reset" | "closed_early" | "timeout" | "bad_status" | "broken_stream";
 
 export interface Scenario {
-  /** Subject and criterion: the test's name and the case's. */
+  /** Used as the test name and as the row title in the fault report. */
   readonly name: string;
-  /** Failures that the fault itself makes unavoidable (no epoch is left to serve). Default: none may fail. */
+  /** Kinds of request failure that the fault makes unavoidable. By default, any failed request fails the scenario. */
   readonly mayFail?: readonly Failure[];
   /** Why this machine or user cannot run the scenario. It is then reported as skipped. */
   readonly skipReason?: string | undefined;
-  /** Acts and asserts, and tells in a few words what came of it. What it starts goes through the stage. */
+  /**
+   * Injects the fault, asserts the result and returns a short outcome for the report. Everything that it starts must be
+   * registered with the context, which cleans it up.
+   */
   readonly run: (stage: Stage) => Promise<string>;
 }
 
@@ -23,16 +29,19 @@ export interface Row {
   readonly streamsBroken: number;
   readonly outcome: string;
   readonly durationMs: number;
-  /** What was not as it must be, with the logs. */
+  /** The errors and epochd's log if the scenario failed, otherwise undefined. */
   readonly error: string | undefined;
 }
 
-/** What takes less did not wait for a timeout. How long it takes is a figure, which a busy machine may spoil: see `make faults`. */
+/**
+ * Loose upper limit for recovery times in assertions. It only proves that epochd did not wait for a timeout, because a
+ * busy machine distorts exact timings. `make faults` reports the measured values.
+ */
 export const NO_TIMEOUT_MS = 10_000;
 
 export const NO_EPOCH_SERVES: readonly Failure[] = ["refused", "reset", "closed_early", "broken_stream"];
 
-/** Never rejects: a scenario that fails is a row with an error. */
+/** Runs a scenario and checks its traffic. Never rejects: a failure is returned in the result's `error`. */
 export async function perform(scenario: Scenario): Promise<Row> {
   const { name, mayFail = [] } = scenario;
   const startMs = performance.now();
@@ -48,7 +57,7 @@ export async function perform(scenario: Scenario): Promise<Row> {
   const traffic = await stage.stopTraffic();
   for (const [kind, count] of Object.entries(traffic.failuresByKind)) {
     if ((mayFail as readonly string[]).includes(kind)) continue;
-    errors.push(`${count} x ${kind}, none may be: ${JSON.stringify(traffic.failures.slice(0, 5))}`);
+    errors.push(`${count} unexpected failures of kind ${kind}: ${JSON.stringify(traffic.failures.slice(0, 5))}`);
   }
   try {
     await stage[Symbol.asyncDispose]();
@@ -67,7 +76,7 @@ export async function perform(scenario: Scenario): Promise<Row> {
   };
 }
 
-/** One test for each scenario. */
+/** Registers each scenario as a Deno test. */
 export function register(scenarios: readonly Scenario[]): void {
   for (const scenario of scenarios) {
     const { name, skipReason } = scenario;

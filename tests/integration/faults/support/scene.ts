@@ -1,4 +1,8 @@
-// Owns: one epochd, its bootstrap and the traffic on it, and the looks that many scenarios take. Must not: start anything.
+/**
+ * One epochd with its bootstrap and traffic, and the actions and assertions that fault scenarios share.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { segmentFlags } from "../../../support/envoy/base_ids.ts";
@@ -17,7 +21,7 @@ export interface EpochShown {
   readonly version?: string;
 }
 
-/** Status of the one service, as far as scenarios look at it. */
+/** The fields of a service's /v1/status entry that scenarios use. */
 export interface ServiceShown {
   readonly phase: string;
   readonly step?: string;
@@ -29,7 +33,7 @@ export interface ServiceShown {
 
 export class Scene {
   epochd!: Epochd;
-  /** Absent until something is LIVE. */
+  /** Set only by `startServing`, once Envoy is LIVE. */
   traffic!: Traffic;
   readonly bootstrapPath: string;
   #generations = 0;
@@ -46,12 +50,12 @@ export class Scene {
     return this.base.adminPort ?? 0;
   }
 
-  /** The scene's bootstrap with some things otherwise, put in place as a careful operator does. */
+  /** Atomically replaces the bootstrap with the initial one plus `change`. */
   write(change: Partial<BootstrapOptions> = {}): void {
     writeBootstrap(this.bootstrapPath, { ...this.base, ...change });
   }
 
-  /** Any text in place of the bootstrap. */
+  /** Atomically replaces the bootstrap with arbitrary text. */
   writeText(text: string): void {
     Deno.writeTextFileSync(`${this.bootstrapPath}.new`, text);
     Deno.renameSync(`${this.bootstrapPath}.new`, this.bootstrapPath);
@@ -61,7 +65,7 @@ export class Scene {
     return bootstrapText({ ...this.base, ...change }, this.bootstrapPath);
   }
 
-  /** The next event of this name from now on, or from `since` (see `mark`) on. */
+  /** Waits for the next matching log event, starting now or at the log position `since` (see `markLog`). */
   event(name: string, where?: WaitOptions["where"], since = this.mark()): Promise<LogEvent> {
     return this.epochd.waitForEvent(name, where, { since });
   }
@@ -74,14 +78,17 @@ export class Scene {
     return this.epochd.log.events.slice(since).filter(({ event }) => event === name).length;
   }
 
-  /** A trigger that is sure to be the reason of what follows; resolves to its event. */
+  /** Sends SIGHUP to epochd and returns the first following log event with the given name. */
   async hup(then = "handoff_live"): Promise<LogEvent> {
     const since = this.mark();
     this.epochd.signal("SIGHUP");
     return await this.event(then, undefined, since);
   }
 
-  /** Settings while it runs, e.g. `{ live_timeout: "2s" }`: a short bound then holds for the fault alone, and for no good start on a busy machine. */
+  /**
+   * Changes service settings through the API, such as `{ live_timeout: "2s" }`. Scenarios shorten a timeout only for
+   * the fault, so that normal starts on a busy machine do not hit it.
+   */
   async set(settings: Readonly<Record<string, string>>): Promise<void> {
     const answer = await fetchOnce({ path: this.epochd.apiSocket }, {
       method: "PATCH",
@@ -92,7 +99,7 @@ export class Scene {
     assert.equal(answer.status, 200, answer.body);
   }
 
-  /** The handoff that became LIVE is over; its line may have been read together with that of LIVE. */
+  /** Waits for the handoff_done event that belongs to a handoff_live event. It may already be in the log. */
   async done({ handoff }: LogEvent): Promise<void> {
     await this.event("handoff_done", (event) => event.handoff === handoff, 0);
   }
@@ -111,38 +118,41 @@ export class Scene {
     return Number(spawned.pid);
   }
 
-  /** More answered requests than until now: the epoch that serves goes on. */
+  /** Waits until the given number of further requests has succeeded. */
   async goesOn(requests = 50): Promise<void> {
     const seen = this.traffic.snapshot();
     const wanted = seen.requests - seen.failed + requests;
-    await until(`${requests} more requests are answered`, () => {
+    await until(`${requests} more requests have succeeded`, () => {
       const now = this.traffic.snapshot();
       return now.requests - now.failed >= wanted;
     });
   }
 
-  /** The epoch serves alone, is Ready by its marker, and nothing is left in the shared segment that blocks the next one. */
+  /**
+   * Asserts that `epoch` becomes the only epoch, is ready, has a fresh ready marker, has cleared INITIALIZING and
+   * serves requests. Returns the service's status.
+   */
   async unharmed(epoch: number): Promise<ServiceShown> {
-    // Where listeners come by xDS, it is ready a moment after LIVE: once it was asked for them.
-    const status = await until(`epoch ${epoch} serves alone, and is ready`, async () => {
+    // With xDS listeners, the service becomes ready shortly after LIVE, when epochd has queried them.
+    const status = await until(`epoch ${epoch} is the only epoch and is ready`, async () => {
       const shown = await this.shown();
       return shown.phase === "serving" && shown.ready && shown.epochs.length === 1 && shown;
     });
     assert.equal(status.epochs[0]?.epoch, epoch);
-    // Written a moment after the epoch serves; until then there is none, or that of the epoch before.
-    await until("the ready marker is of this epoch", () => {
+    // The marker is written shortly after LIVE. Until then it is missing or names the previous epoch.
+    await until("the ready marker names this epoch", () => {
       this.assertMarker(epoch);
       return true;
     });
-    assert.equal(segmentFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is set");
+    assert.equal(segmentFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
     await this.goesOn();
     return status;
   }
 
-  /** Fresh, and of this epoch. */
+  /** Asserts that the ready marker names `epoch` and is less than 10 s old. */
   assertMarker(epoch: number): void {
     const [unixMs, of] = Deno.readTextFileSync(this.epochd.readyMarker).trim().split(" ").map(Number);
-    assert.equal(of, epoch, "the epoch in the ready marker");
+    assert.equal(of, epoch, "the ready marker names another epoch");
     assert.ok(Date.now() - (unixMs ?? 0) < 10_000, "the ready marker is stale");
   }
 
@@ -154,13 +164,16 @@ export class Scene {
     }
   }
 
-  /** A good change of the bootstrap goes through; resolves to the epoch that then serves, alone. */
+  /** Writes a valid new bootstrap, waits for its handoff to complete and returns the new epoch's number. */
   async goodChange(change: Partial<BootstrapOptions> = {}): Promise<number> {
     const generation = `good-${++this.#generations}`;
     const since = this.mark();
     this.write({ ...change, generation });
     const live = await this.event("handoff_live", undefined, since);
-    await until(`traffic meets ${generation}`, () => this.traffic.snapshot().generations.includes(generation));
+    await until(
+      `responses come from the bootstrap ${generation}`,
+      () => this.traffic.snapshot().generations.includes(generation),
+    );
     await this.event("handoff_done", (event) => event.handoff === live.handoff, since);
     return Number(live.to);
   }

@@ -1,5 +1,3 @@
-// Owns: a file system that can be full. Must not: be used where mounting is not allowed; it says so.
-
 import { tempDir } from "../../../support/tempdir.ts";
 import type { Stage } from "./stage.ts";
 
@@ -9,7 +7,7 @@ export interface SmallFileSystem {
   empty(): void;
 }
 
-/** Undefined where this user may not mount. `size` as mount(8) takes it. */
+/** Mounts a tmpfs of `size` (as in mount(8)) that a test can fill. Returns undefined if this user may not mount. */
 export function smallFileSystem(stage: Pick<Stage, "use">, size = "64k"): SmallFileSystem | undefined {
   const { path } = stage.use(tempDir());
   if (!run("mount", "-t", "tmpfs", "-o", `size=${size},mode=0700`, "tmpfs", path)) return undefined;
@@ -23,7 +21,7 @@ export function smallFileSystem(stage: Pick<Stage, "use">, size = "64k"): SmallF
       try {
         while (file.writeSync(bytes) > 0);
       } catch {
-        // Full, as wanted.
+        // The write failed because the file system is now full.
       }
     },
     empty: () => Deno.removeSync(ballast),

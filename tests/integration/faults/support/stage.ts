@@ -1,5 +1,8 @@
-// Owns: what one scenario starts, the sum of its traffic, and that all of it ends, the last first.
-// Must not: know any fault, or judge.
+/**
+ * Starts the resources of one scenario, totals its traffic, and disposes of everything in reverse order.
+ *
+ * @module
+ */
 
 import { type Epochd, type EpochdOptions, startEpochd } from "../../../support/epochd.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
@@ -16,10 +19,10 @@ import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { Scene } from "./scene.ts";
 
 export interface SceneOptions extends Partial<Omit<EpochdOptions, "bootstrapPath">> {
-  /** Beside ports, admin and upstream, which the scene gives. */
+  /** Overrides for the bootstrap. Ports, admin and upstream are filled in by default. */
   readonly bootstrap?: Partial<BootstrapOptions>;
   readonly traffic?: Omit<Partial<TrafficOptions>, "port">;
-  /** What is there before epochd starts: a poisoned segment, a file. */
+  /** Called before epochd starts, for example to create a file or a segment. Requires `baseId`. */
   readonly before?: (scene: { readonly directory: TempDir; readonly baseId: number }) => unknown;
 }
 
@@ -30,12 +33,12 @@ export class Stage implements AsyncDisposable {
   readonly #traffics: Traffic[] = [];
   readonly #epochds: Epochd[] = [];
 
-  /** Anything with an end of its own: a black hole, a listener, a bare Envoy. */
+  /** Registers a resource to be disposed of when the scenario ends, and returns it. */
   use<T extends Disposable | AsyncDisposable>(thing: T): T {
     return this.#stack.use(thing);
   }
 
-  /** epochd with an Envoy that is LIVE, and traffic on it. */
+  /** Starts epochd, waits until Envoy is LIVE and starts traffic. */
   async serve(options: SceneOptions = {}): Promise<Scene> {
     const scene = this.prepare(options);
     await scene.epochd.waitForEvent("epoch_live");
@@ -43,7 +46,7 @@ export class Stage implements AsyncDisposable {
     return scene;
   }
 
-  /** epochd that starts, and no traffic: where the start itself is what is tried. */
+  /** Starts epochd without waiting for Envoy or starting traffic, for scenarios that test the start itself. */
   prepare(options: SceneOptions = {}): Scene {
     const directory = options.directory ?? this.use(tempDir());
     const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];

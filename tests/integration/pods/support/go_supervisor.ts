@@ -1,12 +1,16 @@
-// Owns: the Go supervisor of this design, as far as another one can see it: bare Envoys, and a beat every second under flock(1), for
-// whose lock it waits. Must not: know of owner.json or handoff.lock.
+/**
+ * Simulates a Go supervisor that shares epochd's heartbeat format. It runs a plain Envoy and writes a heartbeat every
+ * second under flock(1), but does not use owner.json or handoff.lock.
+ *
+ * @module
+ */
 
 import { type BareEnvoy, type EnvoyOptions, spawnEnvoy } from "../../../support/envoy/envoys.ts";
 import { within } from "../../../support/until.ts";
 
 export interface GoSupervisor extends AsyncDisposable {
   readonly envoy: BareEnvoy;
-  /** Beats that could not be written within a second: another process held the lock for too long. */
+  /** Number of heartbeats skipped because another process held epoch.lock for more than a second. */
   readonly missed: number;
 }
 
@@ -28,7 +32,7 @@ export async function goSupervisor(
     done`;
   const loop = new Deno.Command("sh", { args: ["-c", script, "-", stateDir, String(epoch), stopFile, missedFile] })
     .spawn();
-  // It beats as long as its Envoy serves, and no longer than it lives.
+  // Stop the heartbeat loop when Envoy exits.
   const over = envoy.exit.then(() => Deno.writeTextFileSync(stopFile, ""));
   return {
     envoy,
@@ -38,7 +42,7 @@ export async function goSupervisor(
     async [Symbol.asyncDispose]() {
       await envoy[Symbol.asyncDispose]();
       await over;
-      await within("the end of the beats", loop.status);
+      await within("the heartbeat loop's exit", loop.status);
     },
   };
 }

@@ -1,14 +1,13 @@
-// Owns: another process that holds a lock file: flock(1), as any program does. Must not: be part of the test's own process, whose locks are one.
-
 import { until } from "../../../support/until.ts";
 
+/** Holds a file lock from a separate flock(1) process until the result is disposed of. */
 export async function holdLock(path: string): Promise<AsyncDisposable> {
   const ready = `${path}.held`;
   const child = new Deno.Command("flock", { args: [path, "sh", "-c", `: > ${ready}; exec sleep 600`] }).spawn();
-  await until(`${path} is held`, () => Deno.statSync(ready).isFile);
+  await until(`${path} is locked`, () => Deno.statSync(ready).isFile);
   return {
     async [Symbol.asyncDispose]() {
-      // flock(1) and what it runs: the lock is let go when both are gone.
+      // The lock is released only when flock(1) and its child have both exited.
       for (const pid of new TextDecoder().decode((await children(child.pid)).stdout).trim().split("\n")) {
         if (pid !== "") Deno.kill(Number(pid), "SIGKILL");
       }

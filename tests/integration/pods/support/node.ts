@@ -1,4 +1,8 @@
-// Owns: the stage of the pod tests: a node with ports, upstream, a state directory, its pods and the traffic. Must not: judge.
+/**
+ * Fixture that simulates a Kubernetes node: ports, an upstream and a state directory shared by its pods.
+ *
+ * @module
+ */
 
 import { freeBaseId } from "../../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../../support/envoy/bootstrap.ts";
@@ -15,7 +19,7 @@ export interface Node extends AsyncDisposable {
   readonly listenPort: number;
   readonly adminPort: number;
   readonly pods: readonly Pod[];
-  /** A bootstrap of its own for the pod, with these changes to the node's. */
+  /** Writes `NAME.yaml` with the node's default bootstrap plus `changes`, and returns its path. */
   bootstrap(name: string, changes?: Partial<BootstrapOptions>): string;
   pod(name: string, options?: Partial<PodOptions> & { readonly bootstrap?: Partial<BootstrapOptions> }): Pod;
   traffic(options?: Partial<TrafficOptions>): Traffic;

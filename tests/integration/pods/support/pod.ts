@@ -1,5 +1,9 @@
-// Owns: one supervisor as a pod has it: a PID and a mount namespace of its own; network, /dev/shm and the state directory are the node's.
-// Must not: know what is tested, or start an Envoy itself.
+/**
+ * Runs a supervisor like a pod, in its own PID and mount namespaces. It shares the network, /dev/shm and the state
+ * directory with the node.
+ *
+ * @module
+ */
 
 import { domainSockets, removeSegment } from "../../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
@@ -12,30 +16,30 @@ import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 export interface PodOptions {
   readonly name: string;
-  /** Its own: marker, socket, bootstrap. */
+  /** The pod's private directory, for its ready marker and API socket. */
   readonly directory: string;
-  /** Shared with the other pods. */
+  /** The state directory, shared with the other pods. */
   readonly stateDir: string;
   readonly baseId: number;
   readonly bootstrapPath: string;
   readonly version?: EnvoyVersion;
-  /** Default: as for every test. */
+  /** Which epochd to run. Defaults to the one used by all tests. */
   readonly program?: Program;
   readonly envoyPath?: string;
   readonly concurrency?: number;
   readonly drainTime?: string;
   readonly parentShutdownTime?: string;
   readonly gracePeriod?: string;
-  /** Longer where no pod may be not ready: an Envoy that had no CPU for three seconds counts as hung. */
+  /** Default: 3s. Raise it in tests that require constant readiness, because a CPU-starved Envoy counts as hung. */
   readonly watchdog?: string;
-  /** A flag given here replaces the one that this helper would give; `--no-cross-pod` takes that flag away. */
+  /** Extra flags. Each one replaces the default for that flag, and `--no-cross-pod` removes `--cross-pod`. */
   readonly flags?: readonly string[];
   /**
    * Whether the pod has its own PID and mount namespaces. Default: true if this user may create them. Without them, the
    * supervisor's death reaches its Envoy only as a signal.
    */
   readonly isolated?: boolean;
-  /** In front of everything, such as `setpriv --reuid 1234`. */
+  /** A wrapper command for epochd, such as `setpriv --reuid 1234`. */
   readonly under?: readonly string[];
 }
 
@@ -62,7 +66,7 @@ export class Pod extends LoggedProcess {
     this.apiSocket = apiSocket;
   }
 
-  /** The supervisor's pid, seen from here; undefined before it runs and after its end. */
+  /** The supervisor's pid in the test's PID namespace, or undefined if it is not running. */
   get pid(): number | undefined {
     if (this.ended !== undefined) return undefined;
     if (!this.#isIsolated) return this.startedPid;
@@ -74,7 +78,7 @@ export class Pod extends LoggedProcess {
     if (pid !== undefined && isAlive(pid)) Deno.kill(pid, signal);
   }
 
-  /** Its own living Envoys by epoch. */
+  /** Returns a map from epoch to pid for this pod's running Envoys. */
   envoys(): Map<number, number> {
     const mine = this.pid;
     const found = new Map<number, number>();
@@ -106,25 +110,27 @@ export class Pod extends LoggedProcess {
     return runEpochd([name, "--api-socket", this.apiSocket, ...args], this.options.program);
   }
 
-  /** SIGTERM, and its exit code. */
+  /** Sends SIGTERM to the supervisor and returns its exit code. */
   async stop(): Promise<number> {
-    await until(`${this.options.name} runs`, () => this.pid);
+    await until(`${this.options.name} is running`, () => this.pid);
     this.signal("SIGTERM");
-    return (await within(`the end of ${this.options.name}`, this.exit)).code;
+    return (await within(`the exit of ${this.options.name}`, this.exit)).code;
   }
 
-  /** As the end of a container: the supervisor is killed; with a PID namespace of its own everything in it goes along. */
+  /**
+   * Kills the supervisor, as when a container is killed. With a PID namespace, this kills all of the pod's processes.
+   */
   async kill(): Promise<void> {
-    // A signal to what has not been forked yet would reach nothing.
-    await until(`${this.options.name} runs, or has ended`, () => this.ended ?? this.pid);
+    // Wait until unshare has forked the supervisor, or there is no process to signal.
+    await until(`${this.options.name} is running or has exited`, () => this.ended ?? this.pid);
     this.signal("SIGKILL");
-    await within(`the end of ${this.options.name}`, this.exit);
+    await within(`the exit of ${this.options.name}`, this.exit);
   }
 
   async end(): Promise<void> {
     await this.kill();
     await this.read;
-    // It tells why a test has failed.
+    // Save the log if requested, for debugging failed tests.
     const logs = Deno.env.get("EPOCHD_TEST_LOGS");
     if (logs === undefined) return;
     Deno.mkdirSync(logs, { recursive: true });
@@ -159,7 +165,7 @@ function argumentsOf(options: PodOptions, apiSocket: string, marker: string): st
   ];
 }
 
-/** Ends every process of this base id and what they leave. */
+/** Kills the pods and every other process with this base id, then removes the shared memory segment. */
 export async function sweep(pods: readonly Pod[], baseId: number): Promise<void> {
   for (const pod of pods) await pod.end();
   const left = () => processesWithArgument("--base-id", String(baseId));

@@ -1,16 +1,20 @@
-// Owns: what kubelet would see of the pods: every marker every 100 ms, and a request at the same moment. Must not: judge.
+/**
+ * Samples every pod's ready marker every 100 ms, together with a test request, to detect readiness gaps.
+ *
+ * @module
+ */
 
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { pause } from "../../../support/until.ts";
 import type { Pod } from "./pod.ts";
 
 const EVERY_MS = 100;
-/** As epochd-probe has it. */
+/** Maximum age of a ready marker, the same as epochd-probe's default. */
 const TOO_OLD_MS = 10_000;
 
 export interface Sample {
   readonly atMs: number;
-  /** Names of the pods that are Ready. */
+  /** Names of the pods that were ready. */
   readonly ready: readonly string[];
   readonly served: boolean;
   readonly problem: string | undefined;
@@ -18,7 +22,7 @@ export interface Sample {
 
 export interface Readiness {
   readonly samples: readonly Sample[];
-  /** Samples without a Ready pod, and Ready ones without service. */
+  /** Returns the samples in which no pod was ready, and those in which a pod was ready but the request failed. */
   gaps(): { readonly noneReady: readonly Sample[]; readonly hollow: readonly Sample[] };
   stop(): Promise<void>;
 }

@@ -1,5 +1,8 @@
-// Owns: what a scraper sees of one counter across a roll: samples from the epoch that answers admin, and what Prometheus would make of it.
-// Must not: smooth anything.
+/**
+ * Samples one Envoy counter from the admin port during a pod roll, as Prometheus would.
+ *
+ * @module
+ */
 
 import { stats } from "../../../support/envoy/admin.ts";
 import { pause } from "../../../support/until.ts";
@@ -9,7 +12,7 @@ const EVERY_MS = 250;
 export interface Scraped {
   readonly atMs: number;
   readonly value: number;
-  /** What clients have sent by then. */
+  /** Number of requests that clients had sent at the time of the sample. */
   readonly sent: number;
 }
 
@@ -26,7 +29,7 @@ export function scrape(adminPort: number, counter: string, sent: () => number): 
       try {
         const value = (await stats({ port: adminPort }, `^${counter}$`)).get(counter);
         if (value !== undefined) samples.push({ atMs: performance.now(), value, sent: sent() });
-      } catch { /* for a moment of each roll no admin answers */ }
+      } catch { /* The admin port is briefly closed during each roll. */ }
       await pause(EVERY_MS);
     }
   })();
@@ -40,7 +43,10 @@ export function scrape(adminPort: number, counter: string, sent: () => number): 
   };
 }
 
-/** Counted of what was sent, over windows of at least this length; a value that falls is a counter that began anew at 0. */
+/**
+ * Returns the ratio of the counter's increase to the requests sent, for consecutive windows of at least `windowMs`. A
+ * decrease is treated as a counter reset, as in Prometheus.
+ */
 export function counted(samples: readonly Scraped[], windowMs: number): number[] {
   const found: number[] = [];
   let [increase, from] = [0, samples[0]];

@@ -1,4 +1,8 @@
-// Owns: a wall clock that jumps under a running epochd and its Envoys, and under the probe. Must not: set the clock of this machine.
+/**
+ * Wall clock jumps, simulated with a preloaded library or file times instead of the system clock.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { compileC, zig } from "../../../../tools/native/probe.ts";
@@ -11,7 +15,7 @@ const DAY_MS = 86_400_000;
 const SOURCE = decodeURIComponent(new URL("../support/jumping_clock.c", import.meta.url).pathname);
 
 async function jumpingClock(directory: TempDir): Promise<string> {
-  // Only with headers of musl: what it calls is in the libc of whichever process loads it.
+  // The musl target only supplies headers. The library's calls resolve to the libc of the process that loads it.
   const library = directory.at("jumping_clock.so");
   const target = ["-target", `${Deno.build.arch}-linux-musl`, "-mcpu=baseline"];
   await compileC(
@@ -24,12 +28,12 @@ async function jumpingClock(directory: TempDir): Promise<string> {
 }
 
 export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Scenario => ({
-  name: `the clock jumps a day ${jumpMs > 0 ? "forward" : "back"} in each phase of a handoff: no deadline changes`,
+  name: `a clock jump of one day ${jumpMs > 0 ? "forward" : "back"} in each phase of a handoff affects no timeout`,
   async run(stage) {
     const directory = stage.use(tempDir());
     const offsetFile = directory.at("offset");
     let offsetS = 0;
-    // The processes have it mapped: it must never be another file, or a shorter one.
+    // Overwrite the file in place: the processes have it memory-mapped, so it must not be replaced or truncated.
     const set = () => {
       using file = Deno.openSync(offsetFile, { write: true, create: true });
       file.writeSync(new Uint8Array(new BigInt64Array([BigInt(offsetS)]).buffer));
@@ -47,49 +51,49 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
     jump();
     const began = await scene.event("handoff_began", undefined, since);
     const restedMs = began.receivedAtMs - changed.receivedAtMs;
-    assert.ok(restedMs > 500 && restedMs < 60_000, `a debounce of 1 s took ${restedMs} ms`);
+    assert.ok(restedMs > 500 && restedMs < 60_000, `the 1 s debounce took ${restedMs} ms`);
     await scene.event("epoch_spawned", undefined, since);
     jump();
     await scene.event("handoff_live", undefined, since);
     jump();
     const done = await scene.event("handoff_done", undefined, since);
     const drainedMs = Number(done.drainedMs);
-    assert.ok(drainedMs > 1_500 && drainedMs < 60_000, `a predecessor of 2 s took ${drainedMs} ms`);
-    // The log is for people and shows the wall clock; so it is known that it did jump.
+    assert.ok(drainedMs > 1_500 && drainedMs < 60_000, `the 2 s drain took ${drainedMs} ms`);
+    // Log timestamps use the wall clock, so they prove that the clock did jump.
     const shownMs = Date.parse(String(done.time)) - done.receivedAtMs;
-    assert.ok(Math.abs(shownMs - 3 * jumpMs) < 60_000, `the log is off by ${shownMs} ms`);
+    assert.ok(Math.abs(shownMs - 3 * jumpMs) < 60_000, `the log's clock is off by ${shownMs} ms`);
     for (const wrong of ["epoch_hung", "handoff_failed", "predecessor_overdue", "marker_failed", "bug"]) {
       assert.equal(scene.count(wrong), 0, wrong);
     }
     const { epochs, ready } = await scene.shown();
     assert.deepEqual([epochs.length, epochs[0]?.epoch, ready], [1, 1, true]);
-    // kubelet's probe goes by the file system's time, in which the file is fresh.
+    // The probe uses the file's modification time, which the fake clock does not affect.
     assert.equal((await probe(scene.epochd.readyMarker)).code, 0);
     await scene.goesOn();
     scene.epochd.signal("SIGTERM");
     await scene.event("drain_began", undefined, since);
     jump();
     await scene.traffic.stop();
-    assert.equal((await within("its end", scene.epochd.exit)).code, 0);
-    return "debounce, LIVE, drain and stop took what they should";
+    assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+    return "debounce, start, drain and shutdown took their normal times";
   },
 })).concat([{
-  name: "the probe's clock jumps: a marker of another time is not believed, and Ready is back with the next refresh",
+  name: "the probe rejects a ready marker from the past or the future until the next refresh",
   async run(stage) {
     const scene = await stage.serve();
     const marker = scene.epochd.readyMarker;
-    await until("the marker", () => scene.hasMarker());
+    await until("the ready marker exists", () => scene.hasMarker());
     for (const [ageMs, why] of [[DAY_MS, /too old/], [-DAY_MS, /from the future/]] as const) {
-      // Of the last refresh before the jump, as it is seen after it.
-      await until("the probe says no", async () => {
+      // Shift the marker's modification time, which is how a clock jump after the last refresh looks to the probe.
+      await until("the probe reports not ready", async () => {
         const then = new Date(Date.now() - ageMs);
         Deno.utimeSync(marker, then, then);
         const { code, why: said } = await probe(marker);
         return code === 1 && why.test(said);
       });
-      await until("the probe says yes", async () => (await probe(marker)).code === 0);
+      await until("the probe reports ready", async () => (await probe(marker)).code === 0);
     }
     await scene.unharmed(0);
-    return "not Ready until the next refresh, 2 s at most";
+    return "not ready until the next refresh, at most 2 s";
   },
 }]);

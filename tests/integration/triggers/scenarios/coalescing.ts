@@ -1,4 +1,8 @@
-// Owns: triggers that come while a handoff is under way, and the gap between two handoffs. Must not: know how Envoy hands over.
+/**
+ * Triggers that arrive during a handoff, and the minimum gap between handoffs.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { msBetween } from "../../../support/log_lines.ts";
@@ -7,14 +11,14 @@ import type { Scenario } from "../../faults/support/scenario.ts";
 import type { Scene } from "../../faults/support/scene.ts";
 import { childHeldBack, serveManaged } from "../support/control_plane.ts";
 
-/** No more than two generations at any time, as the log tells it. */
+/** Asserts that the log never shows more than two Envoys running at the same time. */
 function assertTwoGenerations(scene: Scene): void {
   const { events } = scene.epochd.log;
   let alive = 0;
   for (const { event } of events) {
     if (event === "epoch_spawned") alive++;
     if (event === "epoch_exited") alive--;
-    assert.ok(alive <= 2, "three generations lived at once");
+    assert.ok(alive <= 2, "three Envoys were running at the same time");
   }
 }
 
@@ -24,7 +28,7 @@ async function handoffsDone(scene: Scene, count: number): Promise<void> {
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "edits while the successor initialises: they wait, become one handoff, and the newest content wins",
+    name: "edits made while the successor initialises are coalesced into one handoff with the last content",
     async run(stage) {
       const managed = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
       const { scene, xds } = managed;
@@ -44,13 +48,13 @@ export const scenarios: readonly Scenario[] = [
       assert.deepEqual([generations.at(-1), generations.includes("second")], ["third", false]);
       assert.equal(scene.count("handoff_began"), 2);
       assertTwoGenerations(scene);
-      return "one more handoff, with the newest content";
+      return "one more handoff, with the last content";
     },
   },
   {
-    name: "an edit while the predecessor drains: it waits until the predecessor has ended, two generations at most",
+    name: "an edit made during a drain waits until the predecessor has exited",
     async run(stage) {
-      // Short, so that the edit has rested long before the predecessor ends.
+      // Use a short debounce, so that it ends long before the predecessor exits.
       const scene = await stage.serve({ extraArguments: ["--debounce", "100ms"] });
       const since = scene.mark();
       await scene.hup();
@@ -62,21 +66,21 @@ export const scenarios: readonly Scenario[] = [
         .filter((event) => event === "handoff_began" || event === "handoff_done");
       assert.deepEqual(order, ["handoff_began", "handoff_done", "handoff_began", "handoff_done"]);
       assertTwoGenerations(scene);
-      return "waited for the predecessor's end";
+      return "waited for the predecessor to exit";
     },
   },
   {
-    name: "50 SIGHUPs in a second: two handoffs at most",
+    name: "50 SIGHUPs in one second cause at most two handoffs",
     async run(stage) {
       const scene = await stage.serve();
-      // One that a busy machine sends after the second handoff has begun would rightly ask for a third.
+      // Stop sending after 1.5 s: on a busy machine, a signal after the second handoff starts would cause a third.
       const endMs = performance.now() + 1_500;
       for (let sent = 0; sent < 50 && performance.now() < endMs; sent++) {
         scene.epochd.signal("SIGHUP");
         await pause(20);
       }
       await scene.event("handoff_live", undefined, 0);
-      await until("nothing waits any more", async () => {
+      await until("all handoffs are done", async () => {
         const { phase, epochs } = await scene.shown();
         return phase === "serving" && epochs.length === 1;
       });
@@ -88,16 +92,17 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "requests of the API and a SIGHUP during a handoff: each is answered, by one more handoff",
+    name: "API restarts and a SIGHUP during a handoff are all served by one more handoff",
     async run(stage) {
-      // The handoff lasts until all have asked: three commands may take longer to start than an Envoy to drain.
+      // Block the handoff until all requests are queued, because starting three CLI commands can take longer than a
+      // drain.
       const managed = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
       const { scene, xds } = managed;
       await childHeldBack(managed);
       const asked = [1, 2, 3].map(() => scene.epochd.command("restart", "--wait=live", "--json"));
-      await until("all three wait", () => scene.count("trigger_coalesced") >= 2);
+      await until("all three requests are queued", () => scene.count("trigger_coalesced") >= 2);
       scene.epochd.signal("SIGHUP");
-      await until("the signal waits as well", () => scene.count("trigger_coalesced") >= 3);
+      await until("the SIGHUP is queued", () => scene.count("trigger_coalesced") >= 3);
       xds.pace({ delayMs: 0 });
       const answers = await Promise.all(asked);
       assert.deepEqual(answers.map(({ code }) => code), [0, 0, 0], JSON.stringify(answers));
@@ -105,12 +110,12 @@ export const scenarios: readonly Scenario[] = [
       await handoffsDone(scene, 2);
       await scene.unharmed(2);
       assert.equal(scene.count("handoff_began"), 2);
-      return "three answers by one handoff";
+      return "one handoff served three requests";
     },
   },
   {
-    name: "min_gap 0: the third generation ends the first at once, and the log says which one is cut",
-    // What the first epoch still holds is cut: that is what 0 asks for.
+    name: "with min_gap 0, a third epoch terminates the first immediately and this is logged",
+    // min_gap 0 deliberately cuts the first epoch's remaining connections.
     mayFail: ["broken_stream", "reset", "closed_early"],
     async run(stage) {
       const parentShutdownTimeMs = 8_000;
@@ -128,21 +133,21 @@ export const scenarios: readonly Scenario[] = [
       assert.equal((await stream.outcome).kind, "broken");
       await scene.event("handoff_done", (event) => event.from === 1, since);
       await scene.unharmed(2);
-      return "epoch 0 was ended early, its stream cut, and told";
+      return "epoch 0 was terminated early and its stream was cut";
     },
   },
   {
-    name: "min_gap as a time: the second handoff begins no sooner after the first epoch's LIVE",
+    name: "min_gap delays the next handoff until that long after the previous LIVE",
     async run(stage) {
       const scene = await stage.serve({ extraArguments: ["--min-gap", "3s"] });
       const live = await scene.hup();
-      // At once, with all of the gap to come.
+      // Signal immediately, so that nearly the whole gap remains.
       const second = scene.mark();
       scene.epochd.signal("SIGHUP");
       const waits = await scene.event("trigger_deferred", (event) => event.reason === "min_gap", second);
-      assert.ok(Number(waits.waitMs) > 0 && Number(waits.waitMs) <= 3_000, `waits ${waits.waitMs} ms`);
+      assert.ok(Number(waits.waitMs) > 0 && Number(waits.waitMs) <= 3_000, `the logged wait is ${waits.waitMs} ms`);
       const began = await scene.event("handoff_began", undefined, second);
-      assert.ok(msBetween(live, began) > 2_800, "it began before the gap was over");
+      assert.ok(msBetween(live, began) > 2_800, "the handoff started before min_gap had passed");
       await handoffsDone(scene, 2);
       await scene.unharmed(2);
       return "waited for the rest of the gap";

@@ -1,5 +1,9 @@
-// Owns: handoffs while the control plane is away, slow, silent or short of resources (a real ADS server over gRPC).
-// Must not: try a control plane that was never there (faults/scenarios/stuck.ts does).
+/**
+ * Handoffs while a real ADS server is down, slow or unresponsive. For a control plane that never worked, see
+ * faults/scenarios/stuck.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { stats } from "../../../support/envoy/admin.ts";
@@ -14,7 +18,7 @@ import { serveManaged } from "../support/control_plane.ts";
 import { setLiveTimeout } from "../support/live_timeout.ts";
 import { fullBacklog } from "../support/full_backlog.ts";
 
-/** The successor has what the predecessor had; nothing was lost on the way. */
+/** Asserts that the handoff to `epoch` completes and that it has as many listeners and clusters as its predecessor. */
 async function serves(scene: Scene, epoch: number): Promise<void> {
   await scene.event("handoff_done", (event) => event.to === epoch, 0);
   await scene.unharmed(epoch);
@@ -23,12 +27,12 @@ async function serves(scene: Scene, epoch: number): Promise<void> {
 
 export const scenarios: readonly Scenario[] = [
   ...ENVOY_VERSIONS.map((version): Scenario => ({
-    name: `Envoy ${version}, control plane down: the handoff is held back, and goes on when it returns`,
+    name: `Envoy ${version}: a handoff waits while the control plane is down and continues when it returns`,
     async run(stage) {
       const { scene, xds } = await serveManaged(stage, { envoyPath: envoyPath(version) });
       await scene.hup();
       await serves(scene, 1);
-      assert.equal(scene.count("control_plane_awaited"), 0, "with a control plane nothing waits");
+      assert.equal(scene.count("control_plane_awaited"), 0, "a handoff must not wait while the control plane is up");
       await xds.stop();
       const since = scene.mark();
       scene.epochd.signal("SIGHUP");
@@ -39,11 +43,11 @@ export const scenarios: readonly Scenario[] = [
       await xds.start();
       await scene.event("handoff_live", undefined, since);
       await serves(scene, 2);
-      return "held back, then handed over with everything";
+      return "waited, then handed off with all resources";
     },
   })),
   {
-    name: "control plane down beyond the bound: refused with the reason, served on, tried again by itself",
+    name: "a handoff is refused after control_plane_wait and retried automatically",
     async run(stage) {
       const extraArguments = ["--control-plane-wait", "1s"];
       const { scene, xds } = await serveManaged(stage, { extraArguments });
@@ -60,12 +64,12 @@ export const scenarios: readonly Scenario[] = [
       await xds.start();
       await scene.event("handoff_live", undefined, 0);
       await serves(scene, 1);
-      return "refused (control_plane_away), handed over later";
+      return "refused (control_plane_away); a later retry succeeded";
     },
   },
   {
-    name: "control plane down, --force: the handoff goes on, and what the successor lacks is reported at once",
-    // That is what --force is for: the successor has no dynamic listener.
+    name: "restart --force proceeds without the control plane and logs the missing resources",
+    // Failures are expected, because the forced successor has no dynamic listener.
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
     async run(stage) {
       const { scene, xds, dynamic } = await serveManaged(stage, { initialFetchTimeoutMs: 1_000 });
@@ -74,18 +78,18 @@ export const scenarios: readonly Scenario[] = [
       const forced = scene.epochd.command("restart", "--wait=live", "--force");
       assert.equal((await forced).code, 0);
       const told = await scene.event("successor_has_fewer", undefined, since);
-      // Listeners: the static one and the dynamic one. Clusters: upstream, xds, and three dynamic ones.
+      // Before the restart there are two listeners (static, dynamic) and five clusters (upstream, xds, three dynamic).
       assert.deepEqual([told.listeners, told.clusters], [[2, 1], [5, 2]]);
       assert.equal(told.level, "warn");
       assert.equal(scene.count("control_plane_awaited"), 0);
       await dynamic.stop();
       await scene.event("handoff_done", undefined, since);
       await scene.unharmed(1);
-      return "went on as asked, 2 to 1 listeners and 5 to 2 clusters told";
+      return "forced; logged the drop from 2 to 1 listeners and 5 to 2 clusters";
     },
   },
   {
-    name: "control plane down, --force joins a handoff that waits already: it goes on by the next one",
+    name: "restart --force succeeds even if another handoff is already waiting for the control plane",
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
     async run(stage) {
       const { scene, xds, dynamic } = await serveManaged(stage, {
@@ -104,18 +108,18 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "control plane slow: the successor takes as long, the serving epoch serves meanwhile",
+    name: "the old epoch keeps serving while a slow control plane delays its successor",
     async run(stage) {
       const { scene, xds } = await serveManaged(stage);
       xds.pace({ delayMs: 1_500 });
       const live = await scene.hup();
-      assert.ok(Number(live.tookMs) > 3_000, "listeners and routes took 1.5 s each");
+      assert.ok(Number(live.tookMs) > 3_000, "listeners and routes must each have taken 1.5 s");
       await serves(scene, 1);
-      return "slow, and whole";
+      return "slow, but with all resources";
     },
   },
   {
-    name: "control plane silent, no initial_fetch_timeout: the successor is given up, then the next one is whole",
+    name: "without initial_fetch_timeout, a successor stuck on xDS times out and the next one gets all resources",
     async run(stage) {
       const { scene, xds } = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
       xds.pace("silent");
@@ -125,18 +129,18 @@ export const scenarios: readonly Scenario[] = [
       await setLiveTimeout(scene, "60s");
       xds.pace({ delayMs: 0 });
       await scene.event("handoff_live", undefined, 0);
-      await until("nothing waits any more", async () => {
+      await until("all handoffs are done", async () => {
         const { phase, epochs } = await scene.shown();
         return phase === "serving" && epochs.length === 1;
       });
       assert.equal(scene.count("successor_has_fewer"), 0);
       await scene.goesOn();
-      return "given up (live_timeout), then whole";
+      return "timed out (live_timeout); the next epoch had all resources";
     },
   },
   {
-    name: "control plane silent, initial_fetch_timeout passes: a successor that is LIVE with fewer is reported at once",
-    // Nothing can be done about it by then; the timeout in the bootstrap chose it.
+    name: "a successor that becomes LIVE with fewer resources after initial_fetch_timeout is logged",
+    // epochd cannot prevent these failures: the bootstrap's initial_fetch_timeout lets Envoy start without resources.
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
     async run(stage) {
       const { scene, xds, dynamic, snapshot } = await serveManaged(stage, { initialFetchTimeoutMs: 500 });
@@ -147,19 +151,19 @@ export const scenarios: readonly Scenario[] = [
       assert.deepEqual([told.listeners, told.clusters], [[2, 1], [5, 2]]);
       await dynamic.stop();
       xds.pace({ delayMs: 0 });
-      await until("the control plane's listener is back", async () => {
+      await until("the dynamic listener serves again", async () => {
         return (await fetchOnce({ port: snapshot.listenPorts[0]! }, { path: "/" })).status === 200;
       });
-      return "told: 2 to 1 listeners, 5 to 2 clusters";
+      return "logged the drop from 2 to 1 listeners and 5 to 2 clusters";
     },
   },
   {
-    name: "control plane's host drops connections: Envoy calls itself connected while it tries, and is not believed",
+    name: "a control plane that drops SYNs counts as down although Envoy reports connected_state 1",
     async run(stage) {
       const { scene, xds } = await serveManaged(stage, { extraArguments: ["--control-plane-wait", "6s"] });
       await xds.stop();
       await using _host = await fullBacklog(xds.port);
-      await until("Envoy calls itself connected", async () => {
+      await until("Envoy reports connected_state 1", async () => {
         const found = await stats({ port: scene.adminPort }, "^control_plane.connected_state$");
         return found.get("control_plane.connected_state") === 1;
       });
@@ -172,7 +176,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "without a control plane over gRPC (REST, files): never held back",
+    name: "handoffs never wait for file-based or REST xDS",
     async run(stage) {
       const directory = stage.use(tempDir());
       const none = JSON.stringify({ resources: [] });
@@ -181,7 +185,7 @@ export const scenarios: readonly Scenario[] = [
         ldsPath: directory.write("lds.json", none),
         cdsPath: directory.write("cds.json", none),
       } as const;
-      // No control plane answers: Envoy starts without one when the timeout is over, and goes on asking.
+      // Nothing listens on this port, so Envoy starts after the timeout and keeps polling.
       const rest = { kind: "rest", port: freePort(), initialFetchTimeoutMs: 300 } as const;
       for (const xds of [files, rest]) {
         await Promise.all(ENVOY_VERSIONS.map(async (version) => {
@@ -193,7 +197,7 @@ export const scenarios: readonly Scenario[] = [
           await scene.traffic.stop();
         }));
       }
-      return "handed over at once, by all three versions";
+      return "handed off immediately on all three Envoy versions";
     },
   },
 ];

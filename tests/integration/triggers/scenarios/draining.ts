@@ -1,5 +1,8 @@
-// Owns: how open connections fare when epochd is asked to stop, and what a second signal may and may not do.
-// Must not: try phases in which nothing serves (stopping.ts does).
+/**
+ * Shutdown with open connections, and the effect of a second SIGTERM. See also stopping.ts.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { adminRequest } from "../../../support/envoy/admin.ts";
@@ -14,28 +17,30 @@ import { childHeldBack, serveManaged } from "../support/control_plane.ts";
 
 const LONG = { drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 };
 
-/** The scene's only connections: streams that a scenario holds. */
+/** Replaces the background traffic with a generator that opens only the streams that the scenario requests. */
 async function onlyStreams(stage: Stage, scene: Scene) {
   await scene.traffic.stop();
   return stage.load(scene.listenPort, { newConnectionClients: 0, keepAliveClients: 0 });
 }
 
 async function endsWith0(scene: Scene): Promise<void> {
-  assert.equal((await within("its end", scene.epochd.exit)).code, 0);
-  // Its last line: all others have been read then.
+  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+  // This is epochd's last log line, so all others have been read after it.
   await scene.event("supervisor_ended", undefined, 0);
   assert.deepEqual(scene.epochd.envoyPids(), []);
   assert.equal(scene.hasMarker(), false);
 }
 
-/** What was signalled and what ended, in order: `ending newest 1`. */
+/** Lists in order the signals that epochd sent ("ending ROLE EPOCH") and the Envoy exits ("ended ROLE EPOCH"). */
 function ends(scene: Scene, since: number): string[] {
   return scene.epochd.log.events.slice(since)
     .filter(({ event }) => event === "epoch_ending" || event === "epoch_exited")
     .map(({ event, role, epoch }) => `${event === "epoch_ending" ? "ending" : "ended"} ${role} ${epoch}`);
 }
 
-/** As Envoy itself tells it: a signal that did not come of its successor's request (Envoy then signals itself). */
+/**
+ * Returns true if Envoy logged SIGTERM or SIGINT before its successor's Terminate request, on which it signals itself.
+ */
 function wasSignalled(scene: Scene, epoch: number): boolean {
   const said = scene.epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`)).join("\n");
   const beforeTheRequest = said.split("shutting down due to child request")[0] ?? "";
@@ -44,7 +49,7 @@ function wasSignalled(scene: Scene, epoch: number): boolean {
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "SIGTERM with an open stream and a scraper's keep-alive on the admin: ends when the stream has ended",
+    name: "shutdown ends when the last stream finishes, ignoring idle admin connections",
     async run(stage) {
       const scene = await stage.serve(LONG);
       const streams = await onlyStreams(stage, scene);
@@ -54,17 +59,17 @@ export const scenarios: readonly Scenario[] = [
       assert.equal((await scraper.request({ path: "/stats?filter=server.live" })).status, 200);
       scene.epochd.signal("SIGTERM");
       await scene.event("drain_began", undefined, 0);
-      await until("the stream flows on", () => stream.received >= 40);
+      await until("the stream continues during the drain", () => stream.received >= 40);
       assert.equal(scraper.reusable, true);
       assert.equal((await stream.finish()).kind, "complete");
       await endsWith0(scene);
       const ended = await scene.event("drain_ended", undefined, 0);
       assert.deepEqual([ended.why, ended.connections], ["quiet", 0]);
-      return "ended early, the stream was whole";
+      return "exited early; the stream completed";
     },
   },
   {
-    name: "SIGTERM with connections that never end, HTTP and TCP: ends at the drain time and says how many it cut",
+    name: "shutdown cuts endless HTTP and TCP connections at the drain time and logs how many",
     mayFail: ["broken_stream"],
     async run(stage) {
       const tcpProxyPort = freePort();
@@ -83,33 +88,33 @@ export const scenarios: readonly Scenario[] = [
       await endsWith0(scene);
       const ended = await scene.event("drain_ended", undefined, 0);
       assert.deepEqual([ended.why, ended.connections], ["time_over", 2]);
-      assert.ok(performance.now() - askedMs >= 2_000, "it ended before the drain time");
+      assert.ok(performance.now() - askedMs >= 2_000, "epochd exited before the drain time");
       assert.equal((await stream.outcome).kind, "broken");
-      return "2 connections cut at the drain time, told";
+      return "2 connections cut at the drain time and logged";
     },
   },
   {
-    name: "a pre-drain delay: health checks fail at once, new connections are served on, the drain begins after it",
+    name: "--pre-drain-delay fails health checks immediately but keeps serving until the drain starts",
     async run(stage) {
-      // The drain ends with the traffic, however late that is stopped.
+      // The long drain ends as soon as the test stops the traffic.
       const scene = await stage.serve({ ...LONG, extraArguments: ["--pre-drain-delay", "2s"] });
       scene.epochd.signal("SIGTERM");
       const failing = await scene.event("drain_began", (event) => event.form === "fail_health", 0);
-      await until("/ready says no", async () => {
+      await until("/ready returns 503", async () => {
         return (await adminRequest({ port: scene.adminPort }, "/ready")).status === 503;
       });
-      await until("the marker is gone", () => !scene.hasMarker());
+      await until("the ready marker is removed", () => !scene.hasMarker());
       const { status, headers } = await fetchOnce({ port: scene.listenPort }, { path: "/direct" });
       assert.deepEqual([status, headers.get("connection")], [200, "close"]);
       const draining = await scene.event("drain_began", (event) => event.form === "listeners", 0);
-      assert.ok(msBetween(failing, draining) >= 1_900, "the delay was cut short");
+      assert.ok(msBetween(failing, draining) >= 1_900, "the drain started before the delay had passed");
       await scene.traffic.stop();
       await endsWith0(scene);
       return "not ready first, then drained";
     },
   },
   {
-    name: "a second SIGTERM in the pre-drain delay, and one in the drain: the end comes at once",
+    name: "a second SIGTERM ends the pre-drain delay or the drain immediately",
     mayFail: ["broken_stream"],
     async run(stage) {
       for (const extraArguments of [["--pre-drain-delay", "1h"], []]) {
@@ -124,11 +129,11 @@ export const scenarios: readonly Scenario[] = [
         assert.equal((await scene.event("drain_ended", undefined, 0)).why, "asked_twice");
         assert.equal((await stream.outcome).kind, "broken");
       }
-      return "ended at once, told";
+      return "exited immediately and logged the reason";
     },
   },
   {
-    name: "SIGTERM twice while the predecessor drains: it is not signalled before its successor has ended",
+    name: "on two SIGTERMs during a handoff drain, epochd signals the serving epoch before the predecessor",
     mayFail: ["broken_stream"],
     async run(stage) {
       const scene = await stage.serve(LONG);
@@ -142,17 +147,17 @@ export const scenarios: readonly Scenario[] = [
       assert.equal(stream.received > 0 && !wasSignalled(scene, 0), true);
       scene.epochd.signal("SIGTERM");
       await endsWith0(scene);
-      // An Envoy that is asked to end ends its parent first, by protocol: who is reaped first is a matter of chance.
+      // A terminating Envoy first tells its parent to exit, so the two can be reaped in either order.
       const order = ends(scene, since);
       const at = (what: string) => order.includes(what) ? order.indexOf(what) : Infinity;
       assert.equal(order[0], "ending newest 1", order.join(", "));
       assert.ok(at("ending predecessor 0") > at("ended newest 1"), order.join(", "));
       assert.equal(wasSignalled(scene, 0), false);
-      return "the newest was signalled, and ended its predecessor by protocol";
+      return "the serving epoch was signalled and terminated its predecessor";
     },
   },
   {
-    name: "SIGTERM once while the predecessor drains with a stream: it ends by protocol, the stream is whole",
+    name: "one SIGTERM during a handoff drain lets the predecessor's stream finish",
     async run(stage) {
       const scene = await stage.serve({ drainTimeMs: 4_000, parentShutdownTimeMs: 5_000 });
       const streams = await onlyStreams(stage, scene);
@@ -165,17 +170,16 @@ export const scenarios: readonly Scenario[] = [
       await endsWith0(scene);
       assert.deepEqual(ends(scene, since), ["ended predecessor 0", "ending newest 1", "ended newest 1"]);
       assert.equal(wasSignalled(scene, 0), false);
-      return "the predecessor ended by protocol";
+      return "the predecessor exited without a signal from epochd";
     },
   },
   {
-    name:
-      "SIGTERM twice while a successor initialises: the serving epoch is not signalled while its successor is attached",
+    name: "on two SIGTERMs while a successor initialises, the successor exits before the serving epoch is signalled",
     async run(stage) {
       const managed = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
       const { scene, dynamic } = managed;
       await childHeldBack(managed);
-      // A second SIGTERM may cut open connections; none is open here.
+      // Stop the traffic first, because a second SIGTERM may cut open connections.
       await Promise.all([scene.traffic.stop(), dynamic.stop()]);
       const since = scene.mark();
       scene.epochd.signal("SIGTERM");
@@ -184,7 +188,7 @@ export const scenarios: readonly Scenario[] = [
       await endsWith0(scene);
       const order = ends(scene, since);
       assert.ok(order.indexOf("ended child 1") < order.indexOf("ending newest 0"), order.join(", "));
-      return "the successor first";
+      return "the successor exited first";
     },
   },
 ];

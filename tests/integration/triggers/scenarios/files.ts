@@ -1,5 +1,8 @@
-// Owns: what happens to the bootstrap and around it, and whether that is a reason for a restart.
-// Must not: try contents that Envoy refuses (faults/scenarios/bootstrap.ts does).
+/**
+ * File system events on the bootstrap, and which of them trigger a handoff.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freeBaseId } from "../../../support/envoy/base_ids.ts";
@@ -11,7 +14,7 @@ import type { Scene } from "../../faults/support/scene.ts";
 import { asUserWithoutFileRights } from "../support/program.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-/** The only handoff there was is that of a good change: nothing before it was a reason. */
+/** Asserts that no handoff has happened yet, by applying a valid change and checking that its handoff is the first. */
 async function assertNoRestartSoFar(scene: Scene): Promise<void> {
   await scene.unharmed(0);
   assert.equal(await scene.goodChange(), 1);
@@ -60,14 +63,14 @@ const losses: readonly Loss[] = [
     refusal: "bootstrap_unreadable",
   },
   {
-    what: "truncated to nothing",
+    what: "truncated to zero bytes",
     take: (path) => Deno.truncateSync(path),
     give: (path, text) => Deno.writeTextFileSync(path, text),
     problem: /is empty/,
     refusal: "bootstrap_invalid",
   },
   {
-    what: "replaced by a link that leads nowhere",
+    what: "replaced by a dangling symlink",
     take: (path) => {
       Deno.removeSync(path);
       Deno.symlinkSync("nowhere/envoy.yaml", path);
@@ -78,7 +81,7 @@ const losses: readonly Loss[] = [
   },
 ];
 
-/** As kubelet writes a ConfigMap: a new directory, and one link that is swapped. */
+/** Creates a simulated ConfigMap volume. The returned function publishes content by swapping `..data`, like kubelet. */
 function configMap(directory: string) {
   let version = 0;
   Deno.mkdirSync(directory);
@@ -95,7 +98,7 @@ function configMap(directory: string) {
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "unrelated files, touches, modes, the same content again: no restart",
+    name: "unrelated files, touch, chmod and identical content trigger no handoff",
     async run(stage) {
       const scene = await stage.serve();
       const path = scene.bootstrapPath;
@@ -109,11 +112,11 @@ export const scenarios: readonly Scenario[] = [
       Deno.writeTextFileSync(path, text);
       scene.writeText(text);
       await assertNoRestartSoFar(scene);
-      return "no restart, and the next change was seen";
+      return "no handoff; the next real change was detected";
     },
   },
   {
-    name: "an edit that is reverted within the debounce: no restart, and the log says so",
+    name: "an edit that is reverted within the debounce time triggers no handoff",
     async run(stage) {
       const scene = await stage.serve({ extraArguments: ["--debounce", "2s"] });
       const since = scene.mark();
@@ -129,12 +132,12 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "a ConfigMap's ..data link is swapped: same content no restart, other content one",
+    name: "swapping a ConfigMap's ..data link triggers a handoff only for new content",
     async run(stage) {
       const directory = stage.use(tempDir());
       const mounted = directory.at("mounted");
       const publish = configMap(mounted);
-      // Made before epochd starts, from the ports that the scene has: the flag names the link in the mount.
+      // Fill the volume with the fixture's bootstrap before epochd starts, and point --envoy-config at its symlink.
       const scene = stage.prepare({
         directory,
         baseId: freeBaseId(),
@@ -152,13 +155,13 @@ export const scenarios: readonly Scenario[] = [
       await scene.unharmed(1);
       assert.equal(scene.count("handoff_began"), 1);
       assert.ok(scene.traffic.snapshot().generations.includes("second"));
-      return "one handoff, for the other content";
+      return "one handoff, for the new content";
     },
   },
   {
-    name: "a write every 100 ms for 10 s: a restart by the maximum wait of 5 s, and the last content in the end",
+    name: "continuous writes trigger a handoff after the 5 s maximum debounce, and the last content is applied",
     async run(stage) {
-      // On a busy machine half a second may pass between two writes.
+      // Use a longer debounce, because on a busy machine half a second may pass between two writes.
       const scene = await stage.serve({ extraArguments: ["--debounce", "2s"] });
       const since = scene.mark();
       for (let write = 0; write < 100; write++) {
@@ -168,20 +171,20 @@ export const scenarios: readonly Scenario[] = [
       const lastWriteAtMs = Date.now();
       const first = await scene.event("content_changed", undefined, since);
       const began = await scene.event("handoff_began", undefined, since);
-      assert.ok(msBetween(first, began) > 3_000, "it waits for the writes to end");
-      assert.ok(Date.parse(String(began.time)) < lastWriteAtMs, "but not for ever");
-      await until("the last content", () => scene.traffic.snapshot().generations.at(-1) === "write-99");
+      assert.ok(msBetween(first, began) > 3_000, "the handoff must wait while the writes continue");
+      assert.ok(Date.parse(String(began.time)) < lastWriteAtMs, "the handoff must start before the writes end");
+      await until("the last content is served", () => scene.traffic.snapshot().generations.at(-1) === "write-99");
       const { epoch } = await scene.event("epoch_live", undefined, since);
       assert.equal(epoch, 1);
       assert.equal(scene.count("handoff_failed"), 0);
       const handoffs = scene.count("handoff_began");
       assert.ok(handoffs <= 4, `${handoffs} handoffs`);
       await scene.unharmed(handoffs);
-      return `${handoffs} handoffs for 100 writes, the last content serves`;
+      return `${handoffs} handoffs for 100 writes; the last content is served`;
     },
   },
   {
-    name: "writes in place that are never whole for long: half contents are refused at worst, the last one serves",
+    name: "partial in-place writes are at worst refused, and the last complete content is applied",
     async run(stage) {
       const scene = await stage.serve({ extraArguments: ["--debounce", "100ms"] });
       const since = scene.mark();
@@ -193,7 +196,7 @@ export const scenarios: readonly Scenario[] = [
         Deno.writeTextFileSync(scene.bootstrapPath, text.slice(half), { append: true });
         await pause(write % 2 === 0 ? 150 : 0);
       }
-      await until("the last content runs alone", async () => {
+      await until("the only epoch runs the last content", async () => {
         const { stdout } = await scene.epochd.command("status", "--json");
         const { watch, epochs } = JSON.parse(stdout).services.envoy;
         return epochs.length === 1 && epochs[0].bootstrapDigest === watch[0].content;
@@ -204,12 +207,11 @@ export const scenarios: readonly Scenario[] = [
       }
       await scene.unharmed(scene.count("handoff_live"));
       assert.equal(scene.traffic.snapshot().generations.at(-1), "write-19");
-      return `${failed.length} half contents refused, the last content serves`;
+      return `${failed.length} partial files refused; the last content is served`;
     },
   },
   ...losses.map((loss): Scenario => ({
-    name:
-      `the bootstrap is ${loss.what}: told, SIGHUP is refused, the old epoch serves, and all is well when it returns`,
+    name: `while the bootstrap is ${loss.what}, SIGHUP is refused and the old epoch keeps serving`,
     async run(stage) {
       const program = loss.what === "made unreadable" ? asUserWithoutFileRights() : epochdCommand();
       const scene = await stage.serve({ program });
@@ -224,20 +226,20 @@ export const scenarios: readonly Scenario[] = [
       const back = scene.mark();
       loss.give(scene.bootstrapPath, text);
       await scene.event("content_back", undefined, back);
-      assert.equal(scene.count("epoch_spawned"), 1, "the same content is no reason for a restart");
+      assert.equal(scene.count("epoch_spawned"), 1, "restoring the same content must not start a handoff");
       assert.equal(await scene.goodChange(), 1);
-      return `told (${loss.refusal}), recovered`;
+      return `refused (${loss.refusal}); recovered after the file was restored`;
     },
   })),
   {
-    name: "the bootstrap is deleted and comes back otherwise: a handoff to what it is now",
+    name: "a bootstrap that is deleted and recreated with new content triggers a handoff",
     async run(stage) {
       const scene = await stage.serve();
       const since = scene.mark();
       Deno.removeSync(scene.bootstrapPath);
       await scene.event("content_unusable", undefined, since);
       assert.equal(await scene.goodChange(), 1);
-      assert.equal(scene.count("content_back", since), 0, "it is not what already runs");
+      assert.equal(scene.count("content_back", since), 0, "content_back is only for a file that returns unchanged");
       assert.equal(scene.count("content_changed", since), 1);
       return "one handoff to the new content";
     },

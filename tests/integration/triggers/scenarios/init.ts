@@ -1,4 +1,8 @@
-// Owns: epochd as the first process of a PID namespace, as in a container. Must not: need a container.
+/**
+ * epochd as PID 1 of a PID namespace, as in a container.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { childrenOf, isAlive, processFacts, zombiesOf } from "../../../support/system/procfs.ts";
@@ -9,10 +13,10 @@ import type { Stage } from "../../faults/support/stage.ts";
 import { behind, mustRun } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
-/** `--kill-child`: nothing outlives a test that breaks off. */
+/** Flags for unshare(1). `--kill-child` ensures that no process outlives an aborted test. */
 const UNSHARE = ["--pid", "--fork", "--mount-proc", "--kill-child"] as const;
 
-/** epochd as PID 1, and what it is called out here. */
+/** Starts epochd as PID 1 of a new namespace. Returns the fixture and epochd's pid as seen from the test. */
 async function serveAsInit(stage: Stage, extraArguments: readonly string[] = []) {
   const program = behind(`exec unshare ${UNSHARE.join(" ")} "$@"`);
   const scene = await stage.serve({ program, extraArguments });
@@ -24,20 +28,19 @@ async function serveAsInit(stage: Stage, extraArguments: readonly string[] = [])
 }
 
 async function reapsAll(scene: Scene, init: number): Promise<void> {
-  await until("no zombie of epochd's", () => zombiesOf(init).length === 0);
+  await until("epochd has no zombie children", () => zombiesOf(init).length === 0);
   assert.equal(scene.count("bug"), 0);
 }
 
 async function endsBySigterm(scene: Scene, init: number): Promise<void> {
   await scene.traffic.stop();
   Deno.kill(init, "SIGTERM");
-  assert.equal((await within("its end", scene.epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
 }
 
 const asInit: readonly Scenario[] = [
   {
-    name:
-      "as PID 1: handoffs, a refused one, a child that dies; every Envoy and validator is reaped; SIGTERM ends it with 0",
+    name: "as PID 1, epochd reaps every Envoy and validator and exits with 0 on SIGTERM",
     async run(stage) {
       const { scene, init } = await serveAsInit(stage);
       assert.equal(await scene.goodChange(), 1);
@@ -53,7 +56,7 @@ const asInit: readonly Scenario[] = [
     },
   },
   {
-    name: "as PID 1: Envoy dies, on_crash restart: reaped and started afresh",
+    name: "as PID 1, epochd reaps and restarts a crashed Envoy",
     mayFail: NO_EPOCH_SERVES,
     async run(stage) {
       const { scene, init } = await serveAsInit(stage, ["--on-crash", "restart"]);
@@ -63,27 +66,27 @@ const asInit: readonly Scenario[] = [
       await reapsAll(scene, init);
       await scene.goesOn();
       await endsBySigterm(scene, init);
-      return "reaped, served afresh";
+      return "reaped and restarted";
     },
   },
   {
-    name: "as PID 1: a stranger's orphan stays a zombie (an init reaps it), and harms nothing",
+    name: "as PID 1, epochd does not reap unrelated orphans, but handoffs still work",
     async run(stage) {
       const { scene, init } = await serveAsInit(stage);
-      // As `kubectl exec` with a background job does: the shell ends, its child goes to PID 1.
+      // Like a background job in `kubectl exec`: the shell exits and its child is reparented to PID 1.
       await mustRun("nsenter", "--target", String(init), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
-      await until("the orphan has ended", () => zombiesOf(init).some(({ name }) => name === "sleep"));
+      await until("the orphan has become a zombie", () => zombiesOf(init).some(({ name }) => name === "sleep"));
       assert.equal(await scene.goodChange(), 1);
       assert.equal(await scene.goodChange(), 2);
-      assert.equal(zombiesOf(init).every(({ name }) => name === "sleep"), true, "Envoys are reaped all the same");
+      assert.equal(zombiesOf(init).every(({ name }) => name === "sleep"), true, "Envoys must still be reaped");
       await endsBySigterm(scene, init);
-      return "a zombie is left, handoffs go on";
+      return "one zombie remains; handoffs still work";
     },
   },
   {
-    name: "below an init that reaps (tini, shareProcessNamespace): orphans go as well",
+    name: "under a reaping init (tini, shareProcessNamespace), no zombies remain",
     async run(stage) {
-      // What the init does: pass on nothing, reap everybody, end with its child.
+      // A minimal init: it forwards no signals, reaps all children and exits with epochd.
       const init = `exec unshare ${UNSHARE.join(" ")} sh -c '"$@" & wait $!' sh "$@"`;
       const scene = await stage.serve({ program: behind(init) });
       const [shell] = childrenOf(scene.epochd.pid);
@@ -92,13 +95,16 @@ const asInit: readonly Scenario[] = [
       assert.ok(epochd !== undefined);
       await mustRun("nsenter", "--target", String(shell.pid), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
       assert.equal(await scene.goodChange(), 1);
-      await until("no zombie at all", () => zombiesOf(shell.pid).length === 0 && zombiesOf(epochd.pid).length === 0);
+      await until(
+        "there are no zombies",
+        () => zombiesOf(shell.pid).length === 0 && zombiesOf(epochd.pid).length === 0,
+      );
       assert.equal(processFacts(epochd.pid)?.parentPid, shell.pid);
       await scene.traffic.stop();
       Deno.kill(epochd.pid, "SIGTERM");
-      assert.equal((await within("its end", scene.epochd.exit)).code, 0);
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
       assert.equal(isAlive(epochd.pid), false);
-      return "no zombie";
+      return "no zombies";
     },
   },
 ];

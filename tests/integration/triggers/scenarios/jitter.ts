@@ -1,17 +1,20 @@
-// Owns: the random delay that spreads a runningServices. Must not: wait for a long one to pass.
+/**
+ * Tests --jitter, the random delay that keeps many nodes from restarting at the same moment.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { LogEvent } from "../../../support/log_lines.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 
-/** The longest there is: a delay that chance makes as short as the test would begin a handoff in it. */
+/** The maximum jitter. Scenarios use it so that the random delay practically never ends during the test. */
 const DAY_MS = 86_400_000;
 const jittered = (event: LogEvent) => event.reason === "jitter";
 
 export const scenarios: readonly Scenario[] = [
   {
-    name:
-      "jitter: one edit, three supervisors, three different delays within the range; SIGHUP and the API wait for none",
+    name: "each supervisor delays an edit by a different random jitter, which SIGHUP and the API skip",
     async run(stage) {
       const extraArguments = ["--jitter", "24h"];
       const scenes = [];
@@ -32,14 +35,14 @@ export const scenarios: readonly Scenario[] = [
       for (const scene of [first!, second!]) {
         await scene.event("handoff_done", undefined, 0);
         await scene.unharmed(1);
-        assert.equal(scene.count("handoff_began"), 1, "the edit went with it");
+        assert.equal(scene.count("handoff_began"), 1, "the same handoff must also have applied the edit");
       }
       await third!.unharmed(0);
-      return "spread over the day, a person waits for none of it";
+      return "delays spread over 24 h; manual restarts did not wait";
     },
   },
   {
-    name: "jitter: the delay passes and the handoff begins by itself, with the newest content",
+    name: "a delayed handoff starts by itself after the jitter, with the last content",
     async run(stage) {
       const scene = await stage.serve({ extraArguments: ["--jitter", "2s"] });
       const since = scene.mark();
@@ -47,11 +50,11 @@ export const scenarios: readonly Scenario[] = [
       await scene.event("content_changed", undefined, since);
       assert.equal(await scene.goodChange(), 1);
       await scene.unharmed(1);
-      return "one handoff, after its delay";
+      return "one handoff, after the delay";
     },
   },
   {
-    name: "jitter is off by default, and a SIGHUP or an API request draws none",
+    name: "jitter is off by default and never applies to SIGHUP or API requests",
     async run(stage) {
       const plain = await stage.serve();
       assert.equal(await plain.goodChange(), 1);

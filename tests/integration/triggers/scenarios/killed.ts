@@ -1,5 +1,8 @@
-// Owns: a supervisor that was killed, and the next one on the same state: nothing of the past is believed.
-// Must not: kill an Envoy of its own accord.
+/**
+ * A supervisor is killed, and the next one must not trust the state that it left behind.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freePort } from "../../../support/ports.ts";
@@ -11,13 +14,13 @@ import type { Scenario } from "../../faults/support/scenario.ts";
 import type { Scene } from "../../faults/support/scene.ts";
 import { childHeldBack, serveManaged } from "../support/control_plane.ts";
 
-/** Traffic must be gone by then: its Envoys follow it. */
+/** Kills epochd and waits for it to exit. Stop the traffic first, because its Envoys exit with it. */
 async function killed(scene: Scene): Promise<void> {
   scene.epochd.signal("SIGKILL");
   await scene.epochd.exit;
 }
 
-/** What the killed one could not take away; older than a socket that is being bound right now. */
+/** Returns the API sockets left by a killed epochd, after backdating them so that they count as stale. */
 function leftovers(scene: Scene): string[] {
   const run = scene.epochd.apiSocket.replace(/\/[^/]*$/, "");
   const sockets = [...Deno.readDirSync(run)].map(({ name }) => `${run}/${name}`).filter((path) =>
@@ -30,8 +33,7 @@ function leftovers(scene: Scene): string[] {
 
 export const scenarios: readonly Scenario[] = [
   {
-    name:
-      "kill -9 of epochd: its Envoy ends, and the next one finds marker and socket stale and is Ready only by its own",
+    name: "after epochd is killed, the next one removes the stale ready marker and API socket",
     async run(stage) {
       const directory = stage.use(tempDir());
       const first = await stage.serve({ directory });
@@ -39,11 +41,11 @@ export const scenarios: readonly Scenario[] = [
       await first.traffic.stop();
       const envoy = first.pidOf(0);
       await killed(first);
-      assert.equal(first.hasMarker(), true, "the case needs a marker of the past");
+      assert.equal(first.hasMarker(), true, "the killed epochd must have left its ready marker");
       const sockets = leftovers(first);
       assert.equal(sockets.length, 1);
 
-      // Held before LIVE, so that there is time to look: what makes a pod Ready now could only be the past.
+      // Keep the next Envoy from becoming LIVE, so that only stale state could make the service look ready.
       const silent = stage.use(blackHole(freePort()));
       const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
       const { baseId } = first.epochd;
@@ -56,16 +58,16 @@ export const scenarios: readonly Scenario[] = [
       await second.event("api_listening", undefined, 0);
       assert.equal((await second.shown()).ready, false);
       second.epochd.signal("SIGTERM");
-      assert.equal((await within("its end", second.epochd.exit)).code, 0);
+      assert.equal((await within("epochd's exit", second.epochd.exit)).code, 0);
 
       const third = await stage.serve({ directory, baseId });
       await third.unharmed(0);
       assert.equal(await third.goodChange(), 1);
-      return "never Ready by the past, then served afresh";
+      return "never ready from stale state; the next epochd served";
     },
   },
   {
-    name: "kill -9 of epochd in the middle of a handoff: both Envoys end, the next one starts afresh at once",
+    name: "after epochd is killed during a handoff, both Envoys exit and the next epochd starts at epoch 0",
     async run(stage) {
       const managed = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
       const { scene, xds, dynamic } = managed;
@@ -79,11 +81,11 @@ export const scenarios: readonly Scenario[] = [
       assert.deepEqual(envoys.map(isAlive), [false, false]);
       await next.unharmed(0);
       assert.equal(await next.goodChange(), 1);
-      return "served afresh, the flag of the dead child was no obstacle";
+      return "served as epoch 0 despite the dead child's INITIALIZING flag";
     },
   },
   {
-    name: "kill -9 of epochd while the predecessor drains: both Envoys end, the next one starts afresh at once",
+    name: "after epochd is killed during a drain, both Envoys exit and the next epochd starts at epoch 0",
     async run(stage) {
       const scene = await stage.serve({ drainTimeMs: 30_000, parentShutdownTimeMs: 60_000 });
       await scene.hup();
@@ -93,16 +95,16 @@ export const scenarios: readonly Scenario[] = [
       const next = await stage.serve({ baseId: scene.epochd.baseId });
       assert.deepEqual(envoys.map(isAlive), [false, false]);
       await next.unharmed(0);
-      return "served afresh";
+      return "served as epoch 0";
     },
   },
   {
-    name: "an Envoy of the killed epochd that does not end: the next one ends it, says so, and serves",
+    name: "the next epochd kills a leftover Envoy that did not exit with its supervisor",
     async run(stage) {
       const scene = await stage.serve();
       await scene.traffic.stop();
       const envoy = scene.pidOf(0);
-      // It gets its death signal, and can't follow it.
+      // A paused Envoy cannot act on its parent-death signal.
       Deno.kill(envoy, "SIGSTOP");
       await killed(scene);
       const next = await stage.serve({ baseId: scene.epochd.baseId });
@@ -110,11 +112,11 @@ export const scenarios: readonly Scenario[] = [
       assert.deepEqual(pids, [String(envoy)]);
       assert.equal(isAlive(envoy), false);
       await next.unharmed(0);
-      return "ended with its pid; served when it was gone";
+      return "leftover Envoy killed and logged; then served";
     },
   },
   {
-    name: "a state directory with leftovers of a crash in it: half a snapshot, a stranger's file; served all the same",
+    name: "epochd starts despite truncated snapshots and stray files in its state directory",
     async run(stage) {
       const directory = stage.use(tempDir());
       const first = await stage.serve({ directory });
@@ -128,7 +130,7 @@ export const scenarios: readonly Scenario[] = [
       const next = await stage.serve({ directory, baseId: first.epochd.baseId });
       await next.unharmed(0);
       assert.equal(await next.goodChange(), 1);
-      return "served, the leftovers were no obstacle";
+      return "served despite the leftover files";
     },
   },
 ];

@@ -1,4 +1,8 @@
-// Owns: a ready marker that can't be written, and paths that must not be. Must not: mount anything outside its own directory.
+/**
+ * Ready markers that cannot be written, and marker paths that epochd must not overwrite.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { epochdCommand } from "../../../support/epochd.ts";
@@ -11,15 +15,15 @@ import { probe } from "../support/probe.ts";
 import { mustRun } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
-/** A file system of `size` bytes in a directory of the scenario, gone with it. */
+/** Mounts a tmpfs of the given size for the duration of the scenario. Returns its path and a remount function. */
 async function mounted(stage: Stage, directory: TempDir, size: string) {
   const path = directory.at("mounted");
   Deno.mkdirSync(path);
   await mustRun("mount", "-t", "tmpfs", "-o", `size=${size},mode=0755`, "epochd-test", path);
   stage.use({ [Symbol.asyncDispose]: () => mustRun("umount", "--lazy", path) });
   const remount = async (mode: "ro" | "rw") => {
-    // Not while a file in it is open for writing.
-    await until(`it is ${mode}`, async () => {
+    // The remount fails while a file is open for writing, so retry it.
+    await until(`the file system is remounted ${mode}`, async () => {
       await mustRun("mount", "-o", `remount,${mode}`, path);
       return true;
     });
@@ -27,16 +31,19 @@ async function mounted(stage: Stage, directory: TempDir, size: string) {
   return { path, remount };
 }
 
-/** Not Ready by the probe, while requests are answered; then Ready again. */
+/**
+ * Asserts that a marker write failure makes the service not ready while it keeps serving, and that it becomes ready
+ * again after `repair` is called.
+ */
 async function lostAndBack(scene: Scene, marker: string, why: RegExp, giveBack: () => unknown): Promise<void> {
   const failed = await scene.event("marker_failed", undefined, 0);
   assert.match(String(failed.problem), why);
   assert.equal(failed.level, "error");
-  await until("the probe says no", async () => (await probe(marker)).code === 1);
+  await until("the probe reports not ready", async () => (await probe(marker)).code === 1);
   const { ready, note } = await scene.shown();
   assert.equal(ready, false);
   assert.match(note ?? "", why);
-  assert.deepEqual(lastReady(scene), false, "the log claims Ready");
+  assert.deepEqual(lastReady(scene), false, "the last ready_changed event must say not ready");
   await scene.goesOn();
   const since = scene.mark();
   await giveBack();
@@ -44,7 +51,7 @@ async function lostAndBack(scene: Scene, marker: string, why: RegExp, giveBack: 
   assert.equal((await probe(marker)).code, 0);
   assert.equal((await scene.shown()).ready, true);
   assert.equal(lastReady(scene), true);
-  assert.equal(scene.count("marker_failed"), 1, "told once, not every two seconds");
+  assert.equal(scene.count("marker_failed"), 1, "the failure must be logged once, not on every refresh");
 }
 
 function lastReady(scene: Scene): unknown {
@@ -53,26 +60,26 @@ function lastReady(scene: Scene): unknown {
 
 const withMounts: readonly Scenario[] = [
   {
-    name: "the marker's file system becomes read-only: told, not Ready, tried until it is back; exit 0 all the same",
+    name: "the service is not ready while the ready marker's file system is read-only",
     async run(stage) {
       const directory = stage.use(tempDir());
       const { path, remount } = await mounted(stage, directory, "1m");
       const marker = `${path}/ready`;
       const scene = await stage.serve({ directory, extraArguments: ["--ready-marker", marker] });
-      await until("the marker", () => Deno.statSync(marker).isFile);
+      await until("the ready marker exists", () => Deno.statSync(marker).isFile);
       assert.equal((await probe(marker)).code, 0);
       await remount("ro");
       await lostAndBack(scene, marker, /read-only file system/, () => remount("rw"));
       await remount("ro");
       await scene.traffic.stop();
       scene.epochd.signal("SIGTERM");
-      assert.equal((await within("its end", scene.epochd.exit)).code, 0);
-      await until("what is left is too old for the probe", async () => (await probe(marker)).code === 1);
-      return "not Ready until it could be written again";
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+      await until("the probe rejects the leftover marker as too old", async () => (await probe(marker)).code === 1);
+      return "not ready until the marker could be written again";
     },
   },
   {
-    name: "the marker's file system is read-only from the start: served, never Ready",
+    name: "if the ready marker's file system is read-only at startup, Envoy serves but is not ready",
     async run(stage) {
       const directory = stage.use(tempDir());
       const { path, remount } = await mounted(stage, directory, "1m");
@@ -80,11 +87,11 @@ const withMounts: readonly Scenario[] = [
       const marker = `${path}/ready`;
       const scene = await stage.serve({ directory, extraArguments: ["--ready-marker", marker] });
       await lostAndBack(scene, marker, /read-only file system/, () => remount("rw"));
-      return "served, and Ready when it could be written";
+      return "served; ready once the marker could be written";
     },
   },
   {
-    name: "a marker of the past that can't be removed: refused with exit code 2, rather than Ready by what is not so",
+    name: "a stale ready marker that cannot be removed fails the start with exit code 2",
     async run(stage) {
       const directory = stage.use(tempDir());
       const { path, remount } = await mounted(stage, directory, "1m");
@@ -92,7 +99,7 @@ const withMounts: readonly Scenario[] = [
       Deno.writeTextFileSync(marker, `${Date.now()} 3 42\n`);
       await remount("ro");
       const scene = stage.prepare({ directory, extraArguments: ["--ready-marker", marker] });
-      assert.equal((await within("its end", scene.epochd.exit)).code, 2);
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 2);
       const refused = await scene.event("start_refused", undefined, 0);
       assert.match(String(refused.problem), /read-only file system/);
       assert.equal(scene.count("epoch_spawned"), 0);
@@ -100,25 +107,25 @@ const withMounts: readonly Scenario[] = [
     },
   },
   {
-    name: "the marker's disk is full: told, not Ready by a marker that is too old, tried until there is room",
+    name: "the service is not ready while the ready marker's disk is full",
     async run(stage) {
       const directory = stage.use(tempDir());
       const { path } = await mounted(stage, directory, "16k");
       const marker = `${path}/ready`;
       const scene = await stage.serve({ directory, extraArguments: ["--ready-marker", marker] });
-      await until("the marker", () => Deno.statSync(marker).isFile);
+      await until("the ready marker exists", () => Deno.statSync(marker).isFile);
       const filler = `${path}/filler`;
-      // Again and again: a refresh under way at the first time gives room back when it ends.
-      await until("the marker has no room", () => {
+      // Keep filling the disk, because a refresh in progress frees space when it completes.
+      await until("writing the marker has failed", () => {
         assert.throws(() => Deno.writeFileSync(filler, new Uint8Array(1_000_000), { append: true }), /os error 28/);
         return scene.count("marker_failed") > 0;
       });
       await lostAndBack(scene, marker, /no space left on device/, () => Deno.removeSync(filler));
-      // But for that of a refresh under way.
-      await until("no half written file is left", () => {
+      // Poll, because a refresh in progress briefly has a temporary file.
+      await until("no temporary file is left", () => {
         return [...Deno.readDirSync(path)].map(({ name }) => name).join() === "ready";
       });
-      return "not Ready until there was room";
+      return "not ready until there was space";
     },
   },
 ];
@@ -150,7 +157,7 @@ const squatters: readonly Squatter[] = [
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "the marker's directory is missing: told, served, never Ready without it, Ready when it is there",
+    name: "the service is not ready until the ready marker's directory exists",
     async run(stage) {
       const directory = stage.use(tempDir());
       const marker = directory.at("missing", "ready");
@@ -158,17 +165,17 @@ export const scenarios: readonly Scenario[] = [
       await lostAndBack(scene, marker, /no such file or directory/, () => Deno.mkdirSync(directory.at("missing")));
       await scene.hup();
       await scene.event("handoff_done", undefined, 0);
-      return "not Ready until the directory was there";
+      return "not ready until the directory existed";
     },
   },
   ...squatters.map(({ what, put, why }): Scenario => ({
-    name: `the marker's path is ${what} at the start: refused with exit code 2, nothing is started or touched`,
+    name: `a ready marker path that is ${what} fails the start with exit code 2`,
     async run(stage) {
       const directory = stage.use(tempDir());
       const marker = directory.at("ready");
       put(marker, directory);
       const scene = stage.prepare({ directory, extraArguments: ["--ready-marker", marker], program: epochdCommand() });
-      assert.equal((await within("its end", scene.epochd.exit)).code, 2);
+      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 2);
       const refused = await scene.event("start_refused", undefined, 0);
       assert.match(String(refused.problem), why);
       assert.ok(String(refused.problem).includes(marker));
@@ -178,14 +185,14 @@ export const scenarios: readonly Scenario[] = [
     },
   })),
   ...squatters.map(({ what, put, take, why }): Scenario => ({
-    name: `the marker is replaced by ${what} while it runs: told, not Ready by epochd's word, nothing is overwritten`,
+    name: `a ready marker replaced by ${what} is not overwritten, and the service becomes not ready`,
     async run(stage) {
       const directory = stage.use(tempDir());
       const marker = directory.at("ready");
       const scene = await stage.serve({ directory, extraArguments: ["--ready-marker", marker] });
-      await until("the marker", () => Deno.statSync(marker).isFile);
-      // The next refresh may come in between: then what is there is removed once more.
-      await until("it is replaced", () => {
+      await until("the ready marker exists", () => Deno.statSync(marker).isFile);
+      // Retry, because a refresh may recreate the marker between the two steps.
+      await until("the marker is replaced", () => {
         Deno.removeSync(marker);
         put(marker, directory);
         return true;
@@ -199,7 +206,7 @@ export const scenarios: readonly Scenario[] = [
       await scene.event("marker_back", undefined, since);
       assert.equal((await probe(marker)).code, 0);
       await scene.goesOn();
-      return "nothing was overwritten, Ready when it was gone";
+      return "nothing overwritten; ready again once the path was free";
     },
   })),
   ...withMounts.map((one) => ({ ...one, skipReason: namespaceSkipReason })),
@@ -209,6 +216,6 @@ function assertUntouched(directory: TempDir): void {
   let text = "precious\n";
   try {
     text = Deno.readTextFileSync(directory.at("victim"));
-  } catch { /* A case without one. */ }
+  } catch { /* This case has no victim file. */ }
   assert.equal(text, "precious\n");
 }

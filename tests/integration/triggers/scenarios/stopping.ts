@@ -1,5 +1,9 @@
-// Owns: SIGTERM in each phase a service can be in: it ends within its bound with exit code 0, and leaves nothing behind.
-// Must not: look at how open connections fare (draining.ts does).
+/**
+ * SIGTERM in each phase of a service: epochd must exit with 0 in time and leave nothing behind. See draining.ts for
+ * open connections.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { freeBaseId, segmentFlags } from "../../../support/envoy/base_ids.ts";
@@ -15,10 +19,13 @@ import type { Scene } from "../../faults/support/scene.ts";
 import { childHeldBack, serveManaged } from "../support/control_plane.ts";
 import { slowValidator } from "../support/slow_validator.ts";
 
-/** A drain of 10 s, an Envoy that has to be killed 5 s, a predecessor 2 s, and a busy machine; less than a wait for a control plane. */
+/**
+ * Time limit for epochd's exit: 10 s of drain, 5 s until SIGKILL, 2 s for a predecessor, plus slack. It is shorter than
+ * the 30 s wait for a control plane.
+ */
 const BOUND_MS = 25_000;
 
-/** Time to stop the traffic in the drain, which ends with it. */
+/** A drain long enough for the test to stop its traffic, which ends the drain. */
 const DRAIN = { drainTimeMs: 10_000, parentShutdownTimeMs: 12_000 };
 
 async function endsWell(scene: Scene, signals = 1): Promise<void> {
@@ -27,18 +34,18 @@ async function endsWell(scene: Scene, signals = 1): Promise<void> {
     scene.epochd.signal("SIGTERM");
     await scene.event("stop_asked", (event) => event.times === sent, since);
   }
-  const { code } = await within("its end", scene.epochd.exit, BOUND_MS);
+  const { code } = await within("epochd's exit", scene.epochd.exit, BOUND_MS);
   assert.equal(code, 0);
-  // Its last line: all others have been read then.
+  // This is epochd's last log line, so all others have been read after it.
   await scene.event("supervisor_ended", undefined, since);
   const { baseId } = scene.epochd;
   await until("no Envoy is left", () => processesWithArgument("--base-id", String(baseId)).length === 0);
-  assert.equal(scene.hasMarker(), false, "the ready marker is left");
-  assert.equal(scene.count("epoch_exited"), scene.count("epoch_spawned"), "every epoch was reaped");
+  assert.equal(scene.hasMarker(), false, "the ready marker was not removed");
+  assert.equal(scene.count("epoch_exited"), scene.count("epoch_spawned"), "every epoch must have been reaped");
   assert.equal(scene.count("bug"), 0);
 }
 
-/** An epoch serves until the drain: it answers what is sent until then. */
+/** Sends SIGTERM, keeps the traffic running until the drain starts, and asserts a clean exit. */
 async function servesThenEndsWell(scene: Scene, ...more: readonly { stop(): Promise<unknown> }[]): Promise<void> {
   const since = scene.mark();
   scene.epochd.log.onEvent((event) => {
@@ -46,12 +53,12 @@ async function servesThenEndsWell(scene: Scene, ...more: readonly { stop(): Prom
   });
   await endsWell(scene);
   assert.ok(scene.count("drain_began", since) > 0);
-  assert.equal(segmentFlags(scene.epochd.baseId) & 1n, 0n, "INITIALIZING is set");
+  assert.equal(segmentFlags(scene.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
 }
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "SIGTERM while another supervisor's Envoy holds the base id: ends with 0, that Envoy is not touched",
+    name: "SIGTERM while another Envoy holds the base id exits with 0 and leaves that Envoy running",
     async run(stage) {
       const baseId = freeBaseId();
       const directory = stage.use(tempDir());
@@ -63,19 +70,20 @@ export const scenarios: readonly Scenario[] = [
         ),
       }));
       const scene = stage.prepare({ baseId });
-      // From then on it hears signals. The kernel does not tell: Deno catches some from its own start (2.9.8).
+      // By this event epochd has installed its signal handlers. /proc cannot show that, because Deno 2.9.8 catches some
+      // signals from its own start.
       await scene.event("watch_changed", undefined, 0);
       scene.epochd.signal("SIGTERM");
-      assert.equal((await within("its end", scene.epochd.exit, BOUND_MS)).code, 0);
+      assert.equal((await within("epochd's exit", scene.epochd.exit, BOUND_MS)).code, 0);
       assert.equal(scene.count("epoch_spawned"), 0);
       assert.equal(isAlive(foreign.pid), true);
       foreign.kill();
       await foreign.exit;
-      return "exit 0, nothing was started";
+      return "exit 0; nothing was started";
     },
   },
   {
-    name: "SIGTERM while the first epoch initialises: it is ended, exit 0",
+    name: "SIGTERM while the first epoch initialises exits with 0",
     async run(stage) {
       const silent = stage.use(blackHole(freePort()));
       const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
@@ -86,7 +94,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "SIGTERM while a preflight is under way: the validator is ended, the serving epoch drains, exit 0",
+    name: "SIGTERM during a preflight kills the validator and drains the serving epoch",
     async run(stage) {
       const directory = stage.use(tempDir());
       const { envoy, validating } = slowValidator(directory, envoyPath());
@@ -94,13 +102,13 @@ export const scenarios: readonly Scenario[] = [
       scene.write({ generation: "slow" });
       const pid = await validating();
       await servesThenEndsWell(scene);
-      assert.equal(isAlive(pid), false, "the validator lives on");
+      assert.equal(isAlive(pid), false, "the validator is still running");
       assert.equal(scene.count("epoch_spawned"), 1);
-      return "exit 0, the validator was ended";
+      return "exit 0; the validator was killed";
     },
   },
   {
-    name: "SIGTERM while a successor initialises: it is ended first, the serving epoch drains after that, exit 0",
+    name: "SIGTERM while a successor initialises kills the successor before it drains the serving epoch",
     async run(stage) {
       const managed = await serveManaged(stage, { ...DRAIN, initialFetchTimeoutMs: 0 });
       const { scene } = managed;
@@ -117,22 +125,22 @@ export const scenarios: readonly Scenario[] = [
         "epoch_ending newest",
         "epoch_exited newest",
       ]);
-      return "exit 0, in the order that cuts no protocol";
+      return "exit 0; the successor was killed first";
     },
   },
   {
-    name: "SIGTERM while the predecessor drains: it ends by protocol, exit 0",
+    name: "SIGTERM while the predecessor drains exits with 0 without signalling the predecessor",
     async run(stage) {
       const scene = await stage.serve();
       await scene.hup();
       await servesThenEndsWell(scene);
       const ending = scene.epochd.log.events.filter(({ event }) => event === "epoch_ending");
       assert.deepEqual(ending.map(({ epoch, role }) => [epoch, role]), [[1, "newest"]]);
-      return "exit 0, the predecessor was never signalled";
+      return "exit 0; the predecessor was never signalled";
     },
   },
   {
-    name: "SIGTERM in the pause before the next try of a failed handoff: no further try, exit 0",
+    name: "SIGTERM during the retry backoff of a failed handoff exits with 0",
     async run(stage) {
       const port = freePort();
       stage.use(Deno.listen({ hostname: "127.0.0.1", port }));
@@ -145,11 +153,11 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "SIGTERM in the pause after crashes: no further start, exit 0",
+    name: "SIGTERM during the crash backoff exits with 0",
     mayFail: NO_EPOCH_SERVES,
     async run(stage) {
       const scene = await stage.serve({ extraArguments: ["--on-crash", "restart"] });
-      // Each pause is twice as long as the one before: the fourth leaves time enough for a signal.
+      // The backoff doubles with each crash. After the fourth it is long enough to send the signal in time.
       for (let crash = 1; crash <= 4; crash++) {
         const since = scene.mark();
         Deno.kill(scene.pidOf(0), "SIGKILL");
@@ -162,7 +170,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "SIGTERM while a handoff waits for the control plane: the serving epoch drains, exit 0",
+    name: "SIGTERM while a handoff waits for the control plane drains the serving epoch and exits with 0",
     async run(stage) {
       const { scene, xds, dynamic } = await serveManaged(stage, DRAIN);
       await xds.stop();
@@ -175,7 +183,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "SIGTERM while an edit rests, or waits for its random delay: it is dropped, exit 0",
+    name: "SIGTERM drops an edit that is waiting for its debounce or jitter",
     async run(stage) {
       const resting = await stage.serve({ ...DRAIN, extraArguments: ["--debounce", "5s"] });
       const waiting = await stage.serve({ ...DRAIN, extraArguments: ["--jitter", "24h"] });
@@ -186,11 +194,11 @@ export const scenarios: readonly Scenario[] = [
         await servesThenEndsWell(scene);
         assert.equal(scene.count("epoch_spawned"), 1);
       }
-      return "exit 0, the edit was dropped";
+      return "exit 0; the edit was dropped";
     },
   },
   {
-    name: "SIGTERM while it is already stopping, twice more: it ends at once, exit 0",
+    name: "repeated SIGTERMs skip the drain and exit with 0",
     mayFail: ["broken_stream"],
     async run(stage) {
       const scene = await stage.serve({ drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 });
@@ -201,13 +209,13 @@ export const scenarios: readonly Scenario[] = [
       const again = await stage.serve({ drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 });
       await again.traffic.stop();
       await held.stop();
-      // The third one finds an Envoy that was asked to end already, or none.
+      // By the third signal, Envoy is already terminating or has exited.
       again.epochd.signal("SIGTERM");
       again.epochd.signal("SIGINT");
       again.epochd.signal("SIGTERM");
-      assert.equal((await within("its end", again.epochd.exit, BOUND_MS)).code, 0);
+      assert.equal((await within("epochd's exit", again.epochd.exit, BOUND_MS)).code, 0);
       assert.equal(again.hasMarker(), false);
-      return "exit 0, without the drain";
+      return "exit 0, without a drain";
     },
   },
 ];

@@ -1,4 +1,8 @@
-// Owns: stdout and stderr that are closed, broken or blocked. Must not: read epochd's log, which is what is missing.
+/**
+ * Closed, broken or blocked stdout and stderr. These scenarios cannot read epochd's log and use the API.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
@@ -11,11 +15,11 @@ import type { SceneOptions, Stage } from "../../faults/support/stage.ts";
 import { setLiveTimeout } from "../support/live_timeout.ts";
 import { behind, mustRun } from "../support/program.ts";
 
-/** As `stage.serve`, without a log to wait for. */
+/** Like `context.startServing`, but waits through the API because epochd's log is unavailable. */
 async function serveUnheard(stage: Stage, options: SceneOptions): Promise<Scene> {
   const scene = stage.prepare(options);
-  await until("the API says Ready", async () => (await scene.shown()).ready);
-  await until("it serves", async () => {
+  await until("the API reports ready", async () => (await scene.shown()).ready);
+  await until("Envoy serves requests", async () => {
     return (await fetchOnce({ port: scene.listenPort }, { path: "/direct" })).status === 200;
   });
   scene.traffic = stage.load(scene.listenPort);
@@ -29,10 +33,10 @@ async function handsOver(scene: Scene, epoch: number): Promise<void> {
   await scene.unharmed(epoch);
 }
 
-/** Signals are obeyed: SIGHUP hands over, SIGTERM ends it with 0 and leaves nothing. */
+/** Asserts that SIGHUP hands off to `epoch` and that SIGTERM then exits cleanly. */
 async function obeysSignals(scene: Scene, epoch: number): Promise<void> {
   scene.epochd.signal("SIGHUP");
-  await until(`epoch ${epoch} serves`, async () => (await scene.shown()).epochs[0]?.epoch === epoch);
+  await until(`epoch ${epoch} is serving`, async () => (await scene.shown()).epochs[0]?.epoch === epoch);
   await scene.unharmed(epoch);
   await endsWith0(scene);
 }
@@ -40,12 +44,12 @@ async function obeysSignals(scene: Scene, epoch: number): Promise<void> {
 async function endsWith0(scene: Scene): Promise<void> {
   await scene.traffic.stop();
   scene.epochd.signal("SIGTERM");
-  assert.equal((await within("its end", scene.epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
   assert.deepEqual(scene.epochd.envoyPids(), []);
   assert.equal(scene.hasMarker(), false);
 }
 
-/** A pipe for epochd's stderr, and a reader that can be stopped. */
+/** Creates a FIFO for epochd's output, with a reader process that the scenario can pause or kill. */
 async function pipe(stage: Stage, directory: TempDir) {
   const path = directory.at("stderr");
   await mustRun("mkfifo", path);
@@ -60,9 +64,9 @@ async function pipe(stage: Stage, directory: TempDir) {
     end,
     async block() {
       reader.kill("SIGSTOP");
-      // Until it is stopped, a read that waits still takes what is written now, and leaves room in the pipe.
-      await until("the reader is stopped", () => processFacts(reader.pid)?.state === "T");
-      // What fits into it; the rest would block.
+      // Wait for the stop, or a pending read would still take data and leave space in the pipe.
+      await until("the reader is paused", () => processFacts(reader.pid)?.state === "T");
+      // Fill the pipe with non-blocking writes.
       await new Deno.Command("dd", {
         args: ["if=/dev/zero", `of=${path}`, "bs=4096", "count=1000", "oflag=nonblock"],
         stdout: "null",
@@ -75,16 +79,16 @@ async function pipe(stage: Stage, directory: TempDir) {
 
 export const scenarios: readonly Scenario[] = [
   {
-    name: "stdout and stderr closed from the start: handoffs by API and signal, exit 0",
+    name: "handoffs and shutdown work with stdout and stderr closed",
     async run(stage) {
       const scene = await serveUnheard(stage, { program: behind('exec "$@" >&- 2>&-') });
       await handsOver(scene, 1);
       await obeysSignals(scene, 2);
-      return "all as ever";
+      return "no effect";
     },
   },
   {
-    name: "the reader of stderr goes away: handoffs by API and signal, exit 0",
+    name: "handoffs and shutdown work after the reader of stderr exits",
     async run(stage) {
       const directory = stage.use(tempDir());
       const stderr = await pipe(stage, directory);
@@ -92,11 +96,11 @@ export const scenarios: readonly Scenario[] = [
       await stderr.end();
       await handsOver(scene, 1);
       await obeysSignals(scene, 2);
-      return "all as ever";
+      return "no effect";
     },
   },
   {
-    name: "stderr is blocked, Envoy logs to a file: handoffs by API and signal, exit 0",
+    name: "handoffs and shutdown work with a blocked stderr if Envoy logs to a file",
     async run(stage) {
       const directory = stage.use(tempDir());
       const stderr = await pipe(stage, directory);
@@ -106,12 +110,11 @@ export const scenarios: readonly Scenario[] = [
       await stderr.block();
       await handsOver(scene, 1);
       await obeysSignals(scene, 2);
-      return "all as ever";
+      return "no effect";
     },
   },
   {
-    name:
-      "stderr is blocked and Envoy shares it: requests go on, a handoff is given up in time, all is well when it is read",
+    name: "if Envoy shares a blocked stderr, requests continue and handoffs time out until it is read again",
     async run(stage) {
       const directory = stage.use(tempDir());
       const stderr = await pipe(stage, directory);
@@ -120,24 +123,24 @@ export const scenarios: readonly Scenario[] = [
       const scene = await serveUnheard(stage, { directory, program, extraArguments });
       await setLiveTimeout(scene, "2s");
       await stderr.block();
-      // A new Envoy writes before it serves, and an old one when its successor comes: both wait for a reader.
+      // Both Envoys block on stderr: the new one logs before it serves, and the old one logs when a successor attaches.
       const { code, stdout } = await scene.epochd.command("restart", "--wait=live", "--json");
       assert.deepEqual([code, JSON.parse(stdout).refusal], [1, "live_timeout"]);
       await scene.goesOn();
       stderr.unblock();
       await setLiveTimeout(scene, "60s");
-      await until("one epoch serves alone and is Ready", async () => {
+      await until("exactly one epoch is serving and ready", async () => {
         const { phase, ready, epochs } = await scene.shown();
         return phase === "serving" && ready && epochs.length === 1;
       });
       const { epochs } = await scene.shown();
       await handsOver(scene, epochs[0]!.epoch + 1);
       await endsWith0(scene);
-      return "given up (live_timeout), handed over when it was read again";
+      return "timed out (live_timeout); handed off once stderr was read again";
     },
   },
   {
-    name: "stderr is blocked and Envoy shares it: SIGTERM ends it within its bound, exit 0",
+    name: "SIGTERM exits with 0 even if Envoy shares a blocked stderr",
     async run(stage) {
       const directory = stage.use(tempDir());
       const stderr = await pipe(stage, directory);
@@ -148,7 +151,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "stdout is blocked: no process writes to it, all as ever",
+    name: "a blocked stdout has no effect, because nothing writes to it",
     async run(stage) {
       const directory = stage.use(tempDir());
       const stdout = await pipe(stage, directory);
@@ -156,7 +159,7 @@ export const scenarios: readonly Scenario[] = [
       await stdout.block();
       await handsOver(scene, 1);
       await obeysSignals(scene, 2);
-      return "all as ever";
+      return "no effect";
     },
   },
 ];

@@ -1,4 +1,8 @@
-// Owns: a kernel that gives no inotify instance or no watch. Must not: touch the limits of other users of this machine.
+/**
+ * Exhausted inotify limits, simulated in a user namespace so that other users are unaffected.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { occupiedThreadCount, openFileCount } from "../../../support/system/procfs.ts";
@@ -6,7 +10,9 @@ import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import { behind, canRun, mustRun } from "../support/program.ts";
 
-/** A user namespace has limits of its own; without one (switched off on some machines) the case can't be made harmlessly. */
+/**
+ * A user namespace has its own inotify limits. Some machines disable user namespaces, and then these scenarios skip.
+ */
 const canLimit = await canRun("unshare", "--user", "--map-root-user", "true");
 
 const limits = ["max_inotify_instances", "max_inotify_watches"] as const;
@@ -22,7 +28,7 @@ async function assertPollingDoesNotLeak(wrapper: string, path: string): Promise<
 }
 
 export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
-  name: `${limit} is used up: falls back to polling and says so, changes are still seen, events come back`,
+  name: `epochd polls the bootstrap while ${limit} is exhausted and returns to inotify afterwards`,
   skipReason: canLimit ? undefined : "needs user namespaces",
   async run(stage) {
     const file = `/proc/sys/user/${limit}`;
@@ -37,13 +43,16 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
     const before = counts();
     assert.equal(await scene.goodChange(), 1);
     assert.equal(await scene.goodChange(), 2);
-    await until(`threads and files are near ${before}`, () => counts().every((count, at) => count <= before[at]! + 5));
+    await until(
+      `the thread and descriptor counts are near ${before}`,
+      () => counts().every((count, at) => count <= before[at]! + 5),
+    );
     await assertPollingDoesNotLeak(limited, scene.directory.write("polled", "content"));
     const since = scene.mark();
     await mustRun("nsenter", "--target", String(pid), "--user", "sh", "-c", `echo 1000 > ${file}`);
     await scene.event("watch_changed", (event) => event.mode === "events", since);
     assert.equal(await scene.goodChange(), 3);
-    assert.equal(scene.count("watch_changed"), 2, "told once each way");
-    return "polling, told; events again";
+    assert.equal(scene.count("watch_changed"), 2, "each mode change must be logged once");
+    return "fell back to polling, then returned to inotify";
   },
 }));

@@ -1,5 +1,8 @@
-// Owns: a scene whose listener, routes and cluster come from a real control plane, and the ways to hold a child initialising.
-// Must not: know what is tried there.
+/**
+ * Fixture whose Envoy gets a listener, routes and clusters from a real ADS server.
+ *
+ * @module
+ */
 
 import { freePort } from "../../../support/ports.ts";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
@@ -13,11 +16,14 @@ export interface Managed {
   readonly scene: Scene;
   readonly xds: XdsServer;
   readonly snapshot: Snapshot;
-  /** On the listener and the cluster that the control plane gave. */
+  /** Traffic through the listener and cluster that came from the control plane. */
   readonly dynamic: Traffic;
 }
 
-/** epochd and an Envoy with all resources of its control plane; traffic on the static and on the dynamic listener. */
+/**
+ * Starts an ADS server and epochd, waits until Envoy has its resources, and sends traffic to the static and the dynamic
+ * listener.
+ */
 export async function serveManaged(
   stage: Stage,
   options: SceneOptions & { readonly initialFetchTimeoutMs?: number; readonly routesTimeoutS?: number } = {},
@@ -39,14 +45,14 @@ export async function serveManaged(
   });
   const real = { ...snapshot, upstreamPort: scene.base.upstreamPort ?? 0 };
   xds.serve(real);
-  await until("the dynamic route leads somewhere", async () => {
+  await until("the dynamic route reaches the upstream", async () => {
     return (await fetchOnce({ port: listenPort }, { path: "/" })).status === 200;
   });
   const dynamic = stage.load(listenPort, { path: "/" });
   return { scene, xds, snapshot: real, dynamic };
 }
 
-/** A child that initialises until `xds.pace` says otherwise; resolves when it is under way. */
+/** Starts a handoff whose successor waits for xDS until `xds.pace` is changed. Resolves once it is initialising. */
 export async function childHeldBack({ scene, xds }: Managed): Promise<void> {
   const since = scene.mark();
   xds.pace("silent");

@@ -1,8 +1,6 @@
-// Owns: a port whose connections are neither taken nor refused, as those to a host that is gone. Must not answer.
-
 import { until } from "../../../support/until.ts";
 
-/** The kernel drops the SYNs of a listener that accepts nothing and has a full queue; Deno can't set the queue's length. */
+/** Python script that listens without accepting and fills its own backlog. Deno cannot set the backlog length. */
 const PROGRAM = `
 import socket, sys, time
 port = int(sys.argv[1])
@@ -23,11 +21,12 @@ print("full", flush=True)
 sys.stdin.read()
 `;
 
+/** Makes the kernel drop SYNs to `port`, like a host that is down, until the result is disposed of. */
 export async function fullBacklog(port: number): Promise<AsyncDisposable> {
   const child = new Deno.Command("python3", { args: ["-c", PROGRAM, String(port)], stdin: "piped", stdout: "piped" })
     .spawn();
   const reader = child.stdout.getReader();
-  await until("the queue is full", async () => (await reader.read()).value !== undefined);
+  await until("the listen backlog is full", async () => (await reader.read()).value !== undefined);
   return {
     async [Symbol.asyncDispose]() {
       await child.stdin.close();

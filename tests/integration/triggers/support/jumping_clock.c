@@ -1,6 +1,7 @@
-// Owns: the wall clock as a test sets it, for epochd, its helpers and Envoy alike (LD_PRELOAD). CLOCK_OFFSET_FILE holds the seconds to add, 64 bits.
-// Must not: touch the monotonic clock, or that of this machine.
-// Without headers, since no libc is linked: these are of the process that loads it, on 64 bits.
+// LD_PRELOAD library that shifts the wall clock of epochd and its children. The file named by CLOCK_OFFSET_FILE holds
+// the offset in seconds as a 64-bit integer. The monotonic clock is unchanged.
+//
+// No libc is linked, so the declarations below replace its headers and assume a 64-bit process.
 typedef long time_t;
 struct timespec { long tv_sec, tv_nsec; };
 struct timeval { long tv_sec, tv_usec; };

@@ -1,5 +1,3 @@
-// Owns: a short live_timeout for the one handoff that shall exceed it. Must not: bound any other start, which a busy machine may delay.
-
 import assert from "node:assert/strict";
 import { api } from "../../config/config_scene.ts";
 import type { Scene } from "../../faults/support/scene.ts";

@@ -1,8 +1,6 @@
-// Owns: asking epochd-probe as kubelet does. Must not: judge.
-
 const PROBE = decodeURIComponent(new URL("../../../../probe.ts", import.meta.url).pathname);
 
-/** What the probe says (0 ready, 1 not), and why not. */
+/** Runs epochd-probe on a ready marker, as kubelet does. Returns its exit code (0 if ready, else 1) and its output. */
 export async function probe(path: string, maxAge = "5s"): Promise<{ readonly code: number; readonly why: string }> {
   const args = ["run", "-A", "--quiet", PROBE, "--ready-marker", path, "--max-age", maxAge];
   const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), { args, stdout: "piped", stderr: "piped" })

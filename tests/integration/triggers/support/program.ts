@@ -1,23 +1,29 @@
-// Owns: the ways of running epochd that single scenarios need: behind a shell, in namespaces, with fewer rights.
-// Must not: know what is tried there.
+/**
+ * Helpers that run epochd behind a shell script or with reduced privileges, and that run other commands.
+ *
+ * @module
+ */
 
 import { epochdCommand, type Program } from "../../../support/epochd.ts";
 
 export const isRoot = Deno.uid() === 0;
 
-/** `script` runs `epochd run` (as `"$@"`); other commands of epochd run plainly. */
+/**
+ * Returns a program that starts `epochd run` through a shell `script`, in which `"$@"` is epochd's command line. Other
+ * epochd commands bypass the script.
+ */
 export function behind(script: string): Program {
   const choose = `case "$*" in *--base-id*) ${script};; *) exec "$@";; esac`;
   return ["sh", "-c", choose, "sh", ...epochdCommand()];
 }
 
-/** Root may read everything, unless it gives that up: then a file's mode counts for it as for any user. */
+/** Returns a program that runs epochd without root's ability to ignore file permissions. */
 export function asUserWithoutFileRights(): Program {
   const program = epochdCommand();
   return isRoot ? ["setpriv", "--bounding-set", "-dac_override,-dac_read_search", "--", ...program] : program;
 }
 
-/** Whether this machine lets us run something like this at all (user namespaces may be switched off). */
+/** Returns true if the command exists and succeeds. Used to detect features such as user namespaces. */
 export async function canRun(command: string, ...args: string[]): Promise<boolean> {
   try {
     return (await new Deno.Command(command, { args, stdin: "null", stdout: "null", stderr: "null" }).output()).success;

@@ -1,15 +1,14 @@
-// Owns: a real Envoy whose `--mode validate` never ends. Must not: change anything else about it.
-
 import { processFacts } from "../../../support/system/procfs.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
 export interface SlowValidator {
   readonly envoy: string;
-  /** Waits for a validation and gives its pid. */
+  /** Waits until a validation has started and returns its pid. */
   validating(): Promise<number>;
 }
 
+/** Creates a wrapper script around Envoy whose `--mode validate` never finishes. */
 export function slowValidator(directory: TempDir, envoyPath: string): SlowValidator {
   const pidFile = directory.at("validator.pid");
   const envoy = directory.write(
@@ -25,7 +24,7 @@ export function slowValidator(directory: TempDir, envoyPath: string): SlowValida
   return {
     envoy,
     validating: () =>
-      until("the validator runs", () => {
+      until("the validator is running", () => {
         const pid = Number(Deno.readTextFileSync(pidFile));
         return processFacts(pid) !== undefined && pid;
       }),
