@@ -5,7 +5,7 @@
 
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
-import { perform, type Row, type Scenario } from "../../tests/integration/faults/support/scenario.ts";
+import { runScenario, type ScenarioResult, type Scenario } from "../../tests/integration/faults/support/scenario.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 
 const REPORT = "bench/faults/report.md";
@@ -18,7 +18,7 @@ interface Case {
   readonly scenario: Scenario;
 }
 
-type Result = Row & Pick<Case, "subject">;
+type Result = ScenarioResult & Pick<Case, "subject">;
 
 Deno.exit(await main(Deno.args));
 
@@ -34,7 +34,7 @@ async function main(texts: readonly string[]): Promise<number> {
   const waiting = [...cases];
   const work = async () => {
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
-      const row = { subject: next.subject, ...await perform(next.scenario) };
+      const row = { subject: next.subject, ...await runScenario(next.scenario) };
       rows.push(row);
       print(textOf(row));
       if (row.error !== undefined) print(row.error);

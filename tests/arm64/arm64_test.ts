@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
-import { linkOf, startWithSlots } from "../integration/push/push_scene.ts";
-import { assertUnhurt, eventsOf, installByRename, scene } from "../integration/scene.ts";
+import { readStoreLink, startWithBinaryStore } from "../integration/push/push_scene.ts";
+import { assertNoFailures, findEvents, installByRename, createFixture } from "../integration/scene.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -23,7 +23,7 @@ const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
 
 /** An emulated start takes ten seconds on an idle machine, and epochd's own bounds are for real ones. */
 const SLOW = { timeoutMs: 300_000 };
-const stage = () => scene({ startTimeoutMs: SLOW.timeoutMs });
+const stage = () => createFixture({ startTimeoutMs: SLOW.timeoutMs });
 const PATIENT = ["--live-timeout", "5m", "--watchdog", "1m", "--envoy-arg", "--log-level", "--envoy-arg", "warn"];
 
 test("each executable starts and says what it is", async (machine) => {
@@ -49,15 +49,15 @@ test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic +
   await using here = stage();
   const path = here.directory.at("envoy");
   installByRename(machine.envoy, path);
-  const epochd = await startWithSlots(here, {
+  const epochd = await startWithBinaryStore(here, {
     program: machine.program("epochd"),
     envoyPath: path,
     extraArguments: PATIENT,
   });
-  const traffic = here.traffic({ requestsPerSecond: 20 });
+  const traffic = here.startTraffic({ requestsPerSecond: 20 });
   epochd.signal("SIGHUP");
   await done(epochd, 1);
-  here.edit({ generation: "second" });
+  here.editBootstrap({ generation: "second" });
   await done(epochd, 2);
 
   // Another executable by its digest: what stands behind the ELF image, no program reads.
@@ -67,10 +67,10 @@ test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic +
   const push = ["push", pushed, "--wait=live", "--api-socket", epochd.apiSocket];
   const { code, stderr } = await runEpochd(push, machine.program("epochd"), SLOW.timeoutMs);
   assert.equal(code, 0, stderr);
-  assert.ok(linkOf(here, "current"));
+  assert.ok(readStoreLink(here, "current"));
 
   // epochd-stand-in answers in its name from here on, or the serving epoch would abort.
-  const { pid } = eventsOf(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;
+  const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;
   Deno.kill(Number(pid), "SIGKILL");
   await epochd.waitForEvent("stand_in_began", undefined, SLOW);
   await done(epochd, 3);
@@ -90,12 +90,12 @@ test("epochd-launch + Envoy outlives an epochd that is killed, and the next one 
     extraArguments: ["--on-supervisor-death", "serve", ...PATIENT],
   };
   const first = await here.start(options);
-  const traffic = here.traffic({ requestsPerSecond: 20 });
+  const traffic = here.startTraffic({ requestsPerSecond: 20 });
   first.signal("SIGKILL");
   await within("its end", first.exit);
   const second = await here.start({ ...options, baseId: first.baseId });
   await until("the next epoch serves", async () => (await serverInfo(here.admin)).epoch === 1, SLOW);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   // By itself: the scene would kill a slow one, and its Envoy would go on.
   second.signal("SIGTERM");
   assert.equal((await within("its end", second.exit, SLOW.timeoutMs)).code, 0);

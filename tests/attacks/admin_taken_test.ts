@@ -6,10 +6,10 @@
 import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { until } from "../support/until.ts";
-import { assertUnhurt, eventsOf, scene } from "../integration/scene.ts";
+import { assertNoFailures, findEvents, createFixture } from "../integration/scene.ts";
 
 /** Python script that binds the admin port while it is free during a handoff, then impersonates the new epoch. */
-const THIEF = `
+const HIJACK_ADMIN_SCRIPT = `
 port, epoch = int(sys.argv[1]), int(sys.argv[2])
 body = json.dumps({"version": "f00/1.40.0/Clean/RELEASE/BoringSSL", "state": "LIVE", "hot_restart_version": "11.104",
   "command_line_options": {"restart_epoch": epoch, "concurrency": 1}})
@@ -37,24 +37,24 @@ while True:
 `;
 
 Deno.test("a process that hijacks the admin port during a handoff is not mistaken for the new epoch", async () => {
-  await using here = scene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
-  const port = (here.admin as { port: number }).port;
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.startTraffic();
+  const port = (fixture.admin as { port: number }).port;
   // If the new Envoy wins the race for the port, try again with the next handoff.
   for (let epoch = 1;; epoch++) {
     assert.ok(epoch < 10, "the attacker never got the port");
-    await using thief = asOtherUser(THIEF, [String(port), String(epoch)]);
+    await using thief = asOtherUser(HIJACK_ADMIN_SCRIPT, [String(port), String(epoch)]);
     await until("the attacker is ready", () => thief.output());
     assert.match(thief.output(), /^waits/);
     epochd.signal("SIGHUP");
-    const isDecided = () => eventsOf(epochd, "handoff_live", "handoff_failed").length >= epoch;
+    const isDecided = () => findEvents(epochd, "handoff_live", "handoff_failed").length >= epoch;
     await until("the handoff succeeds or fails", isDecided);
-    const decided = eventsOf(epochd, "handoff_live", "handoff_failed").at(-1);
-    const tookIt = () => thief.output().includes("took it");
+    const decided = findEvents(epochd, "handoff_live", "handoff_failed").at(-1);
+    const hasBoundPort = () => thief.output().includes("took it");
     // The new Envoy can exit with a bind error before the attacker's output arrives.
-    if (decided?.event === "handoff_failed") await until("the attacker reports that it has bound the port", tookIt);
-    if (!tookIt()) {
+    if (decided?.event === "handoff_failed") await until("the attacker reports that it has bound the port", hasBoundPort);
+    if (!hasBoundPort()) {
       await epochd.waitForEvent("handoff_done", ({ handoff }) => handoff === epoch);
       continue;
     }
@@ -64,6 +64,6 @@ Deno.test("a process that hijacks the admin port during a handoff is not mistake
   }
   // The port is free again, so epochd replaces the serving epoch, which has lost its admin listener.
   await epochd.waitForEvent("handoff_live");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.ok(epochd.envoyPids().length >= 1);
 });

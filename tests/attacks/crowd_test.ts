@@ -8,12 +8,12 @@ import net from "node:net";
 import { hasOpenssl } from "../support/certificates.ts";
 import { type Epochd, epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
-import { handoff, scene } from "../integration/scene.ts";
+import { waitForHandoff, createFixture } from "../integration/scene.ts";
 import { openFileCount } from "../support/system/procfs.ts";
-import { ask, attacked, overTls } from "./scene.ts";
+import { sendRequest, startWithApiKeys, startWithMtlsApi } from "./scene.ts";
 
 /** Opens `count` connections that send `payload` and then stay idle. */
-function crowd(port: number, count: number, said = ""): { open(): number; close(): void } {
+function openIdleConnections(port: number, count: number, said = ""): { open(): number; close(): void } {
   const sockets = Array.from({ length: count }, () => {
     const socket = net.connect({ host: "127.0.0.1", port });
     socket.on("error", () => {});
@@ -26,57 +26,57 @@ function crowd(port: number, count: number, said = ""): { open(): number; close(
   };
 }
 
-for (const said of ["", "GET /v1/status HTTP/1.1\r\nx: "]) {
-  Deno.test(`200 connections that stall after sending ${JSON.stringify(said)} do not lock out a valid key`, async () => {
-    await using here = scene();
-    const { port, keys } = await attacked(here);
+for (const payload of ["", "GET /v1/status HTTP/1.1\r\nx: "]) {
+  Deno.test(`200 connections that stall after sending ${JSON.stringify(payload)} do not lock out a valid key`, async () => {
+    await using fixture = createFixture();
+    const { port, keys } = await startWithApiKeys(fixture);
     // The server drops idle connections after 5 s, so only a response received while they are still open counts.
     await until("a valid key gets a response during the flood", async () => {
-      const silent = crowd(port, 200, said);
+      const idle = openIdleConnections(port, 200, payload);
       try {
         // If the idle connections time out first, the next attempt opens new ones.
-        await until("the idle connections are open", () => silent.open() >= 64, { timeoutMs: 5_000 });
-        while (silent.open() > 20) {
-          const { status } = await ask({ port }, "GET /v1/status", { key: keys.read });
-          if (status === 200) return silent.open() > 20;
+        await until("the idle connections are open", () => idle.open() >= 64, { timeoutMs: 5_000 });
+        while (idle.open() > 20) {
+          const { status } = await sendRequest({ port }, "GET /v1/status", { key: keys.read });
+          if (status === 200) return idle.open() > 20;
         }
         return false;
       } finally {
-        silent.close();
+        idle.close();
       }
     });
   });
 }
 
 Deno.test("500 wrong keys produce ten audit log lines and one summary line", async () => {
-  await using here = scene();
-  const { epochd, port } = await attacked(here);
+  await using fixture = createFixture();
+  const { epochd, port } = await startWithApiKeys(fixture);
   for (let i = 0; i < 50; i++) {
-    await Promise.all(Array.from({ length: 10 }, () => ask({ port }, "GET /v1/status", { key: "wrong" })));
+    await Promise.all(Array.from({ length: 10 }, () => sendRequest({ port }, "GET /v1/status", { key: "wrong" })));
   }
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  const of = (name: string) =>
+  const findEvents = (name: string) =>
     epochd.log.events.filter(({ event, who }) => event === name && who === "an unknown key from 127.0.0.1");
-  await until("the summary line is logged", () => of("api_denials").length > 0);
-  assert.equal(of("api_audit").length, 10);
-  assert.deepEqual(of("api_denials").map(({ count, status }) => [count, status]), [[490, 401]]);
+  await until("the summary line is logged", () => findEvents("api_denials").length > 0);
+  assert.equal(findEvents("api_audit").length, 10);
+  assert.deepEqual(findEvents("api_denials").map(({ count, status }) => [count, status]), [[490, 401]]);
 });
 
 Deno.test("a connection flood leaves enough file descriptors for a handoff", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const shell = ["sh", "-c", 'ulimit -n 200; exec "$@"', "sh"] as const;
-  const { epochd, port, keys } = await attacked(here, { program: [...shell, ...epochdCommand("source")] });
-  const silent = crowd(port, 300);
+  const { epochd, port, keys } = await startWithApiKeys(fixture, { program: [...shell, ...epochdCommand("source")] });
+  const idle = openIdleConnections(port, 300);
   try {
     epochd.signal("SIGHUP");
-    await handoff(epochd, 1, "done");
+    await waitForHandoff(epochd, 1, "done");
     await until("the API responds", async () => {
-      return (await ask({ port }, "GET /v1/status", { key: keys.read })).status === 200;
+      return (await sendRequest({ port }, "GET /v1/status", { key: keys.read })).status === 200;
     });
     assert.ok(openFileCount(epochd.pid) < 150);
   } finally {
-    silent.close();
+    idle.close();
   }
 });
 
@@ -87,20 +87,20 @@ Deno.test("a connection flood leaves enough file descriptors for a handoff", asy
 function isAccepted(link: string): boolean {
   const path = Deno.realPathSync(link);
   const lines = Deno.readTextFileSync("/proc/net/unix").split("\n").map((line) => line.trim().split(/\s+/));
-  return lines.some(([, , , , , state, , of]) => of === path && state === "03");
+  return lines.some(([, , , , , state, , findEvents]) => findEvents === path && state === "03");
 }
 
 /** Connects three clients while epochd has no free file descriptors, then restores its limit. */
-async function starve(epochd: Epochd, port: number): Promise<Disposable> {
-  const limit = (count: number) => {
+async function connectWithoutDescriptors(epochd: Epochd, port: number): Promise<Disposable> {
+  const setDescriptorLimit = (count: number) => {
     const args = ["--pid", String(epochd.pid), `--nofile=${count}:`];
     assert.ok(new Deno.Command("prlimit", { args, stdout: "null", stderr: "null" }).outputSync().success);
   };
   const early = net.connect({ path: epochd.apiSocket });
   await until("epochd has accepted the first connection", () => isAccepted(epochd.apiSocket));
   // From here on, every accept() fails with EMFILE.
-  limit(3);
-  const lost = crowd(port, 3);
+  setDescriptorLimit(3);
+  const lost = openIdleConnections(port, 3);
   await until("the three connections are in the listen backlog", () => lost.open() === 3);
   // A response proves that epochd's event loop has run, so it has most likely tried to accept the three clients.
   const answered = new Promise<void>((resolve) => {
@@ -111,26 +111,26 @@ async function starve(epochd: Epochd, port: number): Promise<Disposable> {
   early.write("GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n");
   await within("a response on the first connection", answered);
   early.destroy();
-  limit(1_024);
+  setDescriptorLimit(1_024);
   return { [Symbol.dispose]: lost.close };
 }
 
 Deno.test("the API port keeps accepting after epochd briefly runs out of file descriptors", async () => {
-  await using here = scene();
-  const { epochd, port, keys } = await attacked(here);
-  using _ = await starve(epochd, port);
-  assert.equal((await within("a response", ask({ port }, "GET /v1/status", { key: keys.read }))).status, 200);
+  await using fixture = createFixture();
+  const { epochd, port, keys } = await startWithApiKeys(fixture);
+  using _ = await connectWithoutDescriptors(epochd, port);
+  assert.equal((await within("a response", sendRequest({ port }, "GET /v1/status", { key: keys.read }))).status, 200);
 });
 
 Deno.test(
   "the mTLS port listens again after epochd briefly runs out of file descriptors",
   { ignore: !hasOpenssl },
   async () => {
-    await using here = scene();
-    const { epochd, port, alice, serverCa } = await overTls(here);
+    await using fixture = createFixture();
+    const { epochd, port, alice, serverCa } = await startWithMtlsApi(fixture);
     const [cert, key] = [Deno.readTextFileSync(alice.certPath), Deno.readTextFileSync(alice.keyPath)];
     using client = Deno.createHttpClient({ caCerts: [serverCa], cert, key });
-    const answers = () =>
+    const isResponding = () =>
       fetch(`https://localhost:${port}/v1/status`, { client }).then(async (response) => {
         await response.text();
         return response.ok;
@@ -138,10 +138,10 @@ Deno.test(
     // node:tls may not call accept() until descriptors are available again, so repeat until the listener breaks. A
     // request to the broken listener fails when epochd closes it.
     await until("accept() has failed for lack of descriptors", async () => {
-      using _ = await starve(epochd, port);
-      return !await within("a response or a reset", answers());
+      using _ = await connectWithoutDescriptors(epochd, port);
+      return !await within("a response or a reset", isResponding());
     });
     await epochd.waitForEvent("api_waits", ({ problem }) => /accepts no connection any more/.test(String(problem)));
-    await until("the port responds again", answers);
+    await until("the port responds again", isResponding);
   },
 );

@@ -7,12 +7,12 @@ import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { socketNumber } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
-import { assertUnhurt, handoff, scene } from "../integration/scene.ts";
+import { assertNoFailures, waitForHandoff, createFixture } from "../integration/scene.ts";
 
-const numbers = (baseId: number) => [0, 1, 2].map((slot) => String(socketNumber(baseId, slot)));
+const listSocketNumbers = (baseId: number) => [0, 1, 2].map((socketIndex) => String(socketNumber(baseId, socketIndex)));
 
 /** Python script that sends a PassListenSocket and a Terminate request to every hot restart socket of the base id. */
-const SAY = `
+const SEND_REQUESTS_SCRIPT = `
 port, numbers = sys.argv[1], sys.argv[2:]
 def say(name, body):
   s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -37,7 +37,7 @@ print("over")
 `;
 
 /** Python script that binds and holds every free abstract socket name of the base id. */
-const TAKE = `
+const SQUAT_NAMES_SCRIPT = `
 held = []
 for number in sys.argv[1:]:
   for role in ("child", "parent", "udp_child", "udp_parent"):
@@ -58,41 +58,41 @@ Deno.test(
     ignore: Deno.uid() !== 0,
   },
   async () => {
-    await using here = scene();
-    const epochd = await here.start();
-    const traffic = here.traffic();
-    const { port } = here.listener;
-    await using attacker = asOtherUser(SAY, [String(port), ...numbers(epochd.baseId)]);
+    await using fixture = createFixture();
+    const epochd = await fixture.start();
+    const traffic = fixture.startTraffic();
+    const { port } = fixture.listener;
+    await using attacker = asOtherUser(SEND_REQUESTS_SCRIPT, [String(port), ...listSocketNumbers(epochd.baseId)]);
     await until("the attacker has sent its requests", () => attacker.output().includes("over"));
-    const said = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
-    assert.equal(said.length, 8, attacker.output());
-    for (const line of said) assert.match(line, /Permission denied$/);
-    await using squatter = asOtherUser(TAKE, numbers(epochd.baseId));
+    const results = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
+    assert.equal(results.length, 8, attacker.output());
+    for (const line of results) assert.match(line, /Permission denied$/);
+    await using squatter = asOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
     await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     assert.match(squatter.output(), /took 11/);
     // Three handoffs use all three socket indexes and return to the first.
     for (let at = 1; at <= 3; at++) {
       epochd.signal("SIGHUP");
-      await handoff(epochd, at, "done");
+      await waitForHandoff(epochd, at, "done");
     }
-    assertUnhurt(await traffic.stop());
+    assertNoFailures(await traffic.stop());
   },
 );
 
 Deno.test("with abstract sockets the attacks succeed, and the failure names the process that holds the socket name", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const abstract = ["--hot-restart-sockets", "abstract"];
   // Disable retries: a retried Envoy could start without a parent and replace the one that the attack terminates.
-  const epochd = await here.start({ extraArguments: [...abstract, "--retry-limit", "0"] });
+  const epochd = await fixture.start({ extraArguments: [...abstract, "--retry-limit", "0"] });
   {
-    await using squatter = asOtherUser(TAKE, numbers(epochd.baseId));
+    await using squatter = asOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
     await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     epochd.signal("SIGHUP");
     const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
     assert.equal(refusal, "child_died");
     assert.match(String(detail), /exit code 1: process \d+ has its name envoy_domain_socket_(child|parent)_\d+$/);
   }
-  await using attacker = asOtherUser(SAY, [String(here.listener.port), ...numbers(epochd.baseId)]);
+  await using attacker = asOtherUser(SEND_REQUESTS_SCRIPT, [String(fixture.listener.port), ...listSocketNumbers(epochd.baseId)]);
   await until("the attacker has sent its requests", () => attacker.output().includes("over"));
   await epochd.waitForEvent("newest_died");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);

@@ -34,21 +34,21 @@ Deno.test("12 services become ready again after all their Envoys were paused, an
   }));
   const configPath = dir.write("epochd.yaml", JSON.stringify({ services }));
   await using epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath: "", configPath, directory: dir });
-  const all = async (wanted: boolean) => {
+  const allHaveReadiness = async (wanted: boolean) => {
     const status = await epochd.status() as Status;
     return Object.values(status.services).every(({ ready }) => ready === wanted);
   };
   try {
-    await until("all services are ready", () => all(true));
+    await until("all services are ready", () => allHaveReadiness(true));
     const envoys = baseIds.flatMap((baseId) => processesWithArgument("--base-id", String(baseId)));
     assert.equal(envoys.length, COUNT);
     for (const pid of envoys) Deno.kill(pid, "SIGSTOP");
     try {
-      await until("no service is ready", () => all(false));
+      await until("no service is ready", () => allHaveReadiness(false));
     } finally {
       for (const pid of envoys) Deno.kill(pid, "SIGCONT");
     }
-    await until("all services are ready again", () => all(true));
+    await until("all services are ready again", () => allHaveReadiness(true));
   } finally {
     epochd.signal("SIGTERM");
     await epochd.exit;

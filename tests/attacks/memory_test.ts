@@ -7,12 +7,12 @@ import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { memoryGroup } from "../support/system/memory_group.ts";
-import { assertUnhurt, handoff, scene, under } from "../integration/scene.ts";
+import { assertNoFailures, waitForHandoff, createFixture, withWrapper } from "../integration/scene.ts";
 
 const MIB = 1_048_576;
 
 /** Adds a Lua filter that allocates gigabytes. Envoy runs the code on load, including in `--mode validate`. */
-function greedy(bootstrap: Json): void {
+function addMemoryHogFilter(bootstrap: Json): void {
   const [manager] = bootstrap.static_resources.listeners[0].filter_chains[0].filters;
   const code = "hold = {} for i = 1, 1000 do hold[i] = string.rep(tostring(i), 500000) end";
   const type = "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua";
@@ -27,26 +27,26 @@ Deno.test("a bootstrap that exhausts memory fails validation without affecting e
   ignore: probe === undefined,
 }, async () => {
   await using limited = memoryGroup()!;
-  await using here = scene();
-  const epochd = await here.start({ program: under(limited.enter, epochdCommand()) });
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ program: withWrapper(limited.enter, epochdCommand()) });
+  const traffic = fixture.startTraffic();
   limited.limitAbove(200 * MIB);
-  here.edit({ change: greedy });
+  fixture.editBootstrap({ change: addMemoryHogFilter });
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.match(String(failed.msg), /--mode validate: killed by SIGKILL before its verdict, as where memory runs out/);
   assert.ok(limited.kills() >= 1);
-  here.edit({ generation: "second" });
+  fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("handoff_live");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("a LIVE epoch has the same oom_score_adj as epochd", async () => {
-  await using here = scene();
-  const epochd = await here.start();
-  const rank = (pid: number) => Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`);
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
+  const readOomScoreAdj = (pid: number) => Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`);
   const [first] = epochd.envoyPids();
-  assert.equal(rank(first!), rank(epochd.pid));
+  assert.equal(readOomScoreAdj(first!), readOomScoreAdj(epochd.pid));
   epochd.signal("SIGHUP");
-  const { pid } = await handoff(epochd, 1).then(() => epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1));
-  assert.equal(rank(Number(pid)), rank(epochd.pid));
+  const { pid } = await waitForHandoff(epochd, 1).then(() => epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1));
+  assert.equal(readOomScoreAdj(Number(pid)), readOomScoreAdj(epochd.pid));
 });

@@ -25,14 +25,14 @@ for (const [what, name] of disguises) {
     fn: async () => {
       await using dir = tempDir();
       makeAuthority(dir);
-      const namesOf = (path: string) =>
+      const readCertificateNames = (path: string) =>
         certificateNames(new Uint8Array(new X509Certificate(Deno.readTextFileSync(path)).raw));
-      assert.deepEqual(namesOf(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject, [
+      assert.deepEqual(readCertificateNames(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject, [
         "CN=alice",
       ]);
-      assert.equal(namesOf(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath), undefined);
+      assert.equal(readCertificateNames(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath), undefined);
       const alternatives = `URI:spiffe://x/${name}`;
-      assert.equal(namesOf(makeCertificate(dir, "other", { subject: "/CN=bob", alternatives }).certPath), undefined);
+      assert.equal(readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", alternatives }).certPath), undefined);
     },
   });
 }

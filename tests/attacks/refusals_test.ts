@@ -15,7 +15,7 @@ import { tempDir } from "../support/tempdir.ts";
 const API = "type.googleapis.com/envoy.extensions.filters.http";
 
 /** Returns a bootstrap with a string in each kind of field that Envoy quotes in error messages. */
-function rich(): Json {
+function buildBootstrapWithManyStrings(): Json {
   const made = bootstrap({ adminPort: 9901, listenPort: 8080, upstreamPort: 8081, tcpProxyPort: 8082 });
   made.node.metadata = { token: "metadata-value" };
   const manager = made.static_resources.listeners[0].filter_chains[0].filters[0].typed_config;
@@ -27,25 +27,25 @@ function rich(): Json {
     },
   }];
   manager.http_filters.unshift(
-    filter("api_key_auth", "ApiKeyAuth", {
+    buildHttpFilter("api_key_auth", "ApiKeyAuth", {
       credentials: [{ key: "the-first-key", client: "one" }, { key: "another-key", client: "two" }],
       key_sources: [{ header: "x-api-key" }],
     }),
-    filter("basic_auth", "BasicAuth", { users: { inline_string: "user:{SHA}t5eWCs7FL+tEjUiUtQX6IfPSaTc=" } }),
-    filter("lua", "Lua", { default_source_code: { inline_string: "function envoy_on_request(handle) end" } }),
+    buildHttpFilter("basic_auth", "BasicAuth", { users: { inline_string: "user:{SHA}t5eWCs7FL+tEjUiUtQX6IfPSaTc=" } }),
+    buildHttpFilter("lua", "Lua", { default_source_code: { inline_string: "function envoy_on_request(handle) end" } }),
   );
   return made;
 }
 
-function filter(name: string, type: string, config: Json): Json {
+function buildHttpFilter(name: string, type: string, config: Json): Json {
   return { name, typed_config: { "@type": `${API}.${name}.v3.${type}`, ...config } };
 }
 
 /** Yields a setter for each string field that could hold a secret, which excludes `SHOWN_FIELDS`. */
-function* strings(tree: Json, field = ""): Generator<(value: string) => void> {
+function* stringFieldSetters(tree: Json, field = ""): Generator<(value: string) => void> {
   for (const [key, value] of Object.entries(tree)) {
     const name = Array.isArray(tree) ? field : key;
-    if (typeof value === "object" && value !== null) yield* strings(value, name);
+    if (typeof value === "object" && value !== null) yield* stringFieldSetters(value, name);
     else if (typeof value === "string" && !SHOWN_FIELDS.has(name)) yield (secret) => void (tree[key] = secret);
   }
 }
@@ -63,16 +63,16 @@ const SHAPES = [
 Deno.test("validation errors never contain a secret from any string field of the bootstrap", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
-  const count = [...strings(rich())].length;
+  const count = [...stringFieldSetters(buildBootstrapWithManyStrings())].length;
   assert.ok(count > 20, `${count} fields`);
   const cases = Array.from({ length: count }, (_, field) => SHAPES.map((shape) => ({ field, shape }))).flat();
   // Special case: for duplicate API keys, Envoy's error message quotes the key.
   const doubled = { field: -1, shape: SHAPES[2]! };
   let refusals = 0;
-  const one = async ({ field, shape }: typeof doubled, i: number) => {
+  const checkCase = async ({ field, shape }: typeof doubled, i: number) => {
     const secret = randomSecret();
-    const made = rich();
-    if (field >= 0) [...strings(made)][field]!(shape(secret));
+    const made = buildBootstrapWithManyStrings();
+    if (field >= 0) [...stringFieldSetters(made)][field]!(shape(secret));
     else {
       const manager = made.static_resources.listeners[0].filter_chains[0].filters[0].typed_config;
       const [keys] = manager.http_filters;
@@ -90,12 +90,12 @@ Deno.test("validation errors never contain a secret from any string field of the
     const flags = { baseId: 0, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs: [] };
     const { refusal } = await checks.validate(plan, flags, "", AbortSignal.timeout(60_000));
     if (refusal !== undefined) refusals++;
-    assertHidden(refusal?.detail ?? "", secret);
+    assertSecretNotLeaked(refusal?.detail ?? "", secret);
     if (field < 0) assert.match(refusal?.detail ?? "", /[Dd]uplicate/);
   };
   const waiting = [doubled, ...cases].entries();
   await Promise.all(Array.from({ length: 4 }, async () => {
-    for (const [i, item] of waiting) await one(item, i);
+    for (const [i, item] of waiting) await checkCase(item, i);
   }));
   assert.ok(refusals > count / 2, `only ${refusals} bootstraps were rejected`);
 });
@@ -107,14 +107,14 @@ Deno.test("a bootstrap parse error does not quote the offending text", () => {
       const text of [`{"key": "${secret}" ${secret}}`, `{"key": ${secret}`, `key: *${secret}\n`, `a: "${secret}\\q"`]
     ) {
       const read = parseBootstrap(text, name);
-      assertHidden(read.kind === "malformed" ? read.problem : "", secret);
+      assertSecretNotLeaked(read.kind === "malformed" ? read.problem : "", secret);
     }
   }
 });
 
 /** Asserts that the message contains no six-character substring of the secret. */
-function assertHidden(said: string, secret: string): void {
+function assertSecretNotLeaked(message: string, secret: string): void {
   for (let at = 0; at + 6 <= secret.length; at++) {
-    assert.ok(!said.includes(secret.slice(at, at + 6)), `the secret ${secret} leaked in: ${said}`);
+    assert.ok(!message.includes(secret.slice(at, at + 6)), `the secret ${secret} leaked in: ${message}`);
   }
 }

@@ -7,11 +7,11 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { type Epochd, type EpochdOptions, runEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
-import type { Scene } from "../integration/scene.ts";
+import type { Fixture } from "../integration/scene.ts";
 import { type Certificate, makeAuthority, makeCertificate } from "../support/certificates.ts";
 
-export interface Attacked {
-  readonly here: Scene;
+export interface KeyedApi {
+  readonly fixture: Fixture;
   readonly epochd: Epochd;
   readonly port: number;
   readonly keysFile: string;
@@ -20,30 +20,30 @@ export interface Attacked {
 }
 
 /** Starts epochd with a TCP API and one key per role. Resolves when the API is listening and has loaded the keys. */
-export async function attacked(here: Scene, options: Partial<EpochdOptions> = {}): Promise<Attacked> {
+export async function startWithApiKeys(fixture: Fixture, options: Partial<EpochdOptions> = {}): Promise<KeyedApi> {
   const port = freePort();
-  const keysFile = here.directory.at("keys");
+  const keysFile = fixture.directory.at("keys");
   const keys = { read: "", operate: "", admin: "" };
-  for (const role of ["read", "operate", "admin"] as const) keys[role] = await makeKey(keysFile, role, role);
+  for (const role of ["read", "operate", "admin"] as const) keys[role] = await createApiKey(keysFile, role, role);
   const { extraArguments = [], ...more } = options;
-  const epochd = await here.start({
+  const epochd = await fixture.start({
     extraArguments: ["--api-listen", `127.0.0.1:${port}`, "--api-keys-file", keysFile, ...extraArguments],
     ...more,
   });
   await epochd.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
   await epochd.waitForEvent("api_credentials_read");
-  return { here, epochd, port, keysFile, keys };
+  return { fixture, epochd, port, keysFile, keys };
 }
 
-export async function makeKey(file: string, id: string, role: string): Promise<string> {
+export async function createApiKey(file: string, id: string, role: string): Promise<string> {
   const { code, stdout, stderr } = await runEpochd(["key", "create", id, "--role", role, "--file", file]);
   assert.equal(code, 0, stderr);
   return stdout.trim();
 }
 
-export type To = { readonly port: number; readonly localAddress?: string } | { readonly path: string };
+export type ApiAddress = { readonly port: number; readonly localAddress?: string } | { readonly path: string };
 
-export interface Answer {
+export interface RawResponse {
   /** HTTP status code, or 0 if the connection closed without a response. */
   readonly status: number;
   readonly head: string;
@@ -51,7 +51,7 @@ export interface Answer {
 }
 
 /** Sends `text` verbatim on a new connection and reads the response until the connection closes. */
-export function raw(to: To, text: string): Promise<Answer> {
+export function sendRawRequest(to: ApiAddress, text: string): Promise<RawResponse> {
   return new Promise((resolve) => {
     const socket = "path" in to ? net.connect(to.path) : net.connect({ host: "127.0.0.1", ...to });
     let got = "";
@@ -71,14 +71,14 @@ export function raw(to: To, text: string): Promise<Answer> {
   });
 }
 
-export interface Ask {
+export interface RequestOptions {
   readonly key?: string;
   readonly host?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
 }
 
-export function head(line: string, { key, host = "localhost", headers = {}, body }: Ask = {}): string {
+export function formatRequest(line: string, { key, host = "localhost", headers = {}, body }: RequestOptions = {}): string {
   const lines = Object.entries({
     host,
     ...(key === undefined ? {} : { authorization: `Bearer ${key}` }),
@@ -89,11 +89,11 @@ export function head(line: string, { key, host = "localhost", headers = {}, body
 }
 
 /** Sends one HTTP request on a new connection. `line` is the method and path, such as "GET /v1/status". */
-export function ask(to: To, line: string, what: Ask = {}): Promise<Answer> {
-  return raw(to, head(line, what));
+export function sendRequest(to: ApiAddress, line: string, options: RequestOptions = {}): Promise<RawResponse> {
+  return sendRawRequest(to, formatRequest(line, options));
 }
 
-export interface OverTls {
+export interface MtlsApi {
   readonly epochd: Epochd;
   readonly port: number;
   readonly caPath: string;
@@ -102,15 +102,15 @@ export interface OverTls {
 }
 
 /** Starts epochd with an API that requires client certificates. The certificate `alice` has the operate role. */
-export async function overTls(here: Scene): Promise<OverTls> {
-  const dir = here.directory;
+export async function startWithMtlsApi(fixture: Fixture): Promise<MtlsApi> {
+  const dir = fixture.directory;
   const ca = makeAuthority(dir);
   const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
   const alice = makeCertificate(dir, "alice");
   const caPath = dir.at("clients.crt");
   Deno.copyFileSync(ca.certPath, caPath);
   const port = freePort();
-  const epochd = await here.start({
+  const epochd = await fixture.start({
     extraArguments: [
       ...["--api-listen", `127.0.0.1:${port}`, "--api-tls-cert", server.certPath, "--api-tls-key", server.keyPath],
       ...["--api-client-ca", caPath, "--api-client-role", "operate:CN=alice"],

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { eventsOf, handoff, type Scene, scene } from "../integration/scene.ts";
+import { findEvents, waitForHandoff, type Fixture, createFixture } from "../integration/scene.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { freePort } from "../support/ports.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -15,17 +15,17 @@ const SCRAPE = "/v1/services/envoy/envoy/metrics";
 const timeoutMs = 120_000;
 
 /** Creates a fixture whose bootstrap has `count` extra clusters. Each cluster adds 12 kB to a scrape. */
-function sceneWithClusters(count: number): Scene {
+function createFixtureWithClusters(count: number): Fixture {
   const clusters = Array.from({ length: count }, (_, at) => ({ name: `cluster-${at}` }));
-  return scene({
+  return createFixture({
     bootstrapName: "envoy.json",
     bootstrap: { change: (bootstrap: Json) => bootstrap.static_resources.clusters.push(...clusters) },
   });
 }
 
-async function startWithMetrics(here: Scene, ...extraArguments: string[]) {
+async function startWithMetrics(fixture: Fixture, ...extraArguments: string[]) {
   const port = freePort();
-  const epochd = await here.start({ extraArguments: ["--metrics-listen", `127.0.0.1:${port}`, ...extraArguments] });
+  const epochd = await fixture.start({ extraArguments: ["--metrics-listen", `127.0.0.1:${port}`, ...extraArguments] });
   await epochd.waitForEvent("metrics_listening");
   return { epochd, metrics: { port } };
 }
@@ -39,8 +39,8 @@ async function sendWithoutReading(port: number, requestLine: string): Promise<De
 const countSeries = (text: string) => text.split("\n").filter((line) => /^envoy_/.test(line)).length;
 
 Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
-  await using here = sceneWithClusters(1_000);
-  const { epochd, metrics } = await startWithMetrics(here, "--on-hang", "kill");
+  await using fixture = createFixtureWithClusters(1_000);
+  const { epochd, metrics } = await startWithMetrics(fixture, "--on-hang", "kill");
   const countScrapedSeries = async (query = "") => {
     const response = await fetch(`http://127.0.0.1:${metrics.port}${SCRAPE}${query}`);
     assert.equal(response.status, 200);
@@ -62,7 +62,7 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
   await test.step("usedonly and filter select the series that Envoy selects", async () => {
     const filter = `filter=${encodeURIComponent("^cluster\\.cluster-7\\.")}`;
     for (const query of [`?${filter}`, `?usedonly&${filter}`]) {
-      const direct = await fetchOnce(here.admin, { path: `/stats/prometheus${query}`, timeoutMs });
+      const direct = await fetchOnce(fixture.admin, { path: `/stats/prometheus${query}`, timeoutMs });
       assert.equal(await countScrapedSeries(query), countSeries(direct.body));
     }
     assert.ok(await countScrapedSeries("?usedonly") < 10_000);
@@ -72,14 +72,14 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
   });
 
   await test.step("an Envoy that is busy with scrapes of its admin does not count as hung", async () => {
-    const scrapeDirectly = () => fetchOnce(here.admin, { path: "/stats/prometheus", timeoutMs, onPiece() {} });
+    const scrapeDirectly = () => fetchOnce(fixture.admin, { path: "/stats/prometheus", timeoutMs, onPiece() {} });
     await Promise.all(Array.from({ length: 30 }, scrapeDirectly));
-    assert.deepEqual(eventsOf(epochd, "epoch_hung", "newest_died"), []);
+    assert.deepEqual(findEvents(epochd, "epoch_hung", "newest_died"), []);
   });
 });
 
 Deno.test("the counters of two clusters that Envoy prints under one name both continue across a handoff", async () => {
-  await using here = scene({
+  await using fixture = createFixture({
     bootstrap: {
       change({ static_resources: { listeners, clusters } }: Json) {
         const { routes } = listeners[0].filter_chains[0].filters[0].typed_config.route_config.virtual_hosts[0];
@@ -90,9 +90,9 @@ Deno.test("the counters of two clusters that Envoy prints under one name both co
       },
     },
   });
-  const { epochd, metrics } = await startWithMetrics(here);
+  const { epochd, metrics } = await startWithMetrics(fixture);
   const send = async (path: string, count: number) => {
-    for (; count > 0; count--) await fetchOnce(here.listener, { path });
+    for (; count > 0; count--) await fetchOnce(fixture.listener, { path });
   };
   const readCounters = async () => {
     const { body } = await fetchOnce(metrics, { path: SCRAPE, timeoutMs });
@@ -102,7 +102,7 @@ Deno.test("the counters of two clusters that Envoy prints under one name both co
   await send("/x.v_1", 3);
   assert.equal(await readCounters(), "20,3");
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   await send("/x.v-1", 2);
   await send("/x.v_1", 1);
   await until("both counters include the requests of both epochs", async () => await readCounters() === "22,4");

@@ -12,7 +12,7 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
-import { assertUnhurt, handoff, scene } from "../integration/scene.ts";
+import { assertNoFailures, waitForHandoff, createFixture } from "../integration/scene.ts";
 
 Deno.test("root refuses a state directory that is, or is inside, another user's directory", {
   ignore: Deno.uid() !== 0,
@@ -34,23 +34,23 @@ Deno.test("root refuses a state directory that is, or is inside, another user's 
 });
 
 Deno.test("a tampered preload library is restored before the next Envoy starts", async () => {
-  await using here = scene();
-  const epochd = await here.start({ extraArguments: ["--cross-pod"] });
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod"] });
+  const traffic = fixture.startTraffic();
   const library = `${epochd.stateDir}/libepochd-preload.so`;
   const genuine = Deno.readFileSync(library);
   Deno.writeTextFileSync(`${library}.new`, "not that library");
   Deno.renameSync(`${library}.new`, library);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   assert.deepEqual(Deno.readFileSync(library), genuine);
   const { pid } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
   assert.match(Deno.readTextFileSync(`/proc/${pid}/maps`), /libepochd-preload\.so\n/);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 /** Creates another user's symlink in a world-writable sticky directory, pointing to a private directory of root. */
-function foreignLinkIn(dir: TempDir): { readonly link: string; readonly target: string } {
+function createOtherUsersSymlink(dir: TempDir): { readonly link: string; readonly target: string } {
   const [link, target] = [dir.at("link"), dir.at("target")];
   Deno.chmodSync(dir.path, 0o1777);
   Deno.mkdirSync(target, { mode: 0o700 });
@@ -63,7 +63,7 @@ Deno.test("another user's symbolic link is refused in the path of the state dire
   ignore: Deno.uid() !== 0,
 }, async () => {
   await using dir = tempDir();
-  const { link, target } = foreignLinkIn(dir);
+  const { link, target } = createOtherUsersSymlink(dir);
   Deno.mkdirSync(`${target}/logs`);
   Deno.symlinkSync(link, dir.at("own-link"));
   for (
@@ -88,7 +88,7 @@ Deno.test("another user's symbolic link is refused in the path of the state dire
 
 Deno.test("the drop-in writes nothing through another user's link", { ignore: Deno.uid() !== 0 }, async () => {
   await using dir = tempDir();
-  const { link, target } = foreignLinkIn(dir);
+  const { link, target } = createOtherUsersSymlink(dir);
   const modifiedAt = new Date(0);
   Deno.utimeSync(target, modifiedAt, modifiedAt);
   await using dropIn = startAsEnvoy({
@@ -102,18 +102,18 @@ Deno.test("the drop-in writes nothing through another user's link", { ignore: De
 });
 
 Deno.test("FIFOs in place of the state files hold up neither a start nor a handoff", async () => {
-  await using here = scene();
-  const stateDir = here.directory.at("run/state");
+  await using fixture = createFixture();
+  const stateDir = fixture.directory.at("run/state");
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
     ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "refused.json"],
     ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json", "last-message-0"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
-  const admitted = here.directory.write("admitted", "*");
-  const epochd = await here.start({ extraArguments: ["--cross-pod", "--gate-approved", admitted] });
+  const admitted = fixture.directory.write("admitted", "*");
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--gate-approved", admitted] });
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   assert.match(String((await epochd.waitForEvent("ledger_failed")).problem), /is not a regular file/);
   assert.equal((await epochd.command("history")).code, 0);
   assert.equal(JSON.parse(Deno.readTextFileSync(`${stateDir}/owner.json`)).epoch, 1);

@@ -8,22 +8,22 @@ import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
-import { assertUnhurt, probe, scene } from "../integration/scene.ts";
+import { assertNoFailures, runProbe, createFixture } from "../integration/scene.ts";
 
 Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the serving epoch stays ready", async () => {
-  await using here = scene();
-  const fifo = here.directory.at("stderr");
+  await using fixture = createFixture();
+  const fifo = fixture.directory.at("stderr");
   await new Deno.Command("mkfifo", { args: [fifo] }).output();
-  await using reader = new Reader(fifo);
+  await using reader = new StalledPipeReader(fifo);
   const baseId = freeBaseId();
-  const apiSocket = here.directory.at("api.sock");
-  const readyMarker = here.directory.at("ready");
+  const apiSocket = fixture.directory.at("api.sock");
+  const readyMarker = fixture.directory.at("ready");
   const [path, ...first] = epochdCommand();
   const epochd = new Deno.Command("sh", {
     args: [
       ...["-c", 'exec "$@" 2>"$0"', fifo, path, ...first, "run", "--envoy-path", envoyPath()],
-      ...["--envoy-config", here.bootstrapPath, "--base-id", String(baseId), "--concurrency", "1"],
-      ...["--state-dir", here.directory.at("state"), "--api-socket", apiSocket, "--ready-marker", readyMarker],
+      ...["--envoy-config", fixture.bootstrapPath, "--base-id", String(baseId), "--concurrency", "1"],
+      ...["--state-dir", fixture.directory.at("state"), "--api-socket", apiSocket, "--ready-marker", readyMarker],
       ...["--drain-time", "1s", "--parent-shutdown-time", "2s"],
     ],
     stdin: "null",
@@ -36,16 +36,16 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
     // Shorten live_timeout only now, because the first epoch may need longer on a busy machine.
     const short = await command("config", "set", "services.envoy.live_timeout=3s", "--no-persist");
     assert.equal(short.code, 0, short.stderr);
-    const traffic = here.traffic();
-    await fill(fifo);
+    const traffic = fixture.startTraffic();
+    await fillPipe(fifo);
     const restart = await command("restart", "--wait");
     assert.notEqual(restart.code, 0);
     assert.match(restart.stdout + restart.stderr, /process \d+ waits to write to its stderr, which is not read/);
     // The serving epoch's admin has also been unresponsive for longer than the watchdog timeout.
     const { ready, lastRefusal } = await service();
     assert.equal(ready, true, JSON.stringify(lastRefusal));
-    assert.equal((await probe({ readyMarker })).code, 0);
-    assertUnhurt(await traffic.stop());
+    assert.equal((await runProbe({ readyMarker })).code, 0);
+    assertNoFailures(await traffic.stop());
   } finally {
     // Drain the pipe so that the blocked processes can exit.
     await reader.read();
@@ -56,7 +56,7 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
 });
 
 /** Writes to the FIFO until its buffer is completely full. */
-async function fill(fifo: string): Promise<void> {
+async function fillPipe(fifo: string): Promise<void> {
   const program =
     "import os,sys\nf=os.open(sys.argv[1],os.O_WRONLY|os.O_NONBLOCK)\ntry:\n  while os.write(f,b'x'): pass\nexcept BlockingIOError: pass";
   const { success } = await new Deno.Command("python3", { args: ["-c", program, fifo] }).output();
@@ -64,7 +64,7 @@ async function fill(fifo: string): Promise<void> {
 }
 
 /** Keeps a FIFO open for reading and writing, but does not read from it until `read()` is called. */
-class Reader implements AsyncDisposable {
+class StalledPipeReader implements AsyncDisposable {
   readonly #child: Deno.ChildProcess;
 
   constructor(fifo: string) {

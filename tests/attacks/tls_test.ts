@@ -9,9 +9,9 @@ import tls from "node:tls";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { scene } from "../integration/scene.ts";
+import { createFixture } from "../integration/scene.ts";
 import { openFileCount } from "../support/system/procfs.ts";
-import { type OverTls, overTls } from "./scene.ts";
+import { type MtlsApi, startWithMtlsApi } from "./scene.ts";
 
 const ignore = !hasOpenssl;
 
@@ -19,7 +19,7 @@ const ignore = !hasOpenssl;
  * Sends one request with `openssl s_client`. With `save`, it presents a certificate and saves the TLS session to that
  * file. With `resume`, it resumes the saved session without a certificate.
  */
-async function byOpenssl({ port, alice }: OverTls, session: { readonly save?: string; readonly resume?: string }) {
+async function requestWithOpenssl({ port, alice }: MtlsApi, session: { readonly save?: string; readonly resume?: string }) {
   const child = new Deno.Command("openssl", {
     args: [
       ...["s_client", "-connect", `127.0.0.1:${port}`, "-servername", "localhost", "-ign_eof"],
@@ -44,38 +44,38 @@ Deno.test({
   name: "replacing the client CA invalidates saved TLS sessions and closes open streams",
   ignore,
   fn: async () => {
-    await using here = scene();
-    const over = await overTls(here);
-    const save = here.directory.at("session");
-    assert.deepEqual(await byOpenssl(over, { save }), { status: 200, isResumed: false });
+    await using fixture = createFixture();
+    const api = await startWithMtlsApi(fixture);
+    const save = fixture.directory.at("session");
+    assert.deepEqual(await requestWithOpenssl(api, { save }), { status: 200, isResumed: false });
     assert.deepEqual(
-      await byOpenssl(over, { resume: save }),
+      await requestWithOpenssl(api, { resume: save }),
       { status: 200, isResumed: true },
       "resumption must work before the CA changes",
     );
-    const { port, alice } = over;
+    const { port, alice } = api;
     const pair = { cert: Deno.readTextFileSync(alice.certPath), key: Deno.readTextFileSync(alice.keyPath) };
-    const stream = tls.connect({ host: "127.0.0.1", port, servername: "localhost", ca: over.serverCa, ...pair });
+    const stream = tls.connect({ host: "127.0.0.1", port, servername: "localhost", ca: api.serverCa, ...pair });
     const ended = new Promise<void>((resolve) => stream.on("close", () => resolve()));
     const begun = new Promise<void>((resolve) => stream.once("data", () => resolve()));
     stream.on("error", () => {});
     stream.on("end", () => stream.destroy());
     stream.on("secureConnect", () => stream.write("GET /v1/events HTTP/1.1\r\nhost: localhost\r\n\r\n"));
     await within("the first data on the event stream", begun);
-    const next = makeAuthority(here.directory, "next");
-    Deno.copyFileSync(next.certPath, over.caPath);
-    await over.epochd.waitForEvent("api_credentials_read", ({ what }) => what === "certificates");
+    const next = makeAuthority(fixture.directory, "next");
+    Deno.copyFileSync(next.certPath, api.caPath);
+    await api.epochd.waitForEvent("api_credentials_read", ({ what }) => what === "certificates");
     await within("the stream authenticated by the old CA to close", ended);
-    assert.equal((await byOpenssl(over, { resume: save })).status, 0, "a resumed session must be rejected");
+    assert.equal((await requestWithOpenssl(api, { resume: save })).status, 0, "a resumed session must be rejected");
     assert.equal(
-      (await byOpenssl(over, { save: here.directory.at("other") })).status,
+      (await requestWithOpenssl(api, { save: fixture.directory.at("other") })).status,
       0,
       "a full handshake with the old certificate must be rejected",
     );
-    const fresh = makeCertificate(here.directory, "fresh", { subject: "/CN=alice", by: "next" });
-    const saved = here.directory.at("fresh-session");
-    assert.equal((await byOpenssl({ ...over, alice: fresh }, { save: saved })).status, 200);
-    assert.deepEqual(await byOpenssl(over, { resume: saved }), { status: 200, isResumed: true });
+    const fresh = makeCertificate(fixture.directory, "fresh", { subject: "/CN=alice", by: "next" });
+    const saved = fixture.directory.at("fresh-session");
+    assert.equal((await requestWithOpenssl({ ...api, alice: fresh }, { save: saved })).status, 200);
+    assert.deepEqual(await requestWithOpenssl(api, { resume: saved }), { status: 200, isResumed: true });
   },
 });
 
@@ -83,27 +83,27 @@ Deno.test({
   name: "a half-open connection times out even if another client uses the same source port from another address",
   ignore,
   fn: async () => {
-    await using here = scene();
-    const over = await overTls(here);
-    const { port, alice, epochd } = over;
+    await using fixture = createFixture();
+    const api = await startWithMtlsApi(fixture);
+    const { port, alice, epochd } = api;
     const pair = { cert: Deno.readTextFileSync(alice.certPath), key: Deno.readTextFileSync(alice.keyPath) };
     const before = openFileCount(epochd.pid);
-    const silent: net.Socket[] = [];
+    const halfOpen: net.Socket[] = [];
     for (let i = 0; i < 20; i++) {
       const localPort = freePort();
       const one = net.connect({ host: "127.0.0.1", port, localAddress: "127.0.0.1", localPort });
       one.on("error", () => {});
-      silent.push(one);
+      halfOpen.push(one);
       await until("the half-open connection is established", () => one.readyState === "open");
       const other = net.connect({ host: "127.0.0.1", port, localAddress: "127.0.0.2", localPort });
-      const secure = tls.connect({ socket: other, servername: "localhost", ca: over.serverCa, ...pair });
+      const secure = tls.connect({ socket: other, servername: "localhost", ca: api.serverCa, ...pair });
       secure.on("error", () => {});
       await within("the TLS handshake", new Promise<void>((resolve) => secure.on("secureConnect", () => resolve())));
       secure.destroy();
       other.destroy();
     }
     await until("epochd has closed the half-open connections", () => openFileCount(epochd.pid) <= before + 2);
-    for (const socket of silent) socket.destroy();
+    for (const socket of halfOpen) socket.destroy();
   },
 });
 
@@ -111,16 +111,16 @@ Deno.test({
   name: "800 half-open connections neither exhaust file descriptors nor lock out other clients",
   ignore,
   fn: async () => {
-    await using here = scene();
-    const over = await overTls(here);
-    const { epochd } = over;
+    await using fixture = createFixture();
+    const api = await startWithMtlsApi(fixture);
+    const { epochd } = api;
     const sockets = Array.from({ length: 800 }, (_, i) => {
       const localAddress = `127.0.0.${2 + i % 3}`;
-      const socket = net.connect({ host: "127.0.0.1", port: over.port, localAddress });
+      const socket = net.connect({ host: "127.0.0.1", port: api.port, localAddress });
       socket.on("error", () => {});
       return socket;
     });
-    assert.equal((await byOpenssl(over, { save: here.directory.at("session") })).status, 200);
+    assert.equal((await requestWithOpenssl(api, { save: fixture.directory.at("session") })).status, 200);
     assert.ok(openFileCount(epochd.pid) < 400);
     for (const socket of sockets) socket.destroy();
   },

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { Listener } from "../../lib/operator/listener.ts";
-import { scene } from "../integration/scene.ts";
+import { createFixture } from "../integration/scene.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { runEpochd } from "../support/epochd.ts";
@@ -29,7 +29,7 @@ Deno.test({
   name: `Prometheus scrapes a pod as the PodMonitor says${obstacle === undefined ? "" : ` (${obstacle})`}`,
   ignore: obstacle !== undefined,
   async fn() {
-    await using here = scene();
+    await using here = createFixture();
     const { directory } = here;
     const [port, ownPort] = freePorts(2) as [number, number];
     const documents = await render(port);

@@ -10,7 +10,7 @@ import { version } from "../../lib/base/version.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { envoyPath } from "../../tools/toolchain.ts";
 
-interface Ended {
+interface CommandOutput {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -26,24 +26,24 @@ const ENTER = [
   'exec chroot "$0" "$@"',
 ].join(" && ");
 
-const obstacle = await findObstacle();
+const skipReason = await findSkipReason();
 
 Deno.test({
-  name: `epochd and epochd-probe start in a chroot with only glibc and Envoy${obstacle ? ` (${obstacle})` : ""}`,
-  ignore: obstacle !== undefined,
+  name: `epochd and epochd-probe start in a chroot with only glibc and Envoy${skipReason ? ` (${skipReason})` : ""}`,
+  ignore: skipReason !== undefined,
   async fn(t) {
     await compile();
     const root = await Deno.makeTempDir({ prefix: "epochd-root-" });
     try {
-      await fillRoot(root);
+      await populateChroot(root);
 
       await t.step("Envoy runs in the chroot", async () => {
-        const envoy = await runIn(root, "/usr/local/bin/envoy", "--version");
+        const envoy = await runInChroot(root, "/usr/local/bin/envoy", "--version");
         assert.equal(envoy.code, 0, envoy.stderr);
       });
 
       await t.step("epochd --version", async () => {
-        const { code, stdout, stderr } = await runIn(root, "/opt/epochd/epochd", "--version");
+        const { code, stdout, stderr } = await runInChroot(root, "/opt/epochd/epochd", "--version");
         assert.deepEqual({ code, stderr }, { code: 0, stderr: "" });
         assert.match(stdout, /^epochd [^\n]*\n$/);
         assert.equal(stdout.split(" ")[1], version);
@@ -51,7 +51,7 @@ Deno.test({
 
       for (const name of ["epochd-probe", "epochd-probe-portable"]) {
         await t.step(`${name} reports a missing ready marker`, async () => {
-          const ended = await runIn(root, `/opt/epochd/${name}`, "--ready-marker", "/x");
+          const ended = await runInChroot(root, `/opt/epochd/${name}`, "--ready-marker", "/x");
           assert.deepEqual(ended, { code: 1, stdout: "not ready: /x does not exist\n", stderr: "" });
         });
       }
@@ -80,13 +80,13 @@ Deno.test({
   },
 });
 
-async function findObstacle(): Promise<string | undefined> {
+async function findSkipReason(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "chroot needs root";
   const { code, stderr } = await run("unshare", "--mount", "true");
   return code === 0 ? undefined : `mount namespaces are unavailable: ${stderr.trim()}`;
 }
 
-async function fillRoot(root: string): Promise<void> {
+async function populateChroot(root: string): Promise<void> {
   const libraries = Array.from((await run("ldd", envoyPath())).stdout.matchAll(GLIBC), (match) => match[1]!);
   const files: [from: string, to: string][] = [
     ...libraries.map((path): [string, string] => [path, path]),
@@ -102,11 +102,11 @@ async function fillRoot(root: string): Promise<void> {
   }
 }
 
-async function runIn(root: string, ...command: string[]): Promise<Ended> {
+async function runInChroot(root: string, ...command: string[]): Promise<CommandOutput> {
   return await run("unshare", "--mount", "sh", "-c", ENTER, root, ...command);
 }
 
-async function run(command: string, ...args: string[]): Promise<Ended> {
+async function run(command: string, ...args: string[]): Promise<CommandOutput> {
   const { code, stdout, stderr } = await new Deno.Command(command, { args, stdin: "null" }).output();
   return { code, stdout: new TextDecoder().decode(stdout), stderr: new TextDecoder().decode(stderr) };
 }

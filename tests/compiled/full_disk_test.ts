@@ -6,8 +6,8 @@
 
 import assert from "node:assert/strict";
 import { compile } from "../../tools/compile.ts";
-import { smallFileSystem } from "../integration/faults/support/small_file_system.ts";
-import { eventsOf, scene } from "../integration/scene.ts";
+import { mountSmallFileSystem } from "../integration/faults/support/small_file_system.ts";
+import { findEvents, createFixture } from "../integration/scene.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { namespaceSkipReason } from "../support/system/privileges.ts";
@@ -18,18 +18,18 @@ await compile();
 
 const ignore = namespaceSkipReason !== undefined;
 
-function untilServes(listener: Target, generation: string) {
-  const served = async () => (await fetchOnce(listener, { path: "/direct" })).headers.get("x-generation");
-  return until(`Envoy serves the bootstrap "${generation}"`, async () => await served() === generation);
+function waitForGeneration(listener: Target, generation: string) {
+  const fetchGeneration = async () => (await fetchOnce(listener, { path: "/direct" })).headers.get("x-generation");
+  return until(`Envoy serves the bootstrap "${generation}"`, async () => await fetchGeneration() === generation);
 }
 
 Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is applied once there is space", {
   ignore,
 }, async () => {
   await using stack = new AsyncDisposableStack();
-  const disk = smallFileSystem(stack, "256k")!;
-  const here = stack.use(scene());
-  const epochd = await here.start({
+  const disk = mountSmallFileSystem(stack, "256k")!;
+  const fixture = stack.use(createFixture());
+  const epochd = await fixture.start({
     program: "dist",
     extraArguments: [
       ...["--state-dir", `${disk.path}/state`, "--on-supervisor-death", "serve"],
@@ -43,31 +43,31 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
   const { problem } = await epochd.waitForEvent("launch_record_failed");
   assert.equal(problem, `${disk.path}/state/launched-0 can't be written: no space left on device`);
-  await until("epoch 0 is LIVE again", () => eventsOf(epochd, "epoch_live").length === 2);
-  await untilServes(here.listener, "first");
+  await until("epoch 0 is LIVE again", () => findEvents(epochd, "epoch_live").length === 2);
+  await waitForGeneration(fixture.listener, "first");
 
-  here.edit({ generation: "second" });
+  fixture.editBootstrap({ generation: "second" });
   assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
   clearInterval(keepFull);
   disk.empty();
-  await untilServes(here.listener, "second");
+  await waitForGeneration(fixture.listener, "second");
   assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);
 });
 
 Deno.test("an edit of epochd.yaml that failed on a full disk is applied once there is space", { ignore }, async () => {
   await using stack = new AsyncDisposableStack();
-  const disk = smallFileSystem(stack, "256k")!;
-  const here = stack.use(scene());
+  const disk = mountSmallFileSystem(stack, "256k")!;
+  const fixture = stack.use(createFixture());
   const baseId = freeBaseId();
   const configure = (bootstrap: string) => {
     const paths = { envoy_path: envoyPath(), envoy_config: bootstrap, state_dir: `${disk.path}/state` };
     const envoy = { ...paths, base_id: baseId, concurrency: 1, drain_time: "1s", parent_shutdown_time: "2s" };
-    return here.directory.write("epochd.yaml", JSON.stringify({ services: { envoy } }));
+    return fixture.directory.write("epochd.yaml", JSON.stringify({ services: { envoy } }));
   };
-  const epochd = await here.start({ program: "dist", baseId, configPath: configure(here.bootstrapPath) });
+  const epochd = await fixture.start({ program: "dist", baseId, configPath: configure(fixture.bootstrapPath) });
   disk.fill();
-  configure(here.edit({ generation: "second" }, here.directory.at("second.yaml")));
+  configure(fixture.editBootstrap({ generation: "second" }, fixture.directory.at("second.yaml")));
   assert.match(JSON.stringify(await epochd.waitForEvent("config_refused")), /no space left/);
   disk.empty();
-  await untilServes(here.listener, "second");
+  await waitForGeneration(fixture.listener, "second");
 });

@@ -24,14 +24,14 @@ async function run(command: string, ...args: string[]) {
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
 }
 
-const listed = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
+const listDirectory = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
 
 Deno.test("an installed copy runs, passes sha256sum and can install itself again", async () => {
   await compile();
   await using directory = tempDir();
   const [first, second] = [directory.at("first"), directory.at("second")];
   assert.equal((await run(epochd, "install", "--to", first)).code, 0);
-  assert.deepEqual(listed(first), names);
+  assert.deepEqual(listDirectory(first), names);
   assert.equal((await run("sh", "-c", `cd ${first} && sha256sum --check --quiet ${manifestName}`)).code, 0);
   const { code, stdout } = await run(`${first}/epochd`, "install", "--to", second, "--json");
   assert.equal(code, 0);
@@ -112,15 +112,15 @@ Deno.test({
     Deno.chmodSync(directory.path, 0o755);
     Deno.mkdirSync(directory.at("to"));
     const setpriv = ["setpriv", "--reuid", "65532", "--regid", "65532", "--clear-groups"];
-    const as = async (...args: string[]) => await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
-    const reachable = await as("--help");
+    const installUnprivileged = async (...args: string[]) => await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
+    const reachable = await installUnprivileged("--help");
     // Skip the rest if the checkout is in a directory that other users cannot enter.
     if (reachable.code !== 0) return;
-    const { code, stderr } = await as("--to", directory.at("to"));
+    const { code, stderr } = await installUnprivileged("--to", directory.at("to"));
     assert.equal(code, 1);
     assert.match(stderr, /^error: write \S+\/to\/libgcc_s\.so\.1\S* \(\d+ bytes\): permission denied\n$/);
-    const handed = await as("--host-dir", directory.at("host"), "--owner", "65532:65532");
+    const handed = await installUnprivileged("--host-dir", directory.at("host"), "--owner", "65532:65532");
     assert.deepEqual([handed.code, handed.stderr], [1, `error: prepare ${directory.at("host")}: permission denied\n`]);
-    assert.deepEqual(listed(directory.at("to")), []);
+    assert.deepEqual(listDirectory(directory.at("to")), []);
   },
 });

@@ -25,7 +25,7 @@ const builds: readonly { name: string; compiler: string; args: readonly string[]
 const runs = Number(Deno.env.get("EPOCHD_FUZZ_RUNS") ?? 400);
 
 for (const { name, compiler, args } of builds) {
-  const isMissing = !await exists(compiler);
+  const isMissing = !await isCompilerInstalled(compiler);
   Deno.test({
     name: `the C probe matches the TypeScript probe on random input (${name}${isMissing ? `: no ${compiler}` : ""})`,
     ignore: isMissing,
@@ -34,16 +34,16 @@ for (const { name, compiler, args } of builds) {
       const path = dir.at("probe");
       await compileProbe(compiler, [...args, "-lm"], path);
       await fc.assert(
-        fc.asyncProperty(arguments_(dir.at("marker")), marker, async (words, state) => {
-          await make(dir.at("marker"), state);
+        fc.asyncProperty(arbitraryArguments(dir.at("marker")), marker, async (words, state) => {
+          await createMarker(dir.at("marker"), state);
           const before = probe(words, Date.now());
           const { code, signal, stdout, stderr } = await new Deno.Command(path, { args: words, stdin: "null" })
             .output();
           const after = probe(words, Date.now());
-          const found = { exitCode: signal ?? code, stdout: text(stdout), stderr: text(stderr) };
+          const found = { exitCode: signal ?? code, stdout: decodeUtf8(stdout), stderr: decodeUtf8(stderr) };
           // The marker can expire while the C probe runs, so accept the expected result from before or after.
-          const isAsBefore = isDeepStrictEqual(masked(found), masked(before));
-          assert.deepEqual(masked(found), masked(isAsBefore ? before : after));
+          const isAsBefore = isDeepStrictEqual(maskTimings(found), maskTimings(before));
+          assert.deepEqual(maskTimings(found), maskTimings(isAsBefore ? before : after));
         }),
         { numRuns: runs },
       );
@@ -61,7 +61,7 @@ const marker: fc.Arbitrary<Marker> = fc.oneof(
   })),
 );
 
-function arguments_(path: string): fc.Arbitrary<string[]> {
+function arbitraryArguments(path: string): fc.Arbitrary<string[]> {
   const anything = fc.string({ unit: "binary", maxLength: 40 }).map((value) => value.replaceAll("\0", "\n"));
   const number = fc.oneof(fc.nat(99).map(String), fc.stringMatching(/^\d{1,25}(\.\d{1,12})?$/));
   const unit = fc.constantFrom("ms", "s", "m", "h", "", "M", ".");
@@ -80,7 +80,7 @@ function arguments_(path: string): fc.Arbitrary<string[]> {
   return fc.oneof(likely, fc.array(word, { maxLength: 6 }));
 }
 
-async function make(path: string, marker: Marker): Promise<void> {
+async function createMarker(path: string, marker: Marker): Promise<void> {
   await Deno.remove(path, { recursive: true }).catch(() => {});
   if (marker.kind === "directory") await Deno.mkdir(path);
   if (marker.kind === "link") await Deno.symlink("nowhere", path);
@@ -90,15 +90,15 @@ async function make(path: string, marker: Marker): Promise<void> {
   await Deno.utime(path, written, written);
 }
 
-function masked({ exitCode, stdout, stderr }: { exitCode: unknown; stdout: string; stderr: string }) {
+function maskTimings({ exitCode, stdout, stderr }: { exitCode: unknown; stdout: string; stderr: string }) {
   return { exitCode, stderr, stdout: stdout.replaceAll(/\b\d+ ms(?= |:|$)/gm, "N ms") };
 }
 
-function text(bytes: Uint8Array): string {
+function decodeUtf8(bytes: Uint8Array): string {
   return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
 }
 
-async function exists(command: string): Promise<boolean> {
+async function isCompilerInstalled(command: string): Promise<boolean> {
   // The test setup installs zig, so a missing zig should fail the test instead of skipping it.
   if (command === zig) return true;
   return await new Deno.Command(command, { args: ["--version"], stdin: "null" }).output().then(() => true, () => false);

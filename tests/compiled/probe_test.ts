@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { compile, distDir } from "../../tools/compile.ts";
 import { type ProbeCase, probeCases } from "../unit/native/cases.ts";
 
-interface Answer {
+interface ProbeOutput {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -19,27 +19,27 @@ const forms = ["epochd-probe", "epochd-probe-portable"] as const;
 for (const form of forms) {
   Deno.test(`${form} passes every case in the table`, async (test) => {
     await compile();
-    await using copy = await copyForAll();
+    await using copy = await copyProbesToPublicDir();
     await using table = probeCases();
     for (const probeCase of table.cases) {
       const { name, exitCode, line, isBeyondDeno } = probeCase;
-      const isOut = cannotRun(probeCase);
+      const isOut = needsMissingRoot(probeCase);
       await test.step({
         name: `${name}${isOut ? " (needs root)" : ""}`,
         ignore: isOut,
         async fn() {
           table.refresh();
-          const { code, stdout, stderr } = await ask(copy.at(form), probeCase);
+          const { code, stdout, stderr } = await runProbe(copy.at(form), probeCase);
           if (isBeyondDeno && form === "epochd-probe-portable") {
             assert.equal(code, 101, "Deno now handles this case: remove isBeyondDeno from the table");
             return;
           }
           assert.equal(code, exitCode, `${stdout}${stderr}`);
-          const [said, silent] = exitCode === 2 ? [stderr, stdout] : [stdout, stderr];
-          assert.equal(silent, "");
-          if (line === undefined) assert.equal(said, "");
-          else assert.match(said.replace(/\n$/, ""), line);
-          if (exitCode !== 0 && line !== undefined) assert.equal(said.split("\n").length, 2);
+          const [output, otherOutput] = exitCode === 2 ? [stderr, stdout] : [stdout, stderr];
+          assert.equal(otherOutput, "");
+          if (line === undefined) assert.equal(output, "");
+          else assert.match(output.replace(/\n$/, ""), line);
+          if (exitCode !== 0 && line !== undefined) assert.equal(output.split("\n").length, 2);
         },
       });
     }
@@ -48,14 +48,14 @@ for (const form of forms) {
 
 Deno.test("both probes print the same output, apart from timings and the runtime name", async () => {
   await compile();
-  await using copy = await copyForAll();
+  await using copy = await copyProbesToPublicDir();
   await using table = probeCases();
   for (const probeCase of table.cases) {
-    if (probeCase.isBeyondDeno || cannotRun(probeCase)) continue;
+    if (probeCase.isBeyondDeno || needsMissingRoot(probeCase)) continue;
     table.refresh();
-    const native = await ask(copy.at("epochd-probe"), probeCase);
-    const portable = await ask(copy.at("epochd-probe-portable"), probeCase);
-    assert.deepEqual(masked(native), masked(portable), probeCase.name);
+    const native = await runProbe(copy.at("epochd-probe"), probeCase);
+    const portable = await runProbe(copy.at("epochd-probe-portable"), probeCase);
+    assert.deepEqual(maskVariableOutput(native), maskVariableOutput(portable), probeCase.name);
   }
 });
 
@@ -75,7 +75,7 @@ Deno.test("the native probe is small and statically linked", async () => {
 });
 
 /** Copies both probes to a temporary directory from which any user can run them. */
-async function copyForAll() {
+async function copyProbesToPublicDir() {
   const path = await Deno.makeTempDir({ prefix: "epd-" });
   await Deno.chmod(path, 0o755);
   for (const name of [...forms, "libgcc_s.so.1"]) await Deno.copyFile(join(distDir, name), join(path, name));
@@ -85,11 +85,11 @@ async function copyForAll() {
   };
 }
 
-function cannotRun({ process }: ProbeCase): boolean {
+function needsMissingRoot({ process }: ProbeCase): boolean {
   return process?.uid !== undefined && Deno.uid() !== 0;
 }
 
-async function ask(path: string, { args, process }: ProbeCase): Promise<Answer> {
+async function runProbe(path: string, { args, process }: ProbeCase): Promise<ProbeOutput> {
   const { uid, shell } = process ?? {};
   const command = shell === undefined
     ? new Deno.Command(path, { args: [...args], stdin: "null", ...(uid === undefined ? {} : { uid, gid: uid }) })
@@ -99,7 +99,7 @@ async function ask(path: string, { args, process }: ProbeCase): Promise<Answer> 
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
 }
 
-function masked({ code, stdout, stderr }: Answer): Answer {
+function maskVariableOutput({ code, stdout, stderr }: ProbeOutput): ProbeOutput {
   const ages = /\b\d+ ms(?= |:|$)/gm;
   return { code, stdout: stdout.replace(/ \((native|deno [\d.]+)\)$/m, "").replaceAll(ages, "N ms"), stderr };
 }

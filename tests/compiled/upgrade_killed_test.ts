@@ -5,29 +5,29 @@
  */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
-import { assertUnhurt } from "../integration/scene.ts";
+import { assertNoFailures } from "../integration/scene.ts";
 import type { BootstrapOptions } from "../support/envoy/bootstrap.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
 import { type BlackHole, blackHole } from "../support/xds/xds.ts";
-import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
+import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
 
 /** Bootstrap options that make Envoy wait for an unresponsive control plane, so it cannot be LIVE before the kill. */
-const waitsFor = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });
+const blockOnControlPlane = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });
 
 /** Log events of an upgrade before the new Envoy is LIVE. By the last one, it has taken over the admin address. */
 const STEPS_BEFORE_LIVE = ["upgrade_began", "preflight_passed", "predecessor_found", "epoch_spawned", "epoch_progress"];
 
 for (const moment of STEPS_BEFORE_LIVE) {
   Deno.test(`if the new supervisor is killed at ${moment}, the old one keeps serving and a later upgrade succeeds`, async () => {
-    await using here = await upgradeScene();
-    const epochd = await here.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
-    const traffic = here.traffic();
-    const old = await statusOf(epochd);
+    await using fixture = await createUpgradeFixture();
+    const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
+    const traffic = fixture.traffic();
+    const old = await fetchStatus(epochd);
     await using controlPlane = blackHole(freePort());
-    here.edit(waitsFor(controlPlane));
+    fixture.edit(blockOnControlPlane(controlPlane));
     const since = epochd.log.events.length;
-    const command = here.upgrade(here.other);
+    const command = fixture.upgrade(fixture.other);
     const began = await epochd.waitForEvent("upgrade_began");
     if (moment !== "upgrade_began") {
       await until(moment, () => epochd.log.events.slice(since).some(({ event }) => event === moment), { everyMs: 1 });
@@ -38,25 +38,25 @@ for (const moment of STEPS_BEFORE_LIVE) {
     assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
     await until(
       "the old supervisor is serving",
-      async () => (await statusOf(epochd)).services.envoy!.phase === "serving",
+      async () => (await fetchStatus(epochd)).services.envoy!.phase === "serving",
     );
-    const now = await statusOf(epochd);
+    const now = await fetchStatus(epochd);
     assert.deepEqual([now.pid, now.upgrade?.phase], [old.pid, "failed"]);
-    assert.deepEqual([...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
-    here.edit({});
-    await until("a second upgrade succeeds", async () => (await here.upgrade(here.other)).code === 0);
-    assertUnhurt(await traffic.stop());
-    await here.stop();
+    assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
+    fixture.edit({});
+    await until("a second upgrade succeeds", async () => (await fixture.upgrade(fixture.other)).code === 0);
+    assertNoFailures(await traffic.stop());
+    await fixture.stop();
   });
 }
 
 Deno.test("with --on-supervisor-death serve, killing the new supervisor while its Envoy starts drops no request", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ extraArguments: ["--on-supervisor-death", "serve"] });
-  const traffic = here.traffic();
-  const old = await statusOf(epochd);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ extraArguments: ["--on-supervisor-death", "serve"] });
+  const traffic = fixture.traffic();
+  const old = await fetchStatus(epochd);
   const since = epochd.log.events.length;
-  const command = here.upgrade(here.other);
+  const command = fixture.upgrade(fixture.other);
   const began = await epochd.waitForEvent("upgrade_began");
   const isSpawned = () => epochd.log.events.slice(since).some(({ event }) => event === "epoch_spawned");
   await until("the new supervisor has spawned Envoy", isSpawned, { everyMs: 1 });
@@ -65,23 +65,23 @@ Deno.test("with --on-supervisor-death serve, killing the new supervisor while it
   assert.equal(code, 1);
   assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
   await until("the old supervisor is serving", async () => {
-    const { pid, services } = await statusOf(epochd);
+    const { pid, services } = await fetchStatus(epochd);
     return pid === old.pid && services.envoy!.phase === "serving" && services.envoy!.ready;
   });
   // The old supervisor may still be handling the orphaned Envoy, and refuses upgrades as busy until then.
-  await until("a second upgrade succeeds", async () => (await here.upgrade(here.other)).code === 0);
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  await until("a second upgrade succeeds", async () => (await fixture.upgrade(fixture.other)).code === 0);
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });
 
 Deno.test("if the new supervisor is killed after taking over, the old one resumes and its streams complete", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
-  const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
+  const traffic = fixture.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
   const held = traffic.hold({ chunks: 60, everyMs: 50 });
   await held.opened;
-  const old = await statusOf(epochd);
-  const command = here.upgrade(here.other);
+  const old = await fetchStatus(epochd);
+  const command = fixture.upgrade(fixture.other);
   const taken = await epochd.waitForEvent("upgrade_taken_over");
   Deno.kill(taken.pid as number, "SIGKILL");
   // The old supervisor either sees the successor's sockets disappear or, if they came and went between two polls,
@@ -95,15 +95,15 @@ Deno.test("if the new supervisor is killed after taking over, the old one resume
   assert.equal(code, 1);
   assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
   assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 60 });
-  const serves = async () => (await statusOf(epochd)).services.envoy!;
+  const fetchServiceStatus = async () => (await fetchStatus(epochd)).services.envoy!;
   await until(
     "the old supervisor is serving",
-    async () => (await serves()).phase === "serving" && (await serves()).ready,
+    async () => (await fetchServiceStatus()).phase === "serving" && (await fetchServiceStatus()).ready,
   );
-  assert.deepEqual([(await statusOf(epochd)).pid, here.supervisors()], [old.pid, [old.pid]]);
-  const { stdout } = await new Deno.Command(here.installed, { args: ["--version"] }).output();
+  assert.deepEqual([(await fetchStatus(epochd)).pid, fixture.supervisors()], [old.pid, [old.pid]]);
+  const { stdout } = await new Deno.Command(fixture.installed, { args: ["--version"] }).output();
   assert.equal(new TextDecoder().decode(stdout).split(" ")[1], version);
-  await here.stop();
+  await fixture.stop();
 });
 
 // A LIVE Envoy has made its predecessor close the listen sockets, and it dies with its supervisor. No process holds the
@@ -112,10 +112,10 @@ Deno.test("if the new supervisor is killed after taking over, the old one resume
 const FAILURES_AFTER_LIVE = ["refused", "reset", "closed_early"];
 
 Deno.test("after the new supervisor is killed at LIVE, the old one accepts connections again", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
-  const during = here.traffic();
-  const command = here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
+  const during = fixture.traffic();
+  const command = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_began");
   await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
   const since = epochd.log.mark();
@@ -124,31 +124,31 @@ Deno.test("after the new supervisor is killed at LIVE, the old one accepts conne
   await epochd.waitForEvent("epoch_live", undefined, { since });
   const { failuresByKind } = await during.stop();
   assert.deepEqual(Object.keys(failuresByKind).filter((kind) => !FAILURES_AFTER_LIVE.includes(kind)), []);
-  const afterwards = here.traffic();
+  const afterwards = fixture.traffic();
   await until("100 requests", () => afterwards.snapshot().requests >= 100);
-  assertUnhurt(await afterwards.stop());
+  assertNoFailures(await afterwards.stop());
 });
 
 Deno.test("the upgrade completes if the old supervisor is killed while its epochs drain", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const command = here.upgrade(here.other, "--json");
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const command = fixture.upgrade(fixture.other, "--json");
   const { pid } = await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGKILL");
   const { code, stdout, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 0, stderr);
   assert.deepEqual([JSON.parse(stdout).outcome, JSON.parse(stdout).to.pid], ["upgraded", pid]);
-  const now = await statusOf(epochd);
-  assert.deepEqual([now.pid, now.version, now.executable], [pid, OTHER_VERSION, here.installed]);
-  await here.stop();
+  const now = await fetchStatus(epochd);
+  assert.deepEqual([now.pid, now.version, now.executable], [pid, OTHER_VERSION, fixture.installed]);
+  await fixture.stop();
 });
 
 Deno.test("if the upgrade command is killed, the new supervisor serves and later upgrades remove the leftover files", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
-  const child = new Deno.Command(here.installed, {
-    args: ["upgrade", "--to", here.other, "--api-socket", epochd.apiSocket],
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.traffic();
+  const child = new Deno.Command(fixture.installed, {
+    args: ["upgrade", "--to", fixture.other, "--api-socket", epochd.apiSocket],
     stdin: "null",
     stdout: "null",
     stderr: "null",
@@ -157,31 +157,31 @@ Deno.test("if the upgrade command is killed, the new supervisor serves and later
   child.kill("SIGKILL");
   await child.status;
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
-  const now = await until("the new supervisor responds", async () => await statusOf(epochd));
-  assert.deepEqual([now.version, now.executable], [OTHER_VERSION, `${here.installed}.next-${child.pid}/epochd`]);
-  const { code, stderr } = await here.upgrade(here.other, "--json");
+  const now = await until("the new supervisor responds", async () => await fetchStatus(epochd));
+  assert.deepEqual([now.version, now.executable], [OTHER_VERSION, `${fixture.installed}.next-${child.pid}/epochd`]);
+  const { code, stderr } = await fixture.upgrade(fixture.other, "--json");
   assert.equal(code, 0, stderr);
-  assert.equal((await statusOf(epochd)).executable, here.installed);
+  assert.equal((await fetchStatus(epochd)).executable, fixture.installed);
   // The previous upgrade could not delete the staged binary, which was still running. This one does.
-  const third = await here.upgrade(here.previous);
+  const third = await fixture.upgrade(fixture.previous);
   assert.equal(third.code, 0, third.stderr);
-  const left = [...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort();
+  const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });
 
 Deno.test("SIGTERM to the old supervisor during an upgrade makes both supervisors exit with 0", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const command = here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const command = fixture.upgrade(fixture.other);
   await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGTERM");
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
-  assert.deepEqual(here.supervisors(), []);
-  const ends = () =>
+  assert.deepEqual(fixture.supervisors(), []);
+  const listExitCodes = () =>
     epochd.log.events.filter(({ event }) => event === "supervisor_ended").map(({ exitCode }) => exitCode);
-  await until("both supervisors have logged their exit", () => ends().length >= 2);
-  assert.deepEqual(ends(), [0, 0]);
+  await until("both supervisors have logged their exit", () => listExitCodes().length >= 2);
+  assert.deepEqual(listExitCodes(), [0, 0]);
   await command;
 });

@@ -8,85 +8,85 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { signatureOf } from "../../lib/install/succession.ts";
 import { signer } from "../support/minisign.ts";
-import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
+import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
 
 Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on probation", async () => {
-  await using here = await upgradeScene();
-  const slots = here.directory.at("slots");
-  const epochd = await here.start({
+  await using fixture = await createUpgradeFixture();
+  const slots = fixture.directory.at("slots");
+  const epochd = await fixture.start({
     envoyPath: envoyPath("1.39.3"),
     extraArguments: ["--cross-pod", "--binary-dir", slots, "--binary-trial", "20s"],
   });
   const pushed = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(pushed.code, 0, pushed.stderr);
-  const refused = await here.upgrade(here.other);
+  const refused = await fixture.upgrade(fixture.other);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /refused \(busy\): service envoy has an executable on trial/);
   const upgraded = await until("the probation has ended", async () => {
-    const result = await here.upgrade(here.other);
+    const result = await fixture.upgrade(fixture.other);
     return result.code === 0 && result;
   }, { everyMs: 500 });
   assert.match(upgraded.stdout, /done/);
   assert.match(JSON.stringify(await epochd.status()), /"version":"1\.40\.0"/);
-  await here.stop();
+  await fixture.stop();
 });
 
 Deno.test("an unusable upgrade target is refused with a specific reason and nothing changes", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ extraArguments: [] });
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ extraArguments: [] });
   const refused = async (to: string) => {
-    const { code, stderr } = await here.upgrade(to);
+    const { code, stderr } = await fixture.upgrade(to);
     assert.equal(code, 1, stderr);
     return stderr.trim();
   };
-  assert.match(await refused(here.other), /^error: refused \(not_cross_pod\): service envoy runs without cross_pod/);
-  assert.match(await refused(here.directory.at("nowhere")), /\(executable_missing\): .*nowhere does not exist$/);
-  assert.match(await refused(here.directory.path), /\(executable_wrong\): .* is not a regular file$/);
-  const script = here.directory.write("script", "#!/bin/sh\necho epochd 9.9.9 '(deno 2)'\n");
+  assert.match(await refused(fixture.other), /^error: refused \(not_cross_pod\): service envoy runs without cross_pod/);
+  assert.match(await refused(fixture.directory.at("nowhere")), /\(executable_missing\): .*nowhere does not exist$/);
+  assert.match(await refused(fixture.directory.path), /\(executable_wrong\): .* is not a regular file$/);
+  const script = fixture.directory.write("script", "#!/bin/sh\necho epochd 9.9.9 '(deno 2)'\n");
   assert.match(await refused(script), /\(executable_not_executable\): .* may not be executed by uid \d+/);
   Deno.chmodSync(script, 0o755);
   assert.match(await refused(script), /\(executable_wrong\): .*: a script, not an executable$/);
   assert.match(await refused(envoyPath()), /\(executable_wrong\): .* --version says ".*", expected `epochd VERSION/);
   assert.match(await refused("/bin/false"), /\(executable_fails\): \/bin\/false --version ended with 1/);
-  const cut = here.directory.at("cut");
-  Deno.writeFileSync(cut, Deno.readFileSync(here.other).subarray(0, 1_000_000), { mode: 0o755 });
+  const cut = fixture.directory.at("cut");
+  Deno.writeFileSync(cut, Deno.readFileSync(fixture.other).subarray(0, 1_000_000), { mode: 0o755 });
   assert.match(await refused(cut), /\(executable_wrong\): .* is cut short: 1000000 bytes, expected \d+ or more$/);
-  assert.equal((await here.upgrade("")).code, 2);
-  assert.deepEqual([...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
-  assert.deepEqual(here.supervisors(), [epochd.pid]);
+  assert.equal((await fixture.upgrade("")).code, 2);
+  assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
+  assert.deepEqual(fixture.supervisors(), [epochd.pid]);
 });
 
 Deno.test("--upgrade-public-key accepts only binaries signed by that key, including the previous binary", async () => {
-  await using here = await upgradeScene();
+  await using fixture = await createUpgradeFixture();
   const [key, stranger] = [signer(), signer()];
-  const signed = (path: string, by = key) =>
+  const signFile = (path: string, by = key) =>
     Deno.writeTextFileSync(signatureOf(path), by.sign(Deno.readFileSync(path)));
-  signed(here.installed);
-  const epochd = await here.start({ extraArguments: ["--cross-pod", "--upgrade-public-key", key.publicKey] });
-  const missing = await here.upgrade(here.other);
+  signFile(fixture.installed);
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--upgrade-public-key", key.publicKey] });
+  const missing = await fixture.upgrade(fixture.other);
   assert.match(
     missing.stderr,
     /refused \(signature_missing\): .*epochd\.minisig does not exist, upgrade\.public_keys asks/,
   );
-  signed(here.other, stranger);
-  const foreign = await here.upgrade(here.other);
+  signFile(fixture.other, stranger);
+  const foreign = await fixture.upgrade(fixture.other);
   assert.match(
     foreign.stderr,
     /refused \(signature_invalid\): .*epochd\.minisig is by key [0-9A-F]{16}, expected one of/,
   );
-  Deno.copyFileSync(signatureOf(here.installed), signatureOf(here.other));
-  const another = await here.upgrade(here.other);
+  Deno.copyFileSync(signatureOf(fixture.installed), signatureOf(fixture.other));
+  const another = await fixture.upgrade(fixture.other);
   assert.match(another.stderr, /refused \(signature_invalid\): .*epochd\.minisig does not belong to this content/);
   assert.deepEqual([missing.code, foreign.code, another.code], [1, 1, 1]);
 
-  const before = (await statusOf(epochd)).version;
-  signed(here.other);
-  for (const [to, version] of [[here.other, OTHER_VERSION], [here.previous, before]] as const) {
-    const { code, stderr } = await here.upgrade(to);
+  const before = (await fetchStatus(epochd)).version;
+  signFile(fixture.other);
+  for (const [to, version] of [[fixture.other, OTHER_VERSION], [fixture.previous, before]] as const) {
+    const { code, stderr } = await fixture.upgrade(to);
     assert.equal(code, 0, stderr);
-    assert.equal((await statusOf(epochd)).version, version);
+    assert.equal((await fetchStatus(epochd)).version, version);
   }
-  await here.stop();
+  await fixture.stop();
 });
 
 for (
@@ -100,39 +100,39 @@ for (
   ] as const
 ) {
   Deno.test(`a supervisor ${what} refuses to upgrade and explains why`, async () => {
-    await using here = await upgradeScene();
-    const epochd = await here.start(options);
-    const { code, stderr } = await here.upgrade(here.other);
+    await using fixture = await createUpgradeFixture();
+    const epochd = await fixture.start(options);
+    const { code, stderr } = await fixture.upgrade(fixture.other);
     assert.equal(code, 1);
     assert.match(stderr, expected);
-    assert.deepEqual(here.supervisors(), [epochd.pid]);
+    assert.deepEqual(fixture.supervisors(), [epochd.pid]);
   });
 }
 
 Deno.test("a systemd service without NOTIFY_SOCKET refuses to upgrade, because its exit would stop the unit", async () => {
-  await using here = await upgradeScene();
-  await here.start({ program: ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$0" "$@"', here.installed] });
-  const { code, stderr } = await here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  await fixture.start({ program: ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$0" "$@"', fixture.installed] });
+  const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /outlives_no_main_process.*expected Type=notify/);
 });
 
 Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor starts", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
-  Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
-  const { code, stderr } = await here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
+  Deno.writeTextFileSync(fixture.bootstrapPath, "nonsense: [");
+  const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /refused \(preflight_refused\): service envoy would not start \(bootstrap_invalid\)/);
-  assert.deepEqual(here.supervisors(), [epochd.pid]);
+  assert.deepEqual(fixture.supervisors(), [epochd.pid]);
 });
 
 Deno.test({
   name: "a full disk aborts the upgrade and leaves no files behind (needs root)",
   ignore: Deno.uid() !== 0,
   async fn() {
-    await using here = await upgradeScene();
-    const epochd = await here.start();
+    await using fixture = await createUpgradeFixture();
+    const epochd = await fixture.start();
     // The tmpfs disappears with the mount namespace. The command reaches the supervisor outside it by its socket.
     const script = [
       'dir=$(dirname "$1")',
@@ -149,15 +149,15 @@ Deno.test({
         "-c",
         script,
         "sh",
-        here.installed,
-        here.other,
-        here.directory.at("new"),
+        fixture.installed,
+        fixture.other,
+        fixture.directory.at("new"),
         epochd.apiSocket,
       ],
     }).output();
     const decoder = new TextDecoder();
     assert.match(decoder.decode(stderr), /refused \(install_failed\): copy .*: no space left on device/);
     assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nlibgcc_s\.so\.1\n$/);
-    assert.deepEqual(here.supervisors(), [epochd.pid]);
+    assert.deepEqual(fixture.supervisors(), [epochd.pid]);
   },
 });

@@ -22,7 +22,7 @@ export const OTHER_VERSION = `${version.slice(0, -1)}${version.endsWith("9") ? "
 const LIBRARY = "libgcc_s.so.1";
 
 /** Writes a copy of the compiled epochd with its version string patched to `OTHER_VERSION`, and returns `to`. */
-export async function otherVersion(to: string): Promise<string> {
+export async function writeOtherVersion(to: string): Promise<string> {
   const bytes = await Deno.readFile(join(distDir, "epochd"));
   const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`="${text}";`));
   const at = new TextDecoder("latin1").decode(bytes).indexOf(new TextDecoder().decode(from));
@@ -32,7 +32,7 @@ export async function otherVersion(to: string): Promise<string> {
   return to;
 }
 
-export interface UpgradeScene extends AsyncDisposable {
+export interface UpgradeFixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly installed: string;
   readonly previous: string;
@@ -58,14 +58,14 @@ export interface Status {
   readonly services: Readonly<Record<string, { readonly phase: string; readonly ready: boolean }>>;
 }
 
-export async function statusOf(epochd: Epochd): Promise<Status> {
+export async function fetchStatus(epochd: Epochd): Promise<Status> {
   return await epochd.status() as Status;
 }
 
 /** Files in the install directory before an upgrade. */
 export const INSTALLED: readonly string[] = ["epochd", "epochd-launch", LIBRARY];
 
-export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Promise<UpgradeScene> {
+export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = {}): Promise<UpgradeFixture> {
   await compile();
   const directory = tempDir();
   const [installed, other] = [directory.at("bin/epochd"), directory.at("new/epochd")];
@@ -74,7 +74,7 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
     await Deno.copyFile(join(distDir, LIBRARY), directory.at(dir, LIBRARY));
   }
   for (const name of ["epochd", "epochd-launch"]) await Deno.copyFile(join(distDir, name), directory.at("bin", name));
-  await otherVersion(other);
+  await writeOtherVersion(other);
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const bootstrapPath = directory.at("envoy.yaml");
@@ -82,9 +82,9 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
     void writeBootstrap(bootstrapPath, { listenPort, adminPort, upstreamPort, ...changes, ...more });
   edit({});
   const started: Epochd[] = [];
-  const flowing: Traffic[] = [];
+  const traffics: Traffic[] = [];
   const apiSocket = directory.at("run/api.sock");
-  const supervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunning);
+  const supervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunningSupervisor);
   const stop = async () => {
     for (const pid of supervisors()) Deno.kill(pid, "SIGTERM");
     await until("every supervisor has exited", () => supervisors().length === 0);
@@ -114,7 +114,7 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
     },
     traffic(options = {}) {
       const traffic = startTraffic({ port: listenPort, ...options });
-      flowing.push(traffic);
+      traffics.push(traffic);
       return traffic;
     },
     async upgrade(to, ...args) {
@@ -126,7 +126,7 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
       return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
     },
     async [Symbol.asyncDispose]() {
-      for (const traffic of flowing) await traffic.stop();
+      for (const traffic of traffics) await traffic.stop();
       await stop().catch(() => {
         for (const pid of supervisors()) Deno.kill(pid, "SIGKILL");
       });
@@ -141,7 +141,7 @@ export async function upgradeScene(changes: Partial<BootstrapOptions> = {}): Pro
  * Returns true for a live `epochd run` process. CLI commands and the wrapper shell of a starting supervisor have the
  * same --api-socket argument and must be excluded.
  */
-function isRunning(pid: number): boolean {
+function isRunningSupervisor(pid: number): boolean {
   if (!isAlive(pid)) return false;
   try {
     const args = Deno.readTextFileSync(`/proc/${pid}/cmdline`).split("\0");

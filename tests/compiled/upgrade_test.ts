@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
-import { assertUnhurt } from "../integration/scene.ts";
+import { assertNoFailures } from "../integration/scene.ts";
 import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -13,67 +13,67 @@ import { freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { unbindable } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
-import { INSTALLED, OTHER_VERSION, statusOf, upgradeScene } from "./upgrade_scene.ts";
+import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
 
 Deno.test("four upgrades and downgrades in a row drop no request and update the installed binary", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const traffic = here.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
-  let before = await statusOf(epochd);
-  assert.deepEqual([before.version, before.executable], [version, here.installed]);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
+  let before = await fetchStatus(epochd);
+  assert.deepEqual([before.version, before.executable], [version, fixture.installed]);
   for (
     const [to, expected] of [
-      [here.other, OTHER_VERSION],
-      [here.previous, version],
-      [here.previous, OTHER_VERSION],
-      [here.previous, version],
+      [fixture.other, OTHER_VERSION],
+      [fixture.previous, version],
+      [fixture.previous, OTHER_VERSION],
+      [fixture.previous, version],
     ] as const
   ) {
     const held = traffic.hold({ chunks: 40, everyMs: 50 });
     await held.opened;
-    const { code, stdout, stderr } = await here.upgrade(to, "--json");
+    const { code, stdout, stderr } = await fixture.upgrade(to, "--json");
     assert.equal(code, 0, stderr);
-    const told = JSON.parse(stdout);
-    assert.deepEqual([told.outcome, told.from, told.installed, told.previous], [
+    const result = JSON.parse(stdout);
+    assert.deepEqual([result.outcome, result.from, result.installed, result.previous], [
       "upgraded",
       { version: before.version, pid: before.pid },
-      here.installed,
-      here.previous,
+      fixture.installed,
+      fixture.previous,
     ]);
-    const now = await statusOf(epochd);
-    assert.deepEqual([now.pid, now.version, now.executable], [told.to.pid, expected, here.installed]);
-    assert.deepEqual(here.supervisors(), [now.pid]);
+    const now = await fetchStatus(epochd);
+    assert.deepEqual([now.pid, now.version, now.executable], [result.to.pid, expected, fixture.installed]);
+    assert.deepEqual(fixture.supervisors(), [now.pid]);
     assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 40 });
     before = now;
   }
   assert.equal((await within("the first supervisor's exit", epochd.exit)).code, 0);
-  const left = [...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort();
+  const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });
 
 Deno.test("upgrade --no-install runs the new binary in place, and upgrading to it again copies nothing", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
-  const first = await here.upgrade(here.other, "--no-install");
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.traffic();
+  const first = await fixture.upgrade(fixture.other, "--no-install");
   assert.equal(first.code, 0, first.stderr);
   const [, to, from] = /done: epochd (\S+) \(pid \d+\) serves, (\S+) \(pid \d+\) has ended\n$/.exec(first.stdout) ?? [];
   assert.deepEqual([to, from], [OTHER_VERSION, version]);
-  assert.equal((await statusOf(epochd)).executable, here.other);
-  const second = await here.upgrade(here.other);
+  assert.equal((await fetchStatus(epochd)).executable, fixture.other);
+  const second = await fixture.upgrade(fixture.other);
   assert.equal(second.code, 0, second.stderr);
   assert.doesNotMatch(second.stdout, /installed|copied/);
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });
 
 Deno.test("a service that fails to start under the new supervisor stays with the old one until the next upgrade", async () => {
-  await using here = await upgradeScene();
+  await using fixture = await createUpgradeFixture();
   const [aAdmin, aListen, bAdmin, bListen] = freePorts(4) as [number, number, number, number];
   const bootstrap = (name: string, adminPort: number, listenPort: number, changes: Partial<BootstrapOptions> = {}) =>
-    writeBootstrap(here.directory.at(name), { adminPort, listenPort, generation: name, ...changes });
+    writeBootstrap(fixture.directory.at(name), { adminPort, listenPort, generation: name, ...changes });
   const b = bootstrap("b.yaml", bAdmin, bListen);
   const [aBase, bBase] = [freeBaseId(), freeBaseId()];
   const service = (path: string, baseId: number, dir: string) => ({
@@ -83,7 +83,7 @@ Deno.test("a service that fails to start under the new supervisor stays with the
     concurrency: 1,
     drain_time: "1s",
     parent_shutdown_time: "3s",
-    state_dir: here.directory.at(dir),
+    state_dir: fixture.directory.at(dir),
     watch_config: false,
     cross_pod: true,
     retry_limit: 0,
@@ -92,70 +92,70 @@ Deno.test("a service that fails to start under the new supervisor stays with the
     a: service(bootstrap("a.yaml", aAdmin, aListen), aBase, "state-a"),
     b: service(b, bBase, "state-b"),
   };
-  const configPath = here.directory.write("epochd.yaml", JSON.stringify({ services }));
-  const epochd = await here.start({ configPath, baseId: aBase, extraArguments: [] });
+  const configPath = fixture.directory.write("epochd.yaml", JSON.stringify({ services }));
+  const epochd = await fixture.start({ configPath, baseId: aBase, extraArguments: [] });
   for (const name of ["a", "b"]) {
     await epochd.waitForEvent("ready_changed", ({ service, ready }) => service === name && ready === true);
   }
   const traffics = [aListen, bListen].map((port) => startTraffic({ port }));
   bootstrap("b.yaml", bAdmin, bListen, unbindable());
-  const { code, stderr } = await here.upgrade(here.other);
+  const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /upgrade_failed\): service b was not taken over \(.*\); it keeps serving the others/);
-  assert.equal(here.supervisors().length, 2);
+  assert.equal(fixture.supervisors().length, 2);
   bootstrap("b.yaml", bAdmin, bListen);
   await until("the old supervisor serves b and has released a", async () => {
-    const { services } = await statusOf(epochd);
+    const { services } = await fetchStatus(epochd);
     return services.b!.phase === "serving" && services.b!.ready && services.a!.phase === "ended";
   });
-  const again = await here.upgrade(here.other);
+  const again = await fixture.upgrade(fixture.other);
   assert.equal(again.code, 0, again.stderr);
-  await until("one supervisor is left", () => here.supervisors().length === 1);
-  const now = await statusOf(epochd);
+  await until("one supervisor is left", () => fixture.supervisors().length === 1);
+  const now = await fetchStatus(epochd);
   assert.deepEqual([now.version, now.services.a!.phase, now.services.b!.phase], [OTHER_VERSION, "serving", "serving"]);
-  for (const traffic of traffics) assertUnhurt(await traffic.stop());
-  await here.stop();
+  for (const traffic of traffics) assertNoFailures(await traffic.stop());
+  await fixture.stop();
   removeSegment(bBase);
 });
 
 Deno.test("of two concurrent upgrades, one succeeds and the other is refused as busy", async () => {
-  await using here = await upgradeScene();
-  await here.start();
-  const traffic = here.traffic();
-  const both = await Promise.all([here.upgrade(here.other), here.upgrade(here.other)]);
+  await using fixture = await createUpgradeFixture();
+  await fixture.start();
+  const traffic = fixture.traffic();
+  const both = await Promise.all([fixture.upgrade(fixture.other), fixture.upgrade(fixture.other)]);
   assert.equal(both.filter(({ code }) => code === 0).length, 1, JSON.stringify(both));
   assert.match(both.find(({ code }) => code !== 0)!.stderr, /refused \(busy\): another upgrade .* wait for its end\n$/);
-  assert.equal(here.supervisors().length, 1);
-  const left = [...Deno.readDirSync(here.directory.at("bin"))].map(({ name }) => name).sort();
+  assert.equal(fixture.supervisors().length, 1);
+  const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });
 
 Deno.test("the new supervisor refuses another upgrade until the old one has exited", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start({ parentShutdownTimeMs: 8_000 });
-  const first = here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
+  const first = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_taken_over");
   // A stopped supervisor cannot exit, however long the second command takes.
   epochd.signal("SIGSTOP");
   try {
-    await until("the API socket leads to the new supervisor", async () => (await statusOf(epochd)).pid === pid);
-    const { code, stderr } = await here.upgrade(here.other, "--dry-run");
+    await until("the API socket leads to the new supervisor", async () => (await fetchStatus(epochd)).pid === pid);
+    const { code, stderr } = await fixture.upgrade(fixture.other, "--dry-run");
     assert.equal(code, 1);
     assert.match(stderr, /refused \(busy\): another upgrade is still draining the previous supervisor/);
   } finally {
     epochd.signal("SIGCONT");
   }
   await first;
-  await until("an upgrade is possible", async () => (await here.upgrade(here.other, "--dry-run")).code === 0);
+  await until("an upgrade is possible", async () => (await fixture.upgrade(fixture.other, "--dry-run")).code === 0);
 });
 
 Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort it", async () => {
-  await using here = await upgradeScene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
-  const command = here.upgrade(here.other);
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.traffic();
+  const command = fixture.upgrade(fixture.other);
   await epochd.waitForEvent("upgrade_began");
   const storm = setInterval(() => epochd.signal("SIGHUP"), 50);
   try {
@@ -164,8 +164,8 @@ Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort i
   } finally {
     clearInterval(storm);
   }
-  assert.equal((await statusOf(epochd)).version, OTHER_VERSION);
-  assert.equal(here.supervisors().length, 1);
-  assertUnhurt(await traffic.stop());
-  await here.stop();
+  assert.equal((await fetchStatus(epochd)).version, OTHER_VERSION);
+  assert.equal(fixture.supervisors().length, 1);
+  assertNoFailures(await traffic.stop());
+  await fixture.stop();
 });

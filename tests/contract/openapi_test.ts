@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { isOlder, leastTlsRuntime } from "../../lib/config/rules/api_rules.ts";
 import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
-import { configStage } from "../integration/config/config_scene.ts";
-import { eventsOf } from "../integration/scene.ts";
+import { createConfigFixture } from "../integration/config/config_scene.ts";
+import { findEvents } from "../integration/scene.ts";
 import { freePorts } from "../support/ports.ts";
 import { bringSchemathesis } from "./schemathesis.ts";
 
@@ -17,7 +17,7 @@ Deno.test({
   name: `the API gives no answer that openapi.json does not describe, and no 5xx, whatever it is asked${reason}`,
   ignore: "why" in tool,
   fn: async () => {
-    await using stage = configStage();
+    await using stage = createConfigFixture();
     const [port] = freePorts(1) as [number];
     const { key, entry } = createKey("schemathesis", "admin", "");
     const keys = stage.directory.write("keys", `${formatEntry(entry)}\n`);
@@ -49,6 +49,6 @@ Deno.test({
     const text = new TextDecoder().decode(stdout);
     assert.equal(code, 0, text);
     assert.match(text, /No issues found|\d+ passed/);
-    assert.deepEqual(eventsOf(epochd, "bug"), []);
+    assert.deepEqual(findEvents(epochd, "bug"), []);
   },
 });

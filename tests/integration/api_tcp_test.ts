@@ -9,16 +9,16 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certifica
 import { runEpochd } from "../support/epochd.ts";
 import { freePorts } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { api } from "./config/config_scene.ts";
-import { assertUnhurt, eventsOf, handoff, scene } from "./scene.ts";
+import { callApi } from "./config/config_scene.ts";
+import { assertNoFailures, findEvents, waitForHandoff, createFixture } from "./scene.ts";
 
 Deno.test("the compiled epochd refuses --api-client-ca exactly if its runtime cannot verify client certificates", async () => {
   await compile();
-  await using here = scene();
+  await using fixture = createFixture();
   const { deno } = JSON.parse((await runEpochd(["version", "--json"], "dist")).stdout);
   // No client roles are given, so epochd exits with 2 on every runtime before it starts anything.
   const { code, stderr } = await runEpochd([
-    ...["run", "--envoy-config", here.bootstrapPath, "--envoy-path", "/bin/true", "--api-listen", "127.0.0.1:9"],
+    ...["run", "--envoy-config", fixture.bootstrapPath, "--envoy-path", "/bin/true", "--api-listen", "127.0.0.1:9"],
     ...["--api-client-ca", "/ca", "--api-tls-cert", "/c", "--api-tls-key", "/k"],
   ], "dist");
   assert.equal(code, 2);
@@ -26,7 +26,7 @@ Deno.test("the compiled epochd refuses --api-client-ca exactly if its runtime ca
   assert.equal(refusal.test(stderr), deno !== Deno.version.deno, stderr);
 });
 
-async function statusOf(port: number, key: string): Promise<number | undefined> {
+async function fetchHttpStatus(port: number, key: string): Promise<number | undefined> {
   try {
     const connection = await Deno.connect({ hostname: "127.0.0.1", port });
     const login = key === "" ? "" : `authorization: Bearer ${key}\r\n`;
@@ -38,7 +38,7 @@ async function statusOf(port: number, key: string): Promise<number | undefined> 
   }
 }
 
-async function makeKey(file: string): Promise<string> {
+async function createApiKey(file: string): Promise<string> {
   const { code, stdout, stderr } = await runEpochd(["key", "create", "test", "--role", "read", "--file", file]);
   assert.equal(code, 0, stderr);
   return stdout.trim();
@@ -47,17 +47,17 @@ async function makeKey(file: string): Promise<string> {
 Deno.test(
   "idle, half-open and garbage API clients delay neither a handoff nor a shutdown",
   async () => {
-    await using here = scene();
+    await using fixture = createFixture();
     const [port] = freePorts(1) as [number];
-    const keys = here.directory.at("keys");
-    const key = await makeKey(keys);
-    const epochd = await here.start({
+    const keys = fixture.directory.at("keys");
+    const key = await createApiKey(keys);
+    const epochd = await fixture.start({
       drainTimeMs: 1_000,
       parentShutdownTimeMs: 2_000,
       extraArguments: ["--api-listen", `127.0.0.1:${port}`, "--api-keys-file", keys],
     });
     await epochd.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
-    const traffic = here.traffic();
+    const traffic = fixture.startTraffic();
     const noise = [
       "",
       "GET /v1/status HTT",
@@ -76,11 +76,11 @@ Deno.test(
       await connection.write(new TextEncoder().encode(noise[i % noise.length])).catch(() => {});
     }
     epochd.signal("SIGHUP");
-    await handoff(epochd, 1, "done");
-    assertUnhurt(await traffic.stop());
-    await until("a client with a key gets a response again", async () => await statusOf(port, key) === 200);
-    assert.equal(await statusOf(port, ""), 401);
-    assert.deepEqual(eventsOf(epochd, "bug"), []);
+    await waitForHandoff(epochd, 1, "done");
+    assertNoFailures(await traffic.stop());
+    await until("a client with a key gets a response again", async () => await fetchHttpStatus(port, key) === 200);
+    assert.equal(await fetchHttpStatus(port, ""), 401);
+    assert.deepEqual(findEvents(epochd, "bug"), []);
     epochd.signal("SIGTERM");
     assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     for (const connection of open) connection.close();
@@ -90,32 +90,32 @@ Deno.test(
 Deno.test(
   "a supervisor whose API port is in use becomes ready and binds the port once it is free",
   async () => {
-    await using first = scene();
-    await using second = scene();
+    await using first = createFixture();
+    await using second = createFixture();
     const [port] = freePorts(1) as [number];
     const keys = first.directory.at("keys");
-    const key = await makeKey(keys);
+    const key = await createApiKey(keys);
     const extraArguments = ["--api-listen", `127.0.0.1:${port}`, "--api-keys-file", keys];
     const old = await first.start({ extraArguments });
     await old.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
     const fresh = await second.start({ extraArguments });
     await fresh.waitForEvent("api_waits");
     await fresh.waitForEvent("ready_changed", ({ ready }) => ready === true);
-    assert.equal((await api(fresh, "GET", "/readyz")).status, 200);
-    assert.equal(await statusOf(port, key), 200);
+    assert.equal((await callApi(fresh, "GET", "/readyz")).status, 200);
+    assert.equal(await fetchHttpStatus(port, key), 200);
     old.signal("SIGTERM");
     assert.equal((await within("the first supervisor's exit", old.exit)).code, 0);
     await fresh.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
-    assert.equal(await statusOf(port, key), 200);
+    assert.equal(await fetchHttpStatus(port, key), 200);
   },
 );
 
 Deno.test("the audit log records TCP requests by key name, including rejected ones", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const [port] = freePorts(1) as [number];
-  const keys = here.directory.at("keys");
-  const key = await makeKey(keys);
-  const epochd = await here.start({
+  const keys = fixture.directory.at("keys");
+  const key = await createApiKey(keys);
+  const epochd = await fixture.start({
     extraArguments: ["--api-listen", `127.0.0.1:${port}`, "--api-keys-file", keys],
   });
   await epochd.waitForEvent("api_credentials_read");
@@ -125,16 +125,16 @@ Deno.test("the audit log records TCP requests by key name, including rejected on
   await connection.write(new TextEncoder().encode(`${lines.join("\r\n")}\r\n\r\n`));
   assert.match(await new Response(connection.readable).text(), /^HTTP\/1\.1 403/);
   await epochd.waitForEvent("api_audit", ({ who, status }) => who === "key test from 127.0.0.1" && status === 403);
-  assert.equal(await statusOf(port, `${key}x`), 401);
+  assert.equal(await fetchHttpStatus(port, `${key}x`), 401);
   await epochd.waitForEvent("api_audit", ({ who }) => who === "an unknown key from 127.0.0.1");
   assert.ok(!JSON.stringify(epochd.log.events).includes(key.slice(-30)), "the log must not contain the key");
 });
 
 Deno.test("compiled: metrics.listen serves handoff metrics over plain HTTP and does not expose the config API", async () => {
   await compile();
-  await using here = scene();
+  await using fixture = createFixture();
   const [port] = freePorts(1) as [number];
-  const epochd = await here.start({
+  const epochd = await fixture.start({
     program: "dist",
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
@@ -155,13 +155,13 @@ Deno.test(
   { ignore: !hasOpenssl },
   async () => {
     await compile();
-    await using here = scene();
+    await using fixture = createFixture();
     const [apiPort, metricsPort] = freePorts(2) as [number, number];
-    const keys = here.directory.at("keys");
-    const headers = { authorization: `Bearer ${await makeKey(keys)}` };
-    using client = Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(makeAuthority(here.directory).certPath)] });
-    const { certPath, keyPath } = makeCertificate(here.directory, "server", { alternatives: "IP:127.0.0.1" });
-    const epochd = await here.start({
+    const keys = fixture.directory.at("keys");
+    const headers = { authorization: `Bearer ${await createApiKey(keys)}` };
+    using client = Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(makeAuthority(fixture.directory).certPath)] });
+    const { certPath, keyPath } = makeCertificate(fixture.directory, "server", { alternatives: "IP:127.0.0.1" });
+    const epochd = await fixture.start({
       program: "dist",
       extraArguments: [
         ...["--api-listen", `127.0.0.1:${apiPort}`, "--metrics-listen", `127.0.0.1:${metricsPort}`],
@@ -177,7 +177,7 @@ Deno.test(
         assert.equal(response.status, 200, await response.text());
       }
     }
-    assert.deepEqual([...eventsOf(epochd, "api_waits"), ...eventsOf(epochd, "metrics_waits")], []);
+    assert.deepEqual([...findEvents(epochd, "api_waits"), ...findEvents(epochd, "metrics_waits")], []);
     await until("the connections are closed", () => [...Deno.readDirSync(`/proc/${epochd.pid}/fd`)].length < 60);
   },
 );

@@ -8,24 +8,24 @@ import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { unbindable } from "../support/envoy/unbindable.ts";
 import { until } from "../support/until.ts";
-import { eventsOf, handoff, scene } from "./scene.ts";
+import { findEvents, waitForHandoff, createFixture } from "./scene.ts";
 
 await provideStandIn();
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 /** Keeps the predecessor draining for the whole test, however long the CLI commands take to start. */
-const LONG = { parentShutdownTimeMs: 50_000 };
+const LONG_DRAIN = { parentShutdownTimeMs: 50_000 };
 
 Deno.test("status lists the serving and the draining epoch, as text and as JSON", async () => {
-  await using here = scene();
-  const epochd = await here.start(LONG);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(LONG_DRAIN);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   const { code, stdout, stderr } = await epochd.command("status");
   assert.deepEqual([code, stderr], [0, ""]);
   assert.match(stdout, new RegExp(`^epochd \\S+, pid ${epochd.pid}, up `));
   assert.match(stdout, /^envoy: serving \(predecessor_drains\), ready, 1 handoff$/m);
-  const pids = eventsOf(epochd, "epoch_spawned").map(({ pid }) => pid);
+  const pids = findEvents(epochd, "epoch_spawned").map(({ pid }) => pid);
   assert.match(stdout, new RegExp(`^  1 +newest +${pids[1]} +1\\.40\\.0 `, "m"));
   assert.match(stdout, new RegExp(`^  0 +predecessor +${pids[0]} +1\\.40\\.0 `, "m"));
   assert.match(stdout, /watching the bootstrap by events: [0-9a-f]{12}/);
@@ -35,16 +35,16 @@ Deno.test("status lists the serving and the draining epoch, as text and as JSON"
   const { phase, ready, handoffs, epochs } = services.envoy;
   assert.deepEqual({ phase, ready, handoffs }, { phase: "serving", ready: true, handoffs: 1 });
   // deno-lint-ignore no-explicit-any
-  const shown = epochs.map(({ epoch, role, pid, version }: any) => ({ epoch, role, pid, version }));
-  assert.deepEqual(shown, [
+  const reported = epochs.map(({ epoch, role, pid, version }: any) => ({ epoch, role, pid, version }));
+  assert.deepEqual(reported, [
     { epoch: 1, role: "newest", pid: pids[1], version: "1.40.0" },
     { epoch: 0, role: "predecessor", pid: pids[0], version: "1.40.0" },
   ]);
 });
 
 Deno.test("restart --wait prints each phase in order and returns when the old epoch has exited", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
   const { code, stdout, stderr } = await epochd.command("restart", "--wait");
   assert.deepEqual([code, stderr], [0, ""]);
   const expected = [
@@ -67,28 +67,28 @@ Deno.test("restart --wait prints each phase in order and returns when the old ep
 });
 
 Deno.test("restart --wait=live returns while the old epoch drains, and later restarts are queued", async () => {
-  await using here = scene();
-  const epochd = await here.start(LONG);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(LONG_DRAIN);
   const live = await epochd.command("restart", "--wait=live");
   assert.equal(live.code, 0, live.stderr);
   assert.match(live.stdout, /^done: epoch 1 is LIVE after .*, epoch 0 drains$/m);
-  assert.deepEqual(eventsOf(epochd, "handoff_done"), []);
+  assert.deepEqual(findEvents(epochd, "handoff_done"), []);
   // This restart is queued, because the first handoff's predecessor is still draining.
   const second = epochd.command("restart", "--wait", "live", "--json");
   await epochd.waitForEvent("trigger_deferred");
-  const asked = await epochd.command("restart");
-  assert.equal(asked.code, 0);
-  assert.match(asked.stdout, /^queued: service envoy, request \S+: epoch 0 drains, starts in about \S+ m?s\n$/);
+  const result = await epochd.command("restart");
+  assert.equal(result.code, 0);
+  assert.match(result.stdout, /^queued: service envoy, request \S+: epoch 0 drains, starts in about \S+ m?s\n$/);
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   const { service, outcome, from, to } = JSON.parse((await second).stdout);
   assert.deepEqual({ service, outcome, from, to }, { service: "envoy", outcome: "live", from: 1, to: 2 });
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map((event) => event.handoff), [1, 2]);
+  assert.deepEqual(findEvents(epochd, "handoff_began").map((event) => event.handoff), [1, 2]);
 });
 
 Deno.test("restart --wait exits with 1 and the reason when preflight fails, and the next valid restart succeeds", async () => {
-  await using here = scene();
-  const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--no-watch-config"] });
+  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   const { code, stdout, stderr } = await epochd.command("restart", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /^refused \(bootstrap_invalid\): .*no_such_field.*\n$/);
@@ -99,43 +99,43 @@ Deno.test("restart --wait exits with 1 and the reason when preflight fails, and 
   assert.deepEqual({ outcome, refusal }, { outcome: "refused", refusal: "bootstrap_invalid" });
   assert.match(detail, /no_such_field/);
   assert.match((await epochd.command("status")).stdout, /refused .* ago: bootstrap_invalid .*no_such_field/);
-  assert.deepEqual(eventsOf(epochd, "epoch_spawned").map(({ epoch }) => epoch), [0]);
-  here.edit({ generation: "second" });
+  assert.deepEqual(findEvents(epochd, "epoch_spawned").map(({ epoch }) => epoch), [0]);
+  fixture.editBootstrap({ generation: "second" });
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
 Deno.test("the last error of an Envoy that exits before LIVE appears in restart --wait, status, history and the log", async () => {
-  await using here = scene();
-  const epochd = await here.start({ ...SHORT, extraArguments: ["--no-watch-config"] });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--no-watch-config"] });
   const change = unbindable();
-  here.edit(change);
+  fixture.editBootstrap(change);
   const { code, stderr } = await epochd.command("restart", "--wait=live");
   assert.equal(code, 1);
-  const words = `cannot bind '192.0.2.1:${change.extraListenPorts![0]}': Cannot assign requested address`;
-  assert.equal(stderr, `refused (child_died): epoch 1 ended before LIVE: exit code 1: ${words}\n`);
-  await until("the error also appears in Envoy's log", () => epochd.log.envoyLines.includes(words));
+  const envoyError = `cannot bind '192.0.2.1:${change.extraListenPorts![0]}': Cannot assign requested address`;
+  assert.equal(stderr, `refused (child_died): epoch 1 ended before LIVE: exit code 1: ${envoyError}\n`);
+  await until("the error also appears in Envoy's log", () => epochd.log.envoyLines.includes(envoyError));
   for (const command of ["status", "history"]) {
     const { stdout } = await epochd.command(command);
-    assert.ok(stdout.includes(words), `${command}: ${stdout}`);
+    assert.ok(stdout.includes(envoyError), `${command}: ${stdout}`);
   }
 });
 
 Deno.test("the API socket, the state directory and the snapshots are accessible only to their owner", async () => {
-  await using here = scene();
-  const run = here.directory.at("run");
-  const epochd = await here.start({
+  await using fixture = createFixture();
+  const run = fixture.directory.at("run");
+  const epochd = await fixture.start({
     environment: {},
     extraArguments: ["--api-socket", `${run}/made/api.sock`, "--state-dir", `${run}/made-too/state`],
   });
   await epochd.waitForEvent("api_listening");
-  const mode = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o777).toString(8);
-  assert.equal(mode(`${run}/made`), "700");
-  assert.equal(mode(`${run}/made/api.sock`), "600");
-  assert.equal(mode(`${run}/made-too/state`), "700");
-  const answer = await runEpochd(["status", "--json", "--api-socket", `${run}/made/api.sock`]);
-  assert.equal(answer.code, 0, answer.stderr);
+  const readMode = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o777).toString(8);
+  assert.equal(readMode(`${run}/made`), "700");
+  assert.equal(readMode(`${run}/made/api.sock`), "600");
+  assert.equal(readMode(`${run}/made-too/state`), "700");
+  const response = await runEpochd(["status", "--json", "--api-socket", `${run}/made/api.sock`]);
+  assert.equal(response.code, 0, response.stderr);
   for (const { name } of Deno.readDirSync(`${run}/made-too/state/bootstrap`)) {
-    assert.equal(mode(`${run}/made-too/state/bootstrap/${name}`), "600");
+    assert.equal(readMode(`${run}/made-too/state/bootstrap/${name}`), "600");
   }
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
@@ -144,14 +144,14 @@ Deno.test("the API socket, the state directory and the snapshots are accessible 
 });
 
 Deno.test("commands exit with 1 and an error if the supervisor or the service does not exist", async () => {
-  await using here = scene();
-  const socket = here.directory.at("none.sock");
+  await using fixture = createFixture();
+  const socket = fixture.directory.at("none.sock");
   for (const command of [["status"], ["restart", "--wait"]]) {
     const { code, stderr } = await runEpochd([...command, "--api-socket", socket]);
     assert.equal(code, 1);
     assert.match(stderr, new RegExp(`^error: .*${socket}.*epochd run.*--api-socket`));
   }
-  const epochd = await here.start();
+  const epochd = await fixture.start();
   await epochd.waitForEvent("api_listening");
   const unknown = await epochd.command("restart", "--service", "nginx");
   assert.equal(unknown.code, 1);
@@ -159,10 +159,10 @@ Deno.test("commands exit with 1 and an error if the supervisor or the service do
 });
 
 Deno.test("restart --wait still succeeds if the supervisor is stopped while the old epoch drains", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   const waiting = epochd.command("restart", "--wait");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   const { code, stdout, stderr } = await waiting;

@@ -12,29 +12,29 @@ import { runEpochd } from "../support/epochd.ts";
 import { argvOf, environmentOf } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  assertEndedByProtocol,
-  assertUnhurt,
-  assertWhole,
-  eventsOf,
-  handoff,
+  assertTerminatedBySuccessors,
+  assertNoFailures,
+  assertStreamCompletes,
+  findEvents,
+  waitForHandoff,
   installByRename,
-  logRequests,
-  probe,
-  scene,
+  addAccessLog,
+  runProbe,
+  createFixture,
 } from "./scene.ts";
 
 const DIST = { program: "dist", drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 } as const;
 
 Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new binary drop no request", async () => {
   await compile();
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const epochd = await here.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments: ["--watch-binary"] });
-  await until("the probe reports ready", async () => (await probe(epochd, [], "dist")).code === 0);
-  const traffic = here.traffic();
+  const epochd = await fixture.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments: ["--watch-binary"] });
+  await until("the probe reports ready", async () => (await runProbe(epochd, [], "dist")).code === 0);
+  const traffic = fixture.startTraffic();
   const changes: readonly (readonly [source: string, change: () => unknown])[] = [
-    ["bootstrap", () => here.edit({ generation: "second" })],
+    ["bootstrap", () => fixture.editBootstrap({ generation: "second" })],
     ["signal", () => epochd.signal("SIGHUP")],
     ["api", () => epochd.command("restart", "--wait")],
     ["binary", () => installByRename(envoyPath("1.40.0"), envoy)],
@@ -42,13 +42,13 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   for (const [at, [, change]] of changes.entries()) {
     const held = traffic.hold();
     await held.opened;
-    const answer = change();
-    await handoff(epochd, at + 1);
-    await assertWhole(held);
-    await handoff(epochd, at + 1, "done");
-    await answer;
+    const response = change();
+    await waitForHandoff(epochd, at + 1);
+    await assertStreamCompletes(held);
+    await waitForHandoff(epochd, at + 1, "done");
+    await response;
   }
-  const info = await serverInfo(here.admin);
+  const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version, info.concurrency], [4, "1.40.0", 2]);
   const [pid = 0] = epochd.envoyPids();
   assert.equal(environmentOf(pid).RESTART_EPOCH, "4");
@@ -56,31 +56,31 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   const status = await epochd.command("status");
   assert.match(status.stdout, /^envoy: serving, ready, 4 handoffs$/m);
   const report = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.generations, ["first", "second"]);
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), changes.map(([source]) => source));
-  assertEndedByProtocol(epochd, [0, 1, 2, 3]);
-  const gone = await probe(epochd, [], "dist");
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), changes.map(([source]) => source));
+  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
+  const gone = await runProbe(epochd, [], "dist");
   assert.equal(gone.code, 1);
 });
 
 Deno.test("compiled: Envoy keeps serving through an invalid bootstrap and a SIGSTOP of epochd, and its crash makes epochd exit with 1", async () => {
   await compile();
-  await using here = scene({ bootstrap: { change: logRequests("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
-  const epochd = await here.start({ ...DIST, extraArguments: ["--no-watch-config", ...flags] });
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  const epochd = await fixture.start({ ...DIST, extraArguments: ["--no-watch-config", ...flags] });
+  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   const { code, stderr } = await epochd.command("restart", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /^refused \(bootstrap_invalid\): .*no_such_field/);
   epochd.signal("SIGSTOP");
   try {
-    const traffic = here.traffic({ path: "/direct/while-stopped" });
+    const traffic = fixture.startTraffic({ path: "/direct/while-stopped" });
     await until("requests", () => traffic.snapshot().requests > 100);
     await until("the request appears in the access log", () => epochd.stdout().includes("/direct/while-stopped"));
-    assertUnhurt(await traffic.stop());
+    assertNoFailures(await traffic.stop());
   } finally {
     epochd.signal("SIGCONT");
   }
@@ -93,29 +93,29 @@ Deno.test("compiled: Envoy keeps serving through an invalid bootstrap and a SIGS
 
 Deno.test("compiled: SIGUSR1 reopens Envoy's logs and does not start Deno's inspector", async () => {
   await compile();
-  await using here = scene();
-  const epochd = await here.start(DIST);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(DIST);
   await epochd.waitForEvent("api_listening");
-  const before = listeners(epochd.pid);
+  const before = listTcpListenSockets(epochd.pid);
   // `deno run` (2.9.2) only starts to handle SIGUSR1 about half a second after startup, so send it again after a
   // second.
   for (let times = 1; times <= 2; times++) {
     epochd.signal("SIGUSR1");
-    await until("the signal is forwarded to Envoy", () => eventsOf(epochd, "logs_reopened").length === times);
+    await until("the signal is forwarded to Envoy", () => findEvents(epochd, "logs_reopened").length === times);
     await until(
       "a second has passed since epochd started",
       () => Date.now() - epochd.log.events[0]!.receivedAtMs > 1_000,
     );
   }
   assert.equal((await epochd.command("status")).code, 0);
-  assert.deepEqual(listeners(epochd.pid), before);
+  assert.deepEqual(listTcpListenSockets(epochd.pid), before);
   assert.deepEqual(before, []);
 });
 
 Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its value and what was expected", async () => {
   await compile();
-  await using here = scene();
-  const flags = ["--envoy-path", envoyPath(), "--envoy-config", here.bootstrapPath, "--base-id", String(freeBaseId())];
+  await using fixture = createFixture();
+  const flags = ["--envoy-path", envoyPath(), "--envoy-config", fixture.bootstrapPath, "--base-id", String(freeBaseId())];
   const { code, stderr } = await runEpochd(["run", ...flags, "--drain-time", "500ms", "--envoy-arg=--foo=bar"], "dist");
   assert.equal(code, 2);
   assert.match(stderr, /^error: --drain-time 500ms: expected at least 1s/m);
@@ -125,7 +125,7 @@ Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its valu
 });
 
 /** Returns the TCP listen sockets of a process, as `socket:[inode]` strings. */
-function listeners(pid: number): string[] {
+function listTcpListenSockets(pid: number): string[] {
   const tables = ["tcp", "tcp6"].map((name) => Deno.readTextFileSync(`/proc/net/${name}`)).join("");
   // Column 4 is the socket state (0A means LISTEN) and column 10 is the inode.
   const rows = tables.split("\n").map((row) => row.trim().split(/\s+/)).filter((fields) => fields[3] === "0A");

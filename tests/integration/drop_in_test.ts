@@ -14,12 +14,12 @@ import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { assertUnhurt, logRequests, scene } from "./scene.ts";
+import { assertNoFailures, addAccessLog, createFixture } from "./scene.ts";
 
 interface Case {
   readonly args: readonly string[];
   /** A pattern that the stderr of both programs must match. */
-  readonly says?: RegExp;
+  readonly stderrPattern?: RegExp;
 }
 
 Deno.test("for command lines that do not serve, the drop-in has the same exit code and output as Envoy", async (test) => {
@@ -29,54 +29,54 @@ Deno.test("for command lines that do not serve, the drop-in has the same exit co
   const cases: readonly Case[] = [
     { args: ["--version"] },
     { args: ["-c", good, "--help"] },
-    { args: ["--hot-restart-version"], says: /^11\.104$/m },
+    { args: ["--hot-restart-version"], stderrPattern: /^11\.104$/m },
     { args: ["--mode", "validate", "-c", good] },
-    { args: ["--mode", "validate", "-c", bad], says: /no_such_field/ },
+    { args: ["--mode", "validate", "-c", bad], stderrPattern: /no_such_field/ },
     { args: ["--mode init_only", "-c", good, "-l", "error", "--disable-hot-restart"] },
-    { args: [], says: /--config-path/ },
-    { args: ["-c", directory.at("missing.yaml")], says: /missing\.yaml/ },
-    { args: ["-c", bad], says: /no_such_field/ },
-    { args: ["-c"], says: /-c/ },
-    { args: ["-c", good, "--config-path", good], says: /config-path/ },
-    { args: [`--config-path=${good}`], says: /--config-path=/ },
-    { args: ["-c", good, "more"], says: /more/ },
-    { args: ["-c", good, "--no-such-flag"], says: /--no-such-flag/ },
-    { args: ["-c", good, "--concurrency", "many"], says: /--concurrency.*many/s },
-    { args: ["-c", good, "--log-level", "loud"], says: /loud/ },
+    { args: [], stderrPattern: /--config-path/ },
+    { args: ["-c", directory.at("missing.yaml")], stderrPattern: /missing\.yaml/ },
+    { args: ["-c", bad], stderrPattern: /no_such_field/ },
+    { args: ["-c"], stderrPattern: /-c/ },
+    { args: ["-c", good, "--config-path", good], stderrPattern: /config-path/ },
+    { args: [`--config-path=${good}`], stderrPattern: /--config-path=/ },
+    { args: ["-c", good, "more"], stderrPattern: /more/ },
+    { args: ["-c", good, "--no-such-flag"], stderrPattern: /--no-such-flag/ },
+    { args: ["-c", good, "--concurrency", "many"], stderrPattern: /--concurrency.*many/s },
+    { args: ["-c", good, "--log-level", "loud"], stderrPattern: /loud/ },
   ];
-  for (const { args, says } of cases) {
+  for (const { args, stderrPattern } of cases) {
     const line = args.join(" ").replaceAll(directory.path, "");
     await test.step(line === "" ? "no argument at all" : line, async () => {
       const baseId = freeBaseId();
       const own = args.includes("--disable-hot-restart") ? [] : ["--base-id", String(baseId)];
-      const end = async (program: "envoy" | "epochd") => {
+      const runToExit = async (program: "envoy" | "epochd") => {
         // Put --base-id first, or a trailing flag without a value would consume it.
         await using process = startAsEnvoy({ program, args: [...own, ...args], baseId });
         const { code, signal } = await within(`the exit of ${program} ${line}`, process.exit);
         const stderr = process.log.lines.join("\n");
-        if (says !== undefined) assert.match(stderr, says, program);
+        if (stderrPattern !== undefined) assert.match(stderr, stderrPattern, program);
         return { code, signal, stdout: process.stdout(), saysSomething: stderr !== "" };
       };
-      const [envoy, epochd] = await Promise.all([end("envoy"), end("epochd")]);
+      const [envoy, epochd] = await Promise.all([runToExit("envoy"), runToExit("epochd")]);
       assert.deepEqual(epochd, envoy);
     });
   }
 });
 
 Deno.test("a serving drop-in matches Envoy in access log, output files and signal handling", async (test) => {
-  await using here = scene({ bootstrap: { change: logRequests("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     await test.step(signal, async () => {
       const seen = [];
       for (const program of ["envoy", "epochd"] as const) {
-        const [baseId, files] = [freeBaseId(), here.directory.at(`${program}-${signal}`)];
+        const [baseId, files] = [freeBaseId(), fixture.directory.at(`${program}-${signal}`)];
         Deno.mkdirSync(files);
         const args = [
-          ...["-c", here.bootstrapPath, "--base-id", String(baseId), "--concurrency", "1", "-l", "error"],
+          ...["-c", fixture.bootstrapPath, "--base-id", String(baseId), "--concurrency", "1", "-l", "error"],
           ...["--base-id-path", `${files}/base-id`, "--admin-address-path", `${files}/admin`],
         ];
         await using process = startAsEnvoy({ program, args, baseId });
-        await process.serves(here.listener);
+        await process.serves(fixture.listener);
         await until("the request is logged", () => process.stdout().includes("request /direct"));
         const [written, admin] = ["base-id", "admin"].map((name) => Deno.readTextFileSync(`${files}/${name}`));
         // Envoy exits on a signal without draining, so the drop-in must not wait for its default drain time either.
@@ -91,9 +91,9 @@ Deno.test("a serving drop-in matches Envoy in access log, output files and signa
 });
 
 Deno.test("the drop-in hot restarts with --config-yaml, a dynamic base id and admin port 0", async () => {
-  await using here = scene();
-  const [adminPath, idPath] = [here.directory.at("admin"), here.directory.at("id")];
-  const { admin: _, ...rest } = parse(Deno.readTextFileSync(here.bootstrapPath));
+  await using fixture = createFixture();
+  const [adminPath, idPath] = [fixture.directory.at("admin"), fixture.directory.at("id")];
+  const { admin: _, ...rest } = parse(Deno.readTextFileSync(fixture.bootstrapPath));
   const admin = { address: { socket_address: { address: "127.0.0.1", port_value: 0 } } };
   // Like Envoy Gateway, pass the bootstrap inline and put flag and value in a single argument.
   const args = [
@@ -104,58 +104,58 @@ Deno.test("the drop-in hot restarts with --config-yaml, a dynamic base id and ad
   await using launched = startAsEnvoy({ program: "epochd", args });
   await launched.log.waitFor("epoch_live");
   const address = await until("Envoy has written its admin address", () => Deno.readTextFileSync(adminPath));
-  const traffic = here.traffic();
+  const traffic = fixture.startTraffic();
   launched.signal("SIGHUP");
   await launched.log.waitFor("handoff_done");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(Deno.readTextFileSync(adminPath), address);
   const info = await serverInfo({ port: Number(address.split(":").at(-1)) });
   assert.equal(info.epoch, 1);
   assert.match(Deno.readTextFileSync(idPath), /^\d+$/);
-  assert.equal(await endOf(launched), 0);
+  assert.equal(await terminateAndGetExitCode(launched), 0);
 });
 
 Deno.test("with EPOCHD_BASE_ID the drop-in hot restarts despite --disable-hot-restart and a bootstrap without admin", async () => {
-  await using here = scene();
-  const { admin: _, ...rest } = parse(Deno.readTextFileSync(here.bootstrapPath));
-  const path = here.directory.write("without.yaml", stringify(rest));
+  await using fixture = createFixture();
+  const { admin: _, ...rest } = parse(Deno.readTextFileSync(fixture.bootstrapPath));
+  const path = fixture.directory.write("without.yaml", stringify(rest));
   const args = ["-c", path, "--disable-hot-restart", "--parent-shutdown-time-s", "3"];
   await using launched = startAsEnvoy({ program: "epochd", args, environment: { EPOCHD_BASE_ID: "auto" } });
   await launched.log.waitFor("epoch_live");
   await launched.log.waitFor("api_listening");
-  const traffic = here.traffic();
+  const traffic = fixture.startTraffic();
   const restarted = await runEpochd(["restart", "--wait", "--api-socket", launched.apiSocket]);
   assert.equal(restarted.code, 0, restarted.stderr);
-  assertUnhurt(await traffic.stop());
-  assert.equal(await endOf(launched), 0);
+  assertNoFailures(await traffic.stop());
+  assert.equal(await terminateAndGetExitCode(launched), 0);
 });
 
 Deno.test("with --disable-hot-restart and no base id, the drop-in prints a notice and execs Envoy", async () => {
-  await using here = scene();
-  const args = ["-c", here.bootstrapPath, "--disable-hot-restart", "-l", "error"];
+  await using fixture = createFixture();
+  const args = ["-c", fixture.bootstrapPath, "--disable-hot-restart", "-l", "error"];
   await using launched = startAsEnvoy({ program: "epochd", args });
-  await launched.serves(here.listener);
+  await launched.serves(fixture.listener);
   assert.match(Deno.readTextFileSync(`/proc/${launched.pid}/comm`), /^envoy/);
   assert.match(launched.log.lines.join("\n"), /^epochd: --disable-hot-restart: .*EPOCHD_BASE_ID=auto/);
-  assert.equal(await endOf(launched), 0);
+  assert.equal(await terminateAndGetExitCode(launched), 0);
 });
 
 Deno.test("a second drop-in on the same base id is refused and does not affect the first", async () => {
-  await using here = scene();
-  const [baseId, stateDir] = [freeBaseId(), here.directory.at("state")];
+  await using fixture = createFixture();
+  const [baseId, stateDir] = [freeBaseId(), fixture.directory.at("state")];
   const launch = (generation: string) =>
     startAsEnvoy({
       program: "epochd",
       args: [
-        ...["--config-yaml", Deno.readTextFileSync(here.edit({ generation })), "--base-id", String(baseId)],
-        ...["--base-id-path", here.directory.at(`id-${generation}`), "--parent-shutdown-time-s", "2"],
+        ...["--config-yaml", Deno.readTextFileSync(fixture.editBootstrap({ generation })), "--base-id", String(baseId)],
+        ...["--base-id-path", fixture.directory.at(`id-${generation}`), "--parent-shutdown-time-s", "2"],
       ],
       environment: { EPOCHD_STATE_DIR: stateDir },
     });
   const listBootstraps = () => globSync(["config-yaml*", "bootstrap/*"], { cwd: stateDir }).sort();
   Deno.mkdirSync(stateDir, { mode: 0o700 });
   const backdate = (path: string) => Deno.utimeSync(path, 0, 0);
-  backdate(here.directory.write("state/config-yaml-killed.yaml", "left by a drop-in that was killed"));
+  backdate(fixture.directory.write("state/config-yaml-killed.yaml", "left by a drop-in that was killed"));
   try {
     await using first = launch("a");
     await first.log.waitFor("epoch_live");
@@ -166,11 +166,11 @@ Deno.test("a second drop-in on the same base id is refused and does not affect t
     assert.equal((await within("the second drop-in's exit", second.exit)).code, 1);
     assert.match(second.log.lines.join("\n"), /base_id_held/);
     assert.deepEqual(listBootstraps(), before);
-    assert.equal(existsSync(here.directory.at("id-b")), false);
+    assert.equal(existsSync(fixture.directory.at("id-b")), false);
     first.signal("SIGHUP");
     await first.log.waitFor("handoff_done");
-    assert.equal((await fetchOnce(here.listener, { path: "/direct" })).headers.get("x-generation"), "a");
-    assert.equal(await endOf(first), 0);
+    assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).headers.get("x-generation"), "a");
+    assert.equal(await terminateAndGetExitCode(first), 0);
     assert.deepEqual(globSync("config-yaml*", { cwd: stateDir }), []);
   } finally {
     removeSegment(baseId);
@@ -192,7 +192,7 @@ Deno.test("the drop-in does not run an envoy from the working directory, whateve
   }
 });
 
-async function endOf(launched: AsEnvoy): Promise<number> {
+async function terminateAndGetExitCode(launched: AsEnvoy): Promise<number> {
   launched.signal("SIGTERM");
   return (await within("the drop-in's exit", launched.exit)).code;
 }

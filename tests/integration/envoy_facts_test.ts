@@ -17,17 +17,17 @@ import { until, within } from "../support/until.ts";
 import { blackHole } from "../support/xds/xds.ts";
 
 /** The message with which Envoy aborts when its hot restart parent or child is gone. */
-const FAILED_TO_ASK = /sendmsg\(\) failed.*errno 111/;
+const SENDMSG_ABORT_PATTERN = /sendmsg\(\) failed.*errno 111/;
 
-interface Pair extends AsyncDisposable {
+interface EnvoyPair extends AsyncDisposable {
   readonly parent: BareEnvoy;
   readonly child: BareEnvoy;
   readonly admin: { readonly port: number };
-  answers(): Promise<number>;
+  fetchStatusCode(): Promise<number>;
 }
 
 /** Starts a serving parent and a child that has taken over the admin address and is waiting for xDS. */
-async function initialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: number): Promise<Pair> {
+async function startWithInitialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: number): Promise<EnvoyPair> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
@@ -51,25 +51,25 @@ async function initialisingChild(version: EnvoyVersion, initialFetchTimeoutMs: n
     parent,
     child,
     admin,
-    answers: async () => (await fetchOnce({ port: listenPort }, { path: "/direct" })).status,
+    fetchStatusCode: async () => (await fetchOnce({ port: listenPort }, { path: "/direct" })).status,
     [Symbol.asyncDispose]: () => all.disposeAsync(),
   };
 }
 
 for (const version of ENVOY_VERSIONS) {
   Deno.test(`Envoy ${version}: SIGTERM to an initialising child also terminates the serving parent`, async () => {
-    await using pair = await initialisingChild(version, 0);
+    await using pair = await startWithInitialisingChild(version, 0);
     pair.child.kill("SIGTERM");
     await pair.child.exit;
     assert.equal((await within("the parent's exit", pair.parent.exit)).code, 0);
-    await assert.rejects(pair.answers(), /refused/);
+    await assert.rejects(pair.fetchStatusCode(), /refused/);
   });
 
   Deno.test(`Envoy ${version}: SIGKILL to an initialising child leaves the parent serving`, async () => {
-    await using pair = await initialisingChild(version, 0);
+    await using pair = await startWithInitialisingChild(version, 0);
     pair.child.kill("SIGKILL");
     await pair.child.exit;
-    assert.equal(await pair.answers(), 200);
+    assert.equal(await pair.fetchStatusCode(), 200);
   });
 }
 
@@ -83,7 +83,7 @@ Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag im
     const xds = { kind: "ads", port: holePort, initialFetchTimeoutMs: 1_000 } as const;
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort, xds });
     const common = { version, baseId, bootstrapPath, parentShutdownTimeS: 60 };
-    const initialised = async (epoch: number, { pid }: BareEnvoy) => {
+    const assertLiveOnceInitialised = async (epoch: number, { pid }: BareEnvoy) => {
       await until(
         "Envoy has worker threads and the flag is clear",
         () => hasWorkers(pid) && segmentFlags(baseId) === 0n,
@@ -95,9 +95,9 @@ Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag im
       assert.deepEqual([state, answering], ["LIVE", epoch]);
     };
     await using first = spawnEnvoy(common);
-    await initialised(0, first);
+    await assertLiveOnceInitialised(0, first);
     await using second = spawnEnvoy({ ...common, epoch: 1 });
-    await initialised(1, second);
+    await assertLiveOnceInitialised(1, second);
   }));
 });
 
@@ -109,12 +109,12 @@ function hasWorkers(pid: number): boolean {
 // Run the versions concurrently, because each Envoy retries for ten seconds before it aborts.
 Deno.test("every Envoy version: an initialising child aborts if its parent is killed", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
-    await using pair = await initialisingChild(version, 1_000);
+    await using pair = await startWithInitialisingChild(version, 1_000);
     pair.parent.kill("SIGKILL");
     await pair.parent.exit;
     const { signal } = await within(`the exit of child ${version}`, pair.child.exit);
     assert.equal(signal, "SIGABRT");
-    await until("the child's abort message is logged", () => FAILED_TO_ASK.test(pair.child.log()));
+    await until("the child's abort message is logged", () => SENDMSG_ABORT_PATTERN.test(pair.child.log()));
   }));
 });
 
@@ -134,22 +134,22 @@ Deno.test("every Envoy version: a parent that replies to a dead child aborts aft
     {
       await using child = spawnEnvoy({ ...common, epoch: 1 });
       // Require three consecutive polls, because the child also sleeps briefly before it contacts its parent.
-      let looks = 0;
+      let stalledPolls = 0;
       await until("the child is blocked waiting for its parent", () => {
         const stalled = processFacts(child.pid)?.state === "S" && child.log().includes("response trailer map");
-        return (looks = stalled ? looks + 1 : 0) >= 3;
+        return (stalledPolls = stalled ? stalledPolls + 1 : 0) >= 3;
       });
     }
     Deno.kill(parent.pid, "SIGCONT");
     const { signal } = await within(`the exit of parent ${version}`, parent.exit);
     assert.equal(signal, "SIGABRT");
-    await until("the parent's abort message is logged", () => FAILED_TO_ASK.test(parent.log()));
+    await until("the parent's abort message is logged", () => SENDMSG_ABORT_PATTERN.test(parent.log()));
     removeSegment(baseId);
   }));
 });
 
 /** Starts a parent and a LIVE child, so that the parent is draining. */
-async function drainingParent(version: EnvoyVersion, parentShutdownTimeS: number): Promise<Omit<Pair, "answers">> {
+async function startWithDrainingParent(version: EnvoyVersion, parentShutdownTimeS: number): Promise<Omit<EnvoyPair, "answers">> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -168,17 +168,17 @@ async function drainingParent(version: EnvoyVersion, parentShutdownTimeS: number
 
 Deno.test("every Envoy version: a LIVE child aborts ten seconds after its draining parent is killed", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
-    await using pair = await drainingParent(version, 60);
+    await using pair = await startWithDrainingParent(version, 60);
     pair.parent.kill("SIGKILL");
     const { signal } = await within(`the exit of child ${version}`, pair.child.exit);
     assert.equal(signal, "SIGABRT");
-    await until("the child's abort message is logged", () => FAILED_TO_ASK.test(pair.child.log()));
+    await until("the child's abort message is logged", () => SENDMSG_ABORT_PATTERN.test(pair.child.log()));
   }));
 });
 
 Deno.test("every Envoy version: a draining parent exits immediately with 0 on SIGTERM", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
-    await using pair = await drainingParent(version, 60);
+    await using pair = await startWithDrainingParent(version, 60);
     pair.parent.kill("SIGTERM");
     assert.equal((await within("the parent's exit", pair.parent.exit)).code, 0);
   }));

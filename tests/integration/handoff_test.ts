@@ -10,88 +10,88 @@ import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  assertEndedByProtocol,
-  assertUnhurt,
-  assertWhole,
-  envoyLinesOf,
-  eventsOf,
-  handoff,
-  logRequests,
-  scene,
+  assertTerminatedBySuccessors,
+  assertNoFailures,
+  assertStreamCompletes,
+  findEnvoyLogLines,
+  findEvents,
+  waitForHandoff,
+  addAccessLog,
+  createFixture,
 } from "./scene.ts";
 
 await provideStandIn();
 
 Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an open stream", async () => {
-  await using here = scene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.startTraffic();
   for (const number of [1, 2]) {
     const held = traffic.hold();
     await held.opened;
     epochd.signal("SIGHUP");
-    await handoff(epochd, number);
-    const { epoch, state } = await serverInfo(here.admin);
+    await waitForHandoff(epochd, number);
+    const { epoch, state } = await serverInfo(fixture.admin);
     assert.deepEqual({ epoch, state }, { epoch: number, state: "LIVE" });
-    await assertWhole(held);
-    await handoff(epochd, number, "done");
+    await assertStreamCompletes(held);
+    await waitForHandoff(epochd, number, "done");
     assert.equal(epochd.envoyPids().length, 1);
   }
   const report = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2]);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assertEndedByProtocol(epochd, [0, 1]);
+  assertTerminatedBySuccessors(epochd, [0, 1]);
 });
 
 Deno.test("SIGHUPs during a handoff are queued and coalesced into one more handoff", async () => {
-  await using here = scene();
-  const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+  const traffic = fixture.startTraffic();
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
   for (let i = 1; i <= 3; i++) {
     epochd.signal("SIGHUP");
-    await until(`signal ${i} is received`, () => eventsOf(epochd, "signal_received").length === i + 1);
+    await until(`signal ${i} is received`, () => findEvents(epochd, "signal_received").length === i + 1);
   }
-  await handoff(epochd, 2, "done");
-  assertUnhurt(await traffic.stop());
+  await waitForHandoff(epochd, 2, "done");
+  assertNoFailures(await traffic.stop());
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ from, to }) => [from, to]), [[0, 1], [1, 2]]);
-  assert.equal(eventsOf(epochd, "trigger_coalesced").length, 2);
-  assertEndedByProtocol(epochd, [0, 1]);
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ from, to }) => [from, to]), [[0, 1], [1, 2]]);
+  assert.equal(findEvents(epochd, "trigger_coalesced").length, 2);
+  assertTerminatedBySuccessors(epochd, [0, 1]);
 });
 
 for (const signal of ["SIGTERM", "SIGINT"] as const) {
   Deno.test(`${signal} drains Envoy, lets an open stream finish and exits with 0`, async () => {
-    await using here = scene();
-    const epochd = await here.start({ drainTimeMs: 10_000, parentShutdownTimeMs: 15_000 });
-    const traffic = here.traffic();
+    await using fixture = createFixture();
+    const epochd = await fixture.start({ drainTimeMs: 10_000, parentShutdownTimeMs: 15_000 });
+    const traffic = fixture.startTraffic();
     const held = traffic.hold();
     await held.opened;
     epochd.signal(signal);
     await epochd.waitForEvent("drain_began");
     // Envoy still accepts connections while it drains. The background traffic keeps the drain from ending early.
-    assert.equal((await fetchOnce(here.listener, { path: "/direct" })).status, 200);
-    await assertWhole(held);
-    assertUnhurt(await traffic.stop());
+    assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
+    await assertStreamCompletes(held);
+    assertNoFailures(await traffic.stop());
     const { code, signal: endedBy } = await within("epochd's exit", epochd.exit);
     assert.deepEqual({ code, endedBy }, { code: 0, endedBy: null });
     assert.deepEqual(epochd.envoyPids(), []);
-    const [ended] = eventsOf(epochd, "drain_ended");
+    const [ended] = findEvents(epochd, "drain_ended");
     assert.deepEqual([ended?.why, ended?.connections], ["quiet", 0]);
-    assert.deepEqual(eventsOf(epochd, "ended").map(({ exitCode }) => exitCode), [0]);
+    assert.deepEqual(findEvents(epochd, "ended").map(({ exitCode }) => exitCode), [0]);
   });
 }
 
 Deno.test("shutdown cuts an open stream when the drain time ends or on a second SIGTERM", async () => {
   for (const signals of [1, 2]) {
-    await using here = scene();
+    await using fixture = createFixture();
     const drainTimeMs = signals === 1 ? 1_000 : 60_000;
-    const epochd = await here.start({ drainTimeMs, parentShutdownTimeMs: drainTimeMs + 1_000 });
-    const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+    const epochd = await fixture.start({ drainTimeMs, parentShutdownTimeMs: drainTimeMs + 1_000 });
+    const traffic = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
     const held = traffic.hold({ chunks: 10_000, everyMs: 50 });
     await held.opened;
     epochd.signal("SIGTERM");
@@ -99,88 +99,88 @@ Deno.test("shutdown cuts an open stream when the drain time ends or on a second 
     if (signals === 2) epochd.signal("SIGTERM");
     assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     assert.equal((await held.outcome).kind, "broken");
-    const [ended] = eventsOf(epochd, "drain_ended");
+    const [ended] = findEvents(epochd, "drain_ended");
     assert.equal(ended?.why, signals === 1 ? "time_over" : "asked_twice");
   }
 });
 
 Deno.test("SIGTERM during a handoff lets the predecessor finish before it drains the serving epoch", async () => {
-  await using here = scene();
-  const epochd = await here.start();
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.startTraffic();
   const held = traffic.hold();
   await held.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   epochd.signal("SIGTERM");
-  await assertWhole(held);
+  await assertStreamCompletes(held);
   await epochd.waitForEvent("drain_began");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assertEndedByProtocol(epochd, [0]);
+  assertTerminatedBySuccessors(epochd, [0]);
   // The serving epoch must exit last, because its exit would also terminate the predecessor.
-  const exits = eventsOf(epochd, "epoch_exited").map(({ epoch }) => epoch);
+  const exits = findEvents(epochd, "epoch_exited").map(({ epoch }) => epoch);
   assert.deepEqual(exits, [0, 1]);
 });
 
 Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async () => {
-  await using here = scene();
-  const logPath = here.directory.at("access.log");
-  here.edit({ change: logRequests({ path: logPath }) });
+  await using fixture = createFixture();
+  const logPath = fixture.directory.at("access.log");
+  fixture.editBootstrap({ change: addAccessLog({ path: logPath }) });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
-  const epochd = await here.start({ parentShutdownTimeMs: 60_000, extraArguments: flags });
+  const epochd = await fixture.start({ parentShutdownTimeMs: 60_000, extraArguments: flags });
   const rotate = async (rotation: number) => {
-    await fetchOnce(here.listener, { path: `/direct/before-${rotation}` });
+    await fetchOnce(fixture.listener, { path: `/direct/before-${rotation}` });
     await until("the access log is written", () => Deno.readTextFileSync(logPath).includes(`before-${rotation}`));
     Deno.renameSync(logPath, `${logPath}.${rotation}`);
     const mark = epochd.log.mark();
     epochd.signal("SIGUSR1");
     const { epochs } = await epochd.waitForEvent("logs_reopened", undefined, { since: mark });
     await until("the reopened access log is written", async () => {
-      await fetchOnce(here.listener, { path: `/direct/after-${rotation}` });
+      await fetchOnce(fixture.listener, { path: `/direct/after-${rotation}` });
       return Deno.readTextFileSync(logPath).includes(`after-${rotation}`);
     });
     return epochs;
   };
   assert.deepEqual(await rotate(1), [0]);
-  const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  const traffic = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
   await traffic.hold().opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   assert.deepEqual(await rotate(2), [1]);
-  assert.deepEqual(eventsOf(epochd, "handoff_done"), [], "the predecessor must still be draining");
+  assert.deepEqual(findEvents(epochd, "handoff_done"), [], "the predecessor must still be draining");
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   // Envoy logs each SIGUSR1 once, so this shows that the predecessor did not get the second one.
-  assert.deepEqual([0, 1].map((epoch) => envoyLinesOf(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length), [
+  assert.deepEqual([0, 1].map((epoch) => findEnvoyLogLines(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length), [
     1,
     1,
   ]);
 });
 
 Deno.test("epochd exits with 1 and removes the ready marker when the serving epoch dies", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   await until("the ready marker exists", () => Deno.statSync(epochd.readyMarker).isFile);
   const [pid] = epochd.envoyPids();
   assert.ok(pid !== undefined);
   Deno.kill(pid, "SIGKILL");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   assert.deepEqual(epochd.envoyPids(), []);
-  const [died] = eventsOf(epochd, "newest_died");
+  const [died] = findEvents(epochd, "newest_died");
   assert.deepEqual([died?.exitSignal, died?.answer, died?.epoch], ["SIGKILL", "exit", 0]);
   assert.throws(() => Deno.statSync(epochd.readyMarker), Deno.errors.NotFound);
 });
 
 Deno.test("killing epochd also ends Envoy, and a new epochd can reuse the base id immediately", async () => {
-  await using here = scene();
-  const first = await here.start();
+  await using fixture = createFixture();
+  const first = await fixture.start();
   const [pid] = first.envoyPids();
   assert.ok(pid !== undefined);
   first.signal("SIGKILL");
   await first.exit;
-  const second = await here.start({ baseId: first.baseId });
+  const second = await fixture.start({ baseId: first.baseId });
   assert.equal(isAlive(pid), false);
-  assert.equal((await serverInfo(here.admin)).epoch, 0);
+  assert.equal((await serverInfo(fixture.admin)).epoch, 0);
   assert.notDeepEqual(second.envoyPids(), [pid]);
 });

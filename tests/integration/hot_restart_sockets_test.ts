@@ -10,15 +10,15 @@ import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { assertUnhurt, handoff, type Scene, scene } from "./scene.ts";
+import { assertNoFailures, waitForHandoff, type Fixture, createFixture } from "./scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** Starts a second supervisor with the same base id and state directory, but its own API socket and ready marker. */
-function beside(here: Scene, options: Partial<EpochdOptions>) {
-  const { baseId, stateDir } = here.started[0]!;
+function startSecondSupervisor(fixture: Fixture, options: Partial<EpochdOptions>) {
+  const { baseId, stateDir } = fixture.started[0]!;
   const [listenPort, adminPort] = freePorts(2) as [number, number];
-  const bootstrapPath = here.directory.write("beside.yaml", bootstrapText({ listenPort, adminPort }));
+  const bootstrapPath = fixture.directory.write("beside.yaml", bootstrapText({ listenPort, adminPort }));
   const { extraArguments = [], ...more } = options;
   return startEpochd({
     envoyPath: envoyPath(),
@@ -30,12 +30,12 @@ function beside(here: Scene, options: Partial<EpochdOptions>) {
 }
 
 Deno.test("neither a plain Envoy nor a second epochd can take a base id that is in use", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
+  const traffic = fixture.startTraffic();
   const { baseId } = epochd;
   const [listenPort, adminPort] = freePorts(2) as [number, number];
-  const bootstrapPath = here.directory.write("bare.yaml", bootstrapText({ listenPort, adminPort }));
+  const bootstrapPath = fixture.directory.write("bare.yaml", bootstrapText({ listenPort, adminPort }));
   await using bare = spawnEnvoy({ baseId, bootstrapPath });
   assert.equal((await within("the plain Envoy's exit", bare.exit)).code, 1);
   await until(
@@ -44,19 +44,19 @@ Deno.test("neither a plain Envoy nor a second epochd can take a base id that is 
   );
   const others = [{}, { extraArguments: ["--hot-restart-sockets", "abstract"] }];
   await Promise.all(others.map(async (options) => {
-    const other = beside(here, options);
+    const other = startSecondSupervisor(fixture, options);
     const { code } = await within("the second epochd's exit", other.exit);
     assert.deepEqual([code, /base_id_held/.test(other.log.tail())], [3, true], other.log.tail());
   }));
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
-  assertUnhurt(await traffic.stop());
+  await waitForHandoff(epochd, 1, "done");
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("after the socket files are deleted, a handoff fails with that reason and restart --drained recreates them", async () => {
-  await using here = scene();
-  const epochd = await here.start({ ...SHORT, extraArguments: ["--retry-limit", "0"] });
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--retry-limit", "0"] });
+  const traffic = fixture.startTraffic();
   for (const { name, isFile, isDirectory } of Deno.readDirSync(epochd.stateDir)) {
     if (!isFile && !isDirectory) Deno.removeSync(`${epochd.stateDir}/${name}`);
   }
@@ -64,9 +64,9 @@ Deno.test("after the socket files are deleted, a handoff fails with that reason 
   const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
   assert.equal(refusal, "child_died");
   assert.match(String(detail), /envoy_parent_\d+, by which it reaches its predecessor, was removed$/);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   const drained = await epochd.command("restart", "--drained", "--wait");
   assert.equal(drained.code, 0, drained.stderr);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 3);
+  await waitForHandoff(epochd, 3);
 });

@@ -24,7 +24,7 @@ import { startTraffic, type Traffic, type TrafficOptions, type TrafficReport } f
 import { until, within } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 
-export interface SceneOptions {
+export interface FixtureOptions {
   readonly bootstrap?: Partial<BootstrapOptions>;
   /** File name of the bootstrap in the fixture's directory. Default: `envoy.yaml`. */
   readonly bootstrapName?: string;
@@ -32,7 +32,7 @@ export interface SceneOptions {
   readonly startTimeoutMs?: number;
 }
 
-export interface Scene extends AsyncDisposable {
+export interface Fixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly bootstrapPath: string;
   readonly listener: { readonly port: number };
@@ -40,15 +40,15 @@ export interface Scene extends AsyncDisposable {
   /**
    * Atomically writes the initial bootstrap plus `changes` to `path` (default: `bootstrapPath`) and returns the path.
    */
-  edit(changes: Partial<BootstrapOptions>, path?: string): string;
+  editBootstrap(changes: Partial<BootstrapOptions>, path?: string): string;
   /** Every epochd that this fixture has started, in order. */
   readonly started: readonly Epochd[];
   /** Starts epochd and waits until epoch 0 is LIVE. */
   start(options?: Partial<EpochdOptions>): Promise<Epochd>;
-  traffic(options?: Partial<TrafficOptions>): Traffic;
+  startTraffic(options?: Partial<TrafficOptions>): Traffic;
 }
 
-export function scene(options: SceneOptions = {}): Scene {
+export function createFixture(options: FixtureOptions = {}): Fixture {
   const directory = tempDir();
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
@@ -59,30 +59,30 @@ export function scene(options: SceneOptions = {}): Scene {
   edit({});
   const admin = base.adminPath === undefined ? { port: adminPort } : { path: base.adminPath };
   const started: Epochd[] = [];
-  const flowing: Traffic[] = [];
+  const traffics: Traffic[] = [];
   return {
     directory,
     bootstrapPath,
     listener: { port: listenPort },
     admin,
-    edit,
+    editBootstrap: edit,
     started,
     async start(more = {}) {
       const epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory, ...more });
       started.push(epochd);
       await epochd.waitForEvent("epoch_live", undefined, { timeoutMs: options.startTimeoutMs });
       // The API starts in parallel with Envoy, and CLI commands fail if it is not listening yet.
-      const hasApi = () => eventsOf(epochd, "api_listening", "api_link_held", "api_failed").length > 0;
+      const hasApi = () => findEvents(epochd, "api_listening", "api_link_held", "api_failed").length > 0;
       await until("epochd's API has started or failed", () => hasApi() || !isAlive(epochd.pid));
       return epochd;
     },
-    traffic(more = {}) {
+    startTraffic(more = {}) {
       const traffic = startTraffic({ port: listenPort, ...more });
-      flowing.push(traffic);
+      traffics.push(traffic);
       return traffic;
     },
     async [Symbol.asyncDispose]() {
-      for (const traffic of flowing) await traffic.stop();
+      for (const traffic of traffics) await traffic.stop();
       for (const epochd of started.toReversed()) await epochd[Symbol.asyncDispose]();
       await upstream[Symbol.asyncDispose]();
       await directory[Symbol.asyncDispose]();
@@ -91,19 +91,19 @@ export function scene(options: SceneOptions = {}): Scene {
 }
 
 /** Asserts that there was traffic and that no request failed and no stream broke. */
-export function assertUnhurt(report: TrafficReport): void {
+export function assertNoFailures(report: TrafficReport): void {
   assert.deepEqual(report.failures, []);
   assert.deepEqual([report.failed, report.streamsBroken], [0, 0]);
   assert.ok(report.requests > 0, "no requests were sent");
 }
 
 /** Lets the upstream finish a stream that was held open, and asserts that the client received all of it. */
-export async function assertWhole(held: HeldStream): Promise<void> {
+export async function assertStreamCompletes(held: HeldStream): Promise<void> {
   const outcome = await within("the stream to finish", held.finish());
   assert.equal(outcome.kind, "complete", JSON.stringify(outcome));
 }
 
-export function eventsOf(epochd: Epochd, ...names: string[]): LogEvent[] {
+export function findEvents(epochd: Epochd, ...names: string[]): LogEvent[] {
   return epochd.log.events.filter(({ event }) => names.includes(event));
 }
 
@@ -111,18 +111,18 @@ export function eventsOf(epochd: Epochd, ...names: string[]): LogEvent[] {
  * Asserts that exactly the given predecessor epochs exited, each with code 0 on its successor's Terminate request and
  * without a signal from epochd.
  */
-export function assertEndedByProtocol(epochd: Epochd, predecessors: readonly number[]): void {
-  assert.deepEqual(eventsOf(epochd, "epoch_ending").filter(({ role }) => role === "predecessor"), []);
-  const ended = eventsOf(epochd, "epoch_exited").filter(({ role }) => role === "predecessor");
+export function assertTerminatedBySuccessors(epochd: Epochd, predecessors: readonly number[]): void {
+  assert.deepEqual(findEvents(epochd, "epoch_ending").filter(({ role }) => role === "predecessor"), []);
+  const ended = findEvents(epochd, "epoch_exited").filter(({ role }) => role === "predecessor");
   assert.deepEqual(
     ended.map(({ epoch, exitCode, exitSignal }) => ({ epoch, exitCode, exitSignal })),
     predecessors.map((epoch) => ({ epoch, exitCode: 0, exitSignal: undefined })),
   );
   for (const epoch of predecessors) {
-    const said = envoyLinesOf(epochd, epoch).map((line) =>
+    const matches = findEnvoyLogLines(epochd, epoch).map((line) =>
       /shutting down due to child|caught (?:ENVOY_)?SIG(?:TERM|INT)/.exec(line)?.[0]
     );
-    const words = said.filter((word) => word !== undefined);
+    const words = matches.filter((word) => word !== undefined);
     assert.deepEqual(
       words,
       ["shutting down due to child", "caught ENVOY_SIGTERM"],
@@ -132,7 +132,7 @@ export function assertEndedByProtocol(epochd: Epochd, predecessors: readonly num
 }
 
 /** Returns the Envoy log lines of one epoch. Requires epochd's default Envoy log format. */
-export function envoyLinesOf(epochd: Epochd, epoch: number): string[] {
+export function findEnvoyLogLines(epochd: Epochd, epoch: number): string[] {
   return epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`));
 }
 
@@ -140,7 +140,7 @@ export function envoyLinesOf(epochd: Epochd, epoch: number): string[] {
  * Waits until the handoff with the given number (counted from 1) is LIVE or, with "done", until its predecessor has
  * exited.
  */
-export async function handoff(epochd: Epochd, number: number, to: "live" | "done" = "live"): Promise<LogEvent> {
+export async function waitForHandoff(epochd: Epochd, number: number, to: "live" | "done" = "live"): Promise<LogEvent> {
   return await epochd.waitForEvent(`handoff_${to}`, (event) => event.handoff === number);
 }
 
@@ -157,7 +157,7 @@ export function installByUnlink(from: string, to: string): void {
 }
 
 /** Runs epochd-probe on epochd's ready marker. The probe runs from source or compiled, to match `program`. */
-export async function probe(
+export async function runProbe(
   epochd: Pick<Epochd, "readyMarker">,
   args: readonly string[] = [],
   program: Program | undefined = undefined,
@@ -173,12 +173,12 @@ export async function probe(
 }
 
 /** Prefixes a program's command line with a wrapper command such as `taskset -c 0`. */
-export function under(command: readonly [string, ...string[]], program: readonly string[]): Program {
+export function withWrapper(command: readonly [string, ...string[]], program: readonly string[]): Program {
   return [...command, ...program];
 }
 
 /** Returns a bootstrap `change` that adds an access log of request paths, written to a file or to stdout. */
-export function logRequests(to: { readonly path: string } | "stdout"): NonNullable<BootstrapOptions["change"]> {
+export function addAccessLog(to: { readonly path: string } | "stdout"): NonNullable<BootstrapOptions["change"]> {
   const api = "type.googleapis.com/envoy.extensions.access_loggers";
   const log_format = { text_format_source: { inline_string: "request %REQ(:PATH)%\n" } };
   const sink = to === "stdout"

@@ -16,7 +16,7 @@ import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { blackHole } from "../support/xds/xds.ts";
 
-function scene() {
+function createEnvoyFixture() {
   const scratch = tempDir();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = [freePort(), freePort()];
@@ -51,13 +51,13 @@ async function validate(bootstrapPath: string): Promise<{ code: number; stderr: 
 }
 
 Deno.test("the traffic generator reports no failures across manual hot restarts from 1.38.3 to 1.40.0", async () => {
-  await using here = scene();
-  const first = here.start(here.write({ generation: "g0" }, "0.yaml"), { version: ENVOY_VERSIONS[0] });
-  await first.untilLive(here.admin);
+  await using fixture = createEnvoyFixture();
+  const first = fixture.start(fixture.write({ generation: "g0" }, "0.yaml"), { version: ENVOY_VERSIONS[0] });
+  await first.untilLive(fixture.admin);
   await using traffic = startTraffic({
-    port: here.listener.port,
+    port: fixture.listener.port,
     path: "/",
-    admin: here.admin,
+    admin: fixture.admin,
     heldStreams: 1,
     stream: { chunks: 10, everyMs: 50 },
   });
@@ -70,8 +70,8 @@ Deno.test("the traffic generator reports no failures across manual hot restarts 
     );
     const stream = traffic.hold();
     await stream.opened;
-    const next = here.start(here.write({ generation: `g${epoch}` }, `${epoch}.yaml`), { version, epoch });
-    await next.untilLive(here.admin);
+    const next = fixture.start(fixture.write({ generation: `g${epoch}` }, `${epoch}.yaml`), { version, epoch });
+    await next.untilLive(fixture.admin);
     assert.equal((await stream.finish()).kind, "complete");
     assert.equal((await previous.exit).code, 0);
     previous = next;
@@ -87,11 +87,11 @@ Deno.test("the traffic generator reports no failures across manual hot restarts 
 });
 
 Deno.test("the traffic generator reports failures and the outage when Envoy is killed", async () => {
-  await using here = scene();
-  const bootstrapPath = here.write();
-  const envoy = here.start(bootstrapPath);
-  await envoy.untilLive(here.admin);
-  await using traffic = startTraffic({ port: here.listener.port, path: "/slow?ms=5", requestsPerSecond: 1_000 });
+  await using fixture = createEnvoyFixture();
+  const bootstrapPath = fixture.write();
+  const envoy = fixture.start(bootstrapPath);
+  await envoy.untilLive(fixture.admin);
+  await using traffic = startTraffic({ port: fixture.listener.port, path: "/slow?ms=5", requestsPerSecond: 1_000 });
   const stream = traffic.hold({ chunks: 1_000, everyMs: 20 });
   await stream.opened;
   await until("100 requests", () => traffic.snapshot().requests > 100);
@@ -100,8 +100,8 @@ Deno.test("the traffic generator reports failures and the outage when Envoy is k
   envoy.kill("SIGKILL");
   await envoy.exit;
   await until("connections are refused", () => (traffic.snapshot().failuresByKind.refused ?? 0) > 10);
-  const back = here.start(bootstrapPath);
-  await back.untilLive(here.admin);
+  const back = fixture.start(bootstrapPath);
+  await back.untilLive(fixture.admin);
   const outageMs = performance.now() - killedMs;
   const { requests } = traffic.snapshot();
   await until("another 100 requests are sent", () => traffic.snapshot().requests > requests + 100);
@@ -119,63 +119,63 @@ Deno.test("the traffic generator reports failures and the outage when Envoy is k
 });
 
 Deno.test("the traffic generator reports a stream cut at parent shutdown as broken", async () => {
-  await using here = scene();
-  const parent = here.start(here.write());
-  await parent.untilLive(here.admin);
-  await using traffic = startTraffic({ port: here.listener.port });
+  await using fixture = createEnvoyFixture();
+  const parent = fixture.start(fixture.write());
+  await parent.untilLive(fixture.admin);
+  await using traffic = startTraffic({ port: fixture.listener.port });
   const stream = traffic.hold({ chunks: 200, everyMs: 50 });
   await stream.opened;
-  await here.start(here.write(), { epoch: 1, drainTimeS: 1, parentShutdownTimeS: 2 }).untilLive(here.admin);
+  await fixture.start(fixture.write(), { epoch: 1, drainTimeS: 1, parentShutdownTimeS: 2 }).untilLive(fixture.admin);
   assert.equal((await stream.outcome).kind, "broken");
   const report = await traffic.stop();
   assert.deepEqual([report.failed, report.streamsBroken], [0, 1]);
 });
 
 Deno.test("the helpers detect an Envoy's port, hot restart sockets, segment and stats", async () => {
-  await using here = scene();
-  const envoy = here.start(here.write());
-  await envoy.untilLive(here.admin);
-  assert.equal(canBind(here.listener.port), false);
-  assert.equal(domainSockets(here.baseId).length, 4);
-  assert.equal(segmentFlags(here.baseId), 0n);
-  const info = await serverInfo(here.admin);
+  await using fixture = createEnvoyFixture();
+  const envoy = fixture.start(fixture.write());
+  await envoy.untilLive(fixture.admin);
+  assert.equal(canBind(fixture.listener.port), false);
+  assert.equal(domainSockets(fixture.baseId).length, 4);
+  assert.equal(segmentFlags(fixture.baseId), 0n);
+  const info = await serverInfo(fixture.admin);
   assert.deepEqual(info, { epoch: 0, state: "LIVE", version: "1.40.0", concurrency: 1 });
-  assert.equal((await stats(here.admin, "^server\\.live$")).get("server.live"), 1);
+  assert.equal((await stats(fixture.admin, "^server\\.live$")).get("server.live"), 1);
   envoy.kill();
   assert.equal((await envoy.exit).code, 0);
-  assert.equal(domainSockets(here.baseId).length, 0);
-  assert.equal(hasSegment(here.baseId), true);
+  assert.equal(domainSockets(fixture.baseId).length, 0);
+  assert.equal(hasSegment(fixture.baseId), true);
 });
 
 Deno.test("every option of the bootstrap builder works on every Envoy version", async () => {
   for (const version of ENVOY_VERSIONS) {
-    await using here = scene();
+    await using fixture = createEnvoyFixture();
     const extra = freePorts(20);
     const [tcpProxyPort, tlsPort] = [freePort(), freePort()];
-    const adminPath = here.scratch.at("admin.sock");
-    const bodyPath = here.scratch.write("body.txt", "from a file\n");
+    const adminPath = fixture.scratch.at("admin.sock");
+    const bodyPath = fixture.scratch.write("body.txt", "from a file\n");
     const none = JSON.stringify({ resources: [] });
     const xds = {
       kind: "filesystem",
-      ldsPath: here.scratch.write("lds.json", none),
-      cdsPath: here.scratch.write("cds.json", none),
+      ldsPath: fixture.scratch.write("lds.json", none),
+      cdsPath: fixture.scratch.write("cds.json", none),
     } as const;
-    const tlsSecret = { port: tlsPort, sdsPath: here.scratch.write("sds.json", none) };
+    const tlsSecret = { port: tlsPort, sdsPath: fixture.scratch.write("sds.json", none) };
     const options = { adminPath, bodyPath, extraListenPorts: extra, tcpProxyPort, tlsSecret, xds, generation: "all" };
-    const envoy = here.start(here.write(options, "envoy.json"), { version });
+    const envoy = fixture.start(fixture.write(options, "envoy.json"), { version });
     await envoy.untilLive({ path: adminPath });
     const get = async (port: number, path: string) => (await fetchOnce({ port }, { path })).body;
-    assert.equal(await get(here.listener.port, "/direct"), "direct\n");
-    assert.equal(await get(here.listener.port, "/file"), "from a file\n");
-    assert.equal(await get(here.listener.port, "/"), "ok\n");
+    assert.equal(await get(fixture.listener.port, "/direct"), "direct\n");
+    assert.equal(await get(fixture.listener.port, "/file"), "from a file\n");
+    assert.equal(await get(fixture.listener.port, "/"), "ok\n");
     assert.equal(await get(tcpProxyPort, "/"), "ok\n");
     for (const port of extra) assert.equal(await get(port, "/"), "ok\n");
-    const { headers } = await fetchOnce(here.listener, { path: "/" });
+    const { headers } = await fetchOnce(fixture.listener, { path: "/" });
     assert.deepEqual([headers.get("x-generation"), headers.get("x-epoch")], ["all", "0"]);
     const pieces = ReadableStream.from(["slow", "ly"].map((text) => new TextEncoder().encode(text)));
-    const upload = await fetchOnce(here.listener, { method: "POST", path: "/upload", body: pieces });
+    const upload = await fetchOnce(fixture.listener, { method: "POST", path: "/upload", body: pieces });
     assert.equal(upload.body, "6\n");
-    assert.equal(await echo(here.listener.port, "hello"), "hello");
+    assert.equal(await echoOverWebSocket(fixture.listener.port, "hello"), "hello");
   }
 });
 
@@ -187,57 +187,57 @@ Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising
     { kind: "rest", port: silent.port, initialFetchTimeoutMs: 0 },
   ] as const;
   for (const xds of controlPlanes) {
-    await using here = scene();
+    await using fixture = createEnvoyFixture();
     const before = silent.connections;
-    here.start(here.write({ xds }));
-    const info = await until("the admin responds", () => serverInfo(here.admin));
+    fixture.start(fixture.write({ xds }));
+    const info = await until("the admin responds", () => serverInfo(fixture.admin));
     assert.match(info.state, /INITIALIZING$/);
     if (xds.port === silent.port) {
       await until("Envoy has connected to the control plane", () => silent.connections > before);
     }
-    assert.equal((await adminRequest(here.admin, "/ready")).status, 503);
-    assert.equal(segmentFlags(here.baseId), 1n);
+    assert.equal((await adminRequest(fixture.admin, "/ready")).status, 503);
+    assert.equal(segmentFlags(fixture.baseId), 1n);
   }
-  await using here = scene();
-  const envoy = here.start(here.write({ xds: { kind: "ads", port: silent.port, initialFetchTimeoutMs: 200 } }));
-  await envoy.untilLive(here.admin);
+  await using fixture = createEnvoyFixture();
+  const envoy = fixture.start(fixture.write({ xds: { kind: "ads", port: silent.port, initialFetchTimeoutMs: 200 } }));
+  await envoy.untilLive(fixture.admin);
 });
 
 Deno.test("Envoy's validation rejects the invalid test bootstraps but does not detect a port in use", async () => {
-  await using here = scene();
+  await using fixture = createEnvoyFixture();
   const missing = { port: freePort(), certificatePath: "/none/cert.pem", privateKeyPath: "/none/key.pem" };
-  assert.equal((await validate(here.write())).code, 0);
-  assert.match((await validate(here.write({ tls: missing }))).stderr, /\/none\/(cert|key)\.pem/);
-  const unknown = here.write({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  assert.equal((await validate(fixture.write())).code, 0);
+  assert.match((await validate(fixture.write({ tls: missing }))).stderr, /\/none\/(cert|key)\.pem/);
+  const unknown = fixture.write({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   assert.match((await validate(unknown)).stderr, /no_such_field/);
 
   const heldPort = freePort();
   using _held = Deno.listen({ hostname: "127.0.0.1", port: heldPort });
-  const parent = here.start(here.write());
-  await parent.untilLive(here.admin);
-  const path = here.write({ extraListenPorts: [heldPort] });
+  const parent = fixture.start(fixture.write());
+  await parent.untilLive(fixture.admin);
+  const path = fixture.write({ extraListenPorts: [heldPort] });
   assert.equal((await validate(path)).code, 0);
-  const child = here.start(path, { epoch: 1 });
+  const child = fixture.start(path, { epoch: 1 });
   assert.equal((await child.exit).code, 1);
   await until("the child has logged the bind error", () => child.log().includes("Address already in use"));
-  assert.equal((await fetchOnce(here.listener, { path: "/" })).status, 200);
+  assert.equal((await fetchOnce(fixture.listener, { path: "/" })).status, 200);
 });
 
 Deno.test("an idle keep-alive connection survives the drain, and the test client notices when it closes", async () => {
-  await using here = scene();
-  const parent = here.start(here.write());
-  await parent.untilLive(here.admin);
-  using idle = await HttpConnection.open(here.listener);
+  await using fixture = createEnvoyFixture();
+  const parent = fixture.start(fixture.write());
+  await parent.untilLive(fixture.admin);
+  using idle = await HttpConnection.open(fixture.listener);
   await idle.request({ path: "/direct" });
-  await here.start(here.write(), { epoch: 1, drainTimeS: 1, parentShutdownTimeS: 2 }).untilLive(here.admin);
+  await fixture.start(fixture.write(), { epoch: 1, drainTimeS: 1, parentShutdownTimeS: 2 }).untilLive(fixture.admin);
   assert.equal(idle.reusable, true);
   await parent.exit;
   await until("the client has noticed the close", () => !idle.reusable);
 });
 
-async function echo(port: number, text: string): Promise<string> {
+async function echoOverWebSocket(port: number, text: string): Promise<string> {
   const socket = new WebSocket(`ws://127.0.0.1:${port}/ws`);
-  const answer = await new Promise<string>((resolve, reject) => {
+  const response = await new Promise<string>((resolve, reject) => {
     socket.onopen = () => socket.send(text);
     socket.onmessage = (message) => resolve(message.data);
     socket.onerror = () => reject(new Error("websocket failed"));
@@ -245,5 +245,5 @@ async function echo(port: number, text: string): Promise<string> {
   const closed = new Promise((resolve) => socket.onclose = resolve);
   socket.close();
   await closed;
-  return answer;
+  return response;
 }

@@ -13,7 +13,7 @@ import { holdStream } from "../support/traffic/held_stream.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until } from "../support/until.ts";
-import { assertUnhurt, assertWhole, eventsOf, handoff, scene } from "./scene.ts";
+import { assertNoFailures, assertStreamCompletes, findEvents, waitForHandoff, createFixture } from "./scene.ts";
 
 await provideStandIn();
 
@@ -29,9 +29,9 @@ async function shown(epochd: Epochd): Promise<ServiceStatus> {
 }
 
 Deno.test("until_empty: an idle predecessor ends long before its time, one that holds a client lives on, nothing fails", async () => {
-  await using here = scene({ bootstrap: { change: inspected } });
-  const epochd = await here.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
-  const traffic = here.traffic({ requestsPerSecond: 100 });
+  await using fixture = createFixture({ bootstrap: { change: inspected } });
+  const epochd = await fixture.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const holdsOne = (epoch: number) =>
     until(`epoch ${epoch} is held by one connection`, async () => {
       const { drain } = await shown(epochd);
@@ -39,21 +39,21 @@ Deno.test("until_empty: an idle predecessor ends long before its time, one that 
     });
   for (const number of [1, 2]) {
     epochd.signal("SIGHUP");
-    await handoff(epochd, number, "done");
+    await waitForHandoff(epochd, number, "done");
   }
 
   // Envoy does not count it as long as a listener filter waits for its first bytes.
-  const silent = await Deno.connect({ port: here.listener.port });
+  const silent = await Deno.connect({ port: fixture.listener.port });
   epochd.signal("SIGHUP");
-  await handoff(epochd, 3);
+  await waitForHandoff(epochd, 3);
   await holdsOne(2);
   silent.close();
-  await handoff(epochd, 3, "done");
+  await waitForHandoff(epochd, 3, "done");
 
   const held = traffic.hold({ everyMs: CHUNK_MS });
   await held.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 4);
+  await waitForHandoff(epochd, 4);
   const longEnough = held.received + STREAM_SECONDS * 1_000 / CHUNK_MS;
   while (held.received < longEnough) {
     epochd.signal("SIGHUP");
@@ -62,10 +62,10 @@ Deno.test("until_empty: an idle predecessor ends long before its time, one that 
     const { received } = held;
     await until("the stream flows on", () => held.received > received + 1_000 / CHUNK_MS);
   }
-  assert.deepEqual(eventsOf(epochd, "handoff_done").map(({ handoff }) => handoff), [1, 2, 3]);
-  await assertWhole(held);
+  assert.deepEqual(findEvents(epochd, "handoff_done").map(({ handoff }) => handoff), [1, 2, 3]);
+  await assertStreamCompletes(held);
   // The one that waited, for all of them.
-  await handoff(epochd, 5, "done");
+  await waitForHandoff(epochd, 5, "done");
 
   let standIn: number | undefined;
   await until("a stand-in answers", async () => (standIn = (await shown(epochd)).standIn?.pid) !== undefined);
@@ -73,23 +73,23 @@ Deno.test("until_empty: an idle predecessor ends long before its time, one that 
   Deno.kill(standIn!, "SIGKILL");
   const { pid } = await epochd.waitForEvent("stand_in_began", undefined, { since });
   epochd.signal("SIGHUP");
-  await handoff(epochd, 6, "done");
+  await waitForHandoff(epochd, 6, "done");
   await until("its successor has told it to terminate", () => !isAlive(Number(pid)));
 
-  assertUnhurt(await traffic.stop());
-  assert.deepEqual(eventsOf(epochd, "predecessor_empty").map(({ epoch }) => epoch), [0, 1, 2, 3, 4, 5]);
-  assert.deepEqual(eventsOf(epochd, "newest_died", "predecessor_kept"), []);
+  assertNoFailures(await traffic.stop());
+  assert.deepEqual(findEvents(epochd, "predecessor_empty").map(({ epoch }) => epoch), [0, 1, 2, 3, 4, 5]);
+  assert.deepEqual(findEvents(epochd, "newest_died", "predecessor_kept"), []);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
 });
 
 Deno.test("until_empty: kill -9 of the successor, then of epochd, beside a stand-in + the next Envoy serves, and nothing is left behind", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const options = { ...UPPER_BOUND, extraArguments: ["--drain", "until_empty", "--on-crash", "restart"] };
-  const epochd = await here.start(options);
+  const epochd = await fixture.start(options);
   const standsIn = async (number: number) => {
     epochd.signal("SIGHUP");
-    await handoff(epochd, number, "done");
+    await waitForHandoff(epochd, number, "done");
     return await until("a stand-in answers", async () => (await shown(epochd)).standIn?.pid);
   };
   const first = await standsIn(1);
@@ -100,90 +100,90 @@ Deno.test("until_empty: kill -9 of the successor, then of epochd, beside a stand
     "epoch 0 serves again",
     async () => (await shown(epochd)).epochs.some(({ epoch, role }) => epoch === 0 && role === "newest"),
   );
-  assert.equal((await fetchOnce(here.listener, { path: "/direct" })).status, 200);
+  assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
   await until("its stand-in is gone", () => !isAlive(first));
 
   const second = await standsIn(2);
   epochd.signal("SIGKILL");
   await epochd.exit;
   await until("no Envoy and no stand-in is left", () => !isAlive(second) && epochd.envoyPids().length === 0);
-  const next = await here.start({ ...options, baseId: epochd.baseId });
-  assert.equal((await fetchOnce(here.listener, { path: "/direct" })).status, 200);
+  const next = await fixture.start({ ...options, baseId: epochd.baseId });
+  assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
   next.signal("SIGTERM");
   assert.equal((await next.exit).code, 0);
 });
 
 Deno.test("until_empty: a stop waits for the last stream of the predecessor, not for its time, and ends with 0", async () => {
-  await using here = scene();
-  const epochd = await here.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
-  const held = holdStream({ target: here.listener, everyMs: CHUNK_MS });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
+  const held = holdStream({ target: fixture.listener, everyMs: CHUNK_MS });
   await held.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("drain_ended", ({ epoch }) => epoch === 1);
-  await assertWhole(held);
+  await assertStreamCompletes(held);
   assert.equal((await epochd.exit).code, 0);
-  const ends = eventsOf(epochd, "epoch_exited").map(({ epoch, exitCode }) => [epoch, exitCode]);
+  const ends = findEvents(epochd, "epoch_exited").map(({ epoch, exitCode }) => [epoch, exitCode]);
   assert.deepEqual(ends, [[0, 0], [1, 0]]);
 });
 
 Deno.test("epochd drain --finish + what drains ends with the stream that it holds, its successor serves on, and the next handoff begins", async () => {
-  await using here = scene();
-  const epochd = await here.start(UPPER_BOUND);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(UPPER_BOUND);
   const nothing = await epochd.command("drain", "--finish");
   assert.deepEqual([nothing.code, /no epoch drains/.test(nothing.stderr)], [1, true], nothing.stderr);
-  const held = holdStream({ target: here.listener, chunks: 1_000_000, everyMs: 50 });
+  const held = holdStream({ target: fixture.listener, chunks: 1_000_000, everyMs: 50 });
   await held.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("trigger_deferred", ({ reason }) => reason === "predecessor_drains");
   const finished = await epochd.command("drain", "--finish", "--reason", "a client that never ends");
   assert.deepEqual([finished.code, finished.stdout], [0, "service envoy: epoch 0 ends\n"], finished.stderr);
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   assert.equal((await held.outcome).kind, "broken");
-  await handoff(epochd, 2);
-  assert.equal((await fetchOnce(here.listener, { path: "/direct" })).status, 200);
-  assert.deepEqual(eventsOf(epochd, "newest_died"), []);
+  await waitForHandoff(epochd, 2);
+  assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
+  assert.deepEqual(findEvents(epochd, "newest_died"), []);
 });
 
 for (const version of ENVOY_VERSIONS) {
   Deno.test(`until_empty, Envoy ${version}: a handoff right after a drain that cut a stream + that stream is not counted again`, async () => {
     // Envoy's default: the second handoff begins before epoch 1 flushes again.
-    await using here = scene({ bootstrap: { statsFlushIntervalMs: 5_000 } });
+    await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 5_000 } });
     const extraArguments = ["--drain", "until_empty"];
-    const epochd = await here.start({ ...UPPER_BOUND, envoyPath: envoyPath(version), extraArguments });
-    const cut = holdStream({ target: here.listener, everyMs: CHUNK_MS });
+    const epochd = await fixture.start({ ...UPPER_BOUND, envoyPath: envoyPath(version), extraArguments });
+    const cut = holdStream({ target: fixture.listener, everyMs: CHUNK_MS });
     await cut.opened;
     epochd.signal("SIGHUP");
-    await handoff(epochd, 1);
+    await waitForHandoff(epochd, 1);
     epochd.signal("SIGHUP");
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
     assert.equal((await cut.outcome).kind, "broken");
-    await handoff(epochd, 2, "done");
+    await waitForHandoff(epochd, 2, "done");
     const second = await entryOf(epochd, 2);
     assert.deepEqual([second?.connectionsAtDrain, second?.connectionsAtEnd], [0, 0]);
   });
 }
 
 Deno.test("until_empty: a handoff right after a drain that cut a stream + the predecessor's own stream counts, and is whole", async () => {
-  await using here = scene({ bootstrap: { statsFlushIntervalMs: 5_000 } });
-  const epochd = await here.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
-  const cut = holdStream({ target: here.listener, everyMs: CHUNK_MS });
+  await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 5_000 } });
+  const epochd = await fixture.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
+  const cut = holdStream({ target: fixture.listener, everyMs: CHUNK_MS });
   await cut.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   assert.equal((await cut.outcome).kind, "broken");
-  const held = holdStream({ target: here.listener, everyMs: CHUNK_MS });
+  const held = holdStream({ target: fixture.listener, everyMs: CHUNK_MS });
   await held.opened;
   epochd.signal("SIGHUP");
-  await handoff(epochd, 2);
+  await waitForHandoff(epochd, 2);
   await until("one connection drains", async () => (await entryOf(epochd, 2))?.connectionsAtEnd === 1);
-  await assertWhole(held);
-  await handoff(epochd, 2, "done");
+  await assertStreamCompletes(held);
+  await waitForHandoff(epochd, 2, "done");
 });
 
 async function entryOf(epochd: Epochd, number: number): Promise<LedgerEntry | undefined> {

@@ -10,8 +10,8 @@ import { contentOf, type ReleaseFile } from "../../tools/release/content.ts";
 import { PACKAGERS, writePackages } from "../../tools/release/packages.ts";
 
 import { projectDir } from "../../tools/toolchain.ts";
-import { OTHER_VERSION, otherVersion } from "../compiled/upgrade_scene.ts";
-import { assertUnhurt } from "../integration/scene.ts";
+import { OTHER_VERSION, writeOtherVersion } from "../compiled/upgrade_scene.ts";
+import { assertNoFailures } from "../integration/scene.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
@@ -67,7 +67,7 @@ for (const packager of PACKAGERS) {
         "the new epochd is alone",
         async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
       );
-      assertUnhurt(await traffic.stop());
+      assertNoFailures(await traffic.stop());
       assert.notEqual(await here.show("MainPID"), first);
       assert.equal(await here.show("NRestarts"), "0");
       const status = JSON.parse(await must(here, "epochd", "status", "--json"));
@@ -129,7 +129,7 @@ async function pack(directory: TempDir, packager: string): Promise<void> {
 
 /** The same with another epochd, and the list of digests that belongs to it. */
 async function other(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
-  const epochd = await otherVersion(directory.at("epochd"));
+  const epochd = await writeOtherVersion(directory.at("epochd"));
   const digests = await Promise.all(
     programFiles.map((name) => digestOf(name === "epochd" ? epochd : join(distDir, name))),
   );

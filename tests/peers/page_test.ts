@@ -1,6 +1,6 @@
 // Owns: the status page in a real browser, of a supervisor with a real Envoy. Must not: test the API behind it.
 import assert from "node:assert/strict";
-import { handoff, scene } from "../integration/scene.ts";
+import { waitForHandoff, createFixture } from "../integration/scene.ts";
 import { chromiumObstacle, forwardTo, openBrowser } from "../support/peers/chromium.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { holdStream } from "../support/traffic/held_stream.ts";
@@ -17,7 +17,7 @@ function test(name: string, run: () => Promise<void>): void {
 }
 
 test("the status page shows epochs, connections, a drain and a refusal while they happen, through a forwarded socket", async () => {
-  await using here = scene();
+  await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 60_000 });
   using forward = forwardTo(epochd.apiSocket);
   await using browser = await openBrowser();
@@ -34,11 +34,11 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   await stream.opened;
   await shows(/\b1\s+connections/);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   await shows(/connections of epoch 0, which drains and ends in \d/);
   if (pictures !== undefined) await browser.screenshot(`${pictures}/page-drain.png`, "dark");
   await shows(/envoy 0 → 1\s+under way\s+SIGHUP/);
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   // A change that waits for the end of a drain is checked at once.
   await epochd.waitForEvent("trigger_dropped");
   await shows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
@@ -49,7 +49,7 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   }
   // Not by its time: a busy browser shows all that in its own.
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   await shows(/envoy 0 → 1\s+done\s+SIGHUP/);
   await shows(/epoch 0 ended/);
   stream.abandon();
@@ -63,11 +63,11 @@ test("the status page shows epochs, connections, a drain and a refusal while the
 });
 
 test("a text of elsewhere stays text on the page, and a page of another site is not let in", async () => {
-  await using here = scene();
+  await using here = createFixture();
   const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
   using forward = forwardTo(epochd.apiSocket);
   await using browser = await openBrowser();
-  here.edit({ change: (bootstrap) => bootstrap["<img src=x onerror=document.title='gotcha'>"] = 1 });
+  here.editBootstrap({ change: (bootstrap) => bootstrap["<img src=x onerror=document.title='gotcha'>"] = 1 });
   await epochd.command("restart", "--wait");
   await browser.go(`http://localhost:${forward.port}/`);
   await until(
@@ -97,7 +97,7 @@ test("a text of elsewhere stays text on the page, and a page of another site is 
 });
 
 test("over TCP the page asks for a key before it shows anything, and asks for nothing without one", async () => {
-  await using here = scene();
+  await using here = createFixture();
   const [port] = freePorts(1) as [number];
   const keys = here.directory.at("keys");
   // TCP needs a newer runtime than the compiled one may have.

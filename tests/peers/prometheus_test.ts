@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { increase, type Point, rate, resets } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
-import { handoff, scene } from "../integration/scene.ts";
+import { waitForHandoff, createFixture } from "../integration/scene.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort } from "../support/ports.ts";
@@ -24,7 +24,7 @@ const [FROM_ENVOY, FROM_EPOCHD] = ["envoy", "epochd"].map((job) => REQUESTS.repl
 ];
 
 Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, async () => {
-  await using here = scene();
+  await using here = createFixture();
   const metricsPort = freePort();
   const epochd = await here.start({
     drainTimeMs: 1_000,
@@ -32,7 +32,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
     parentShutdownTimeMs: 60_000,
     extraArguments: ["--metrics-listen", `127.0.0.1:${metricsPort}`],
   });
-  here.traffic({ requestsPerSecond: 100 });
+  here.startTraffic({ requestsPerSecond: 100 });
   await using directory = tempDir();
   await using server = startPrometheus(directory, (here.admin as { port: number }).port, metricsPort);
   for (const number of [1, 2]) {
@@ -41,11 +41,11 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
       return resets(points).length === number - 1 && points.length >= 3 * number;
     });
     epochd.signal("SIGHUP");
-    await handoff(epochd, number);
+    await waitForHandoff(epochd, number);
     // Its answer comes when the counters have gone over to the new epoch.
     await fetchOnce({ port: metricsPort }, { path: "/v1/services/envoy/envoy/metrics" });
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
-    await handoff(epochd, number, "done");
+    await waitForHandoff(epochd, number, "done");
   }
   const samples = await until("both resets are scraped, and what follows", async () => {
     const points = await server.samples(FROM_ENVOY);

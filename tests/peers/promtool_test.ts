@@ -1,7 +1,7 @@
 // Owns: that Prometheus' own tool has nothing to say about the metrics. Must not: test their values.
 import assert from "node:assert/strict";
 import { Metrics } from "../../lib/observe/metrics/metrics.ts";
-import { scene } from "../integration/scene.ts";
+import { createFixture } from "../integration/scene.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 
@@ -28,7 +28,7 @@ function test(name: string, run: () => Promise<void>): void {
 }
 
 test("promtool finds nothing in the metrics of a supervisor with a real Envoy", async () => {
-  await using here = scene();
+  await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   assert.equal((await epochd.command("restart", "--wait")).code, 0);
   const { body, headers } = await fetchOnce({ path: epochd.apiSocket }, { path: "/metrics" });

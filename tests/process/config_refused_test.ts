@@ -5,9 +5,9 @@
  */
 import assert from "node:assert/strict";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
-import { eventsOf, type Scene, scene } from "./scene.ts";
+import { findEvents, type FakeEnvoyFixture, createFakeEnvoyFixture } from "./scene.ts";
 
-function writeConfig({ directory, envoy, bootstrapPath }: Scene) {
+function writeConfig({ directory, envoy, bootstrapPath }: FakeEnvoyFixture) {
   const baseId = freeBaseId();
   const text = `services:
   envoy:
@@ -22,9 +22,9 @@ function writeConfig({ directory, envoy, bootstrapPath }: Scene) {
 }
 
 Deno.test("a refused change of epochd.yaml appears in events and history", async () => {
-  await using here = scene();
-  const { text, configPath, baseId } = writeConfig(here);
-  const epochd = here.start({ configPath, baseId });
+  await using fixture = createFakeEnvoyFixture();
+  const { text, configPath, baseId } = writeConfig(fixture);
+  const epochd = fixture.start({ configPath, baseId });
   await epochd.waitForEvent("api_listening");
   Deno.writeTextFileSync(configPath, `${text}    base_id: ${baseId}\n    drain_tim: 3s\n`);
   const { refusal } = await epochd.waitForEvent("config_refused");
@@ -39,18 +39,18 @@ Deno.test("a refused change of epochd.yaml appears in events and history", async
 });
 
 Deno.test("with --no-watch-epochd-yaml, a change of epochd.yaml is applied only by reload", async () => {
-  await using here = scene();
-  const { text, configPath, baseId } = writeConfig(here);
-  const watching = here.start({ configPath, baseId, extraArguments: ["--log-level", "debug"] });
+  await using fixture = createFakeEnvoyFixture();
+  const { text, configPath, baseId } = writeConfig(fixture);
+  const watching = fixture.start({ configPath, baseId, extraArguments: ["--log-level", "debug"] });
   await watching.waitForEvent("config_watch_changed");
   watching.signal("SIGTERM");
   await watching.exit;
-  const epochd = here.start({ configPath, baseId, extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"] });
+  const epochd = fixture.start({ configPath, baseId, extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"] });
   // A watch would have started before this event.
   await epochd.waitForEvent("api_listening");
   Deno.writeTextFileSync(configPath, `${text}    base_id: ${baseId}\n    watchdog: 5s\n`);
   const { code, stderr } = await epochd.command("reload");
   assert.equal(code, 0, stderr);
   assert.equal((await epochd.waitForEvent("config_applied")).source, "reload");
-  assert.deepEqual(eventsOf(epochd, "config_watch_changed"), []);
+  assert.deepEqual(findEvents(epochd, "config_watch_changed"), []);
 });

@@ -6,20 +6,20 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { until, within } from "../support/until.ts";
-import { eventsOf, scene } from "./scene.ts";
+import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
 
 Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with code 0", async () => {
-  await using here = scene();
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start();
   const { pid } = await epochd.waitForEvent("epoch_live");
   Deno.kill(Number(pid), "SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-  const [died] = eventsOf(epochd, "newest_died");
+  const [died] = findEvents(epochd, "newest_died");
   assert.deepEqual([died?.exitCode, died?.answer], [0, "exit"]);
 });
 
 for (
-  const [what, behaviours, said] of [
+  const [what, behaviours, reasonPattern] of [
     ["never becomes LIVE", { liveAfterMs: "never" }, /its admin said \w+/],
     ["has an admin that never responds", { admin: "hang" }, /its admin never answered/],
     ["has an admin that refuses connections", { admin: "refuse" }, /its admin never answered/],
@@ -34,37 +34,37 @@ for (
   ] as const
 ) {
   Deno.test(`epochd exits with 4 at live_timeout if the first epoch ${what}`, async () => {
-    await using here = scene(behaviours);
-    const epochd = here.start({ extraArguments: ["--live-timeout", "3s"] });
+    await using fixture = createFakeEnvoyFixture(behaviours);
+    const epochd = fixture.start({ extraArguments: ["--live-timeout", "3s"] });
     assert.equal((await within("epochd's exit", epochd.exit)).code, 4);
-    const [ended] = eventsOf(epochd, "ended");
+    const [ended] = findEvents(epochd, "ended");
     assert.match(String(ended?.reason), /^live_timeout: epoch 0 not LIVE in 3 s: /);
-    assert.match(String(ended?.reason), said);
+    assert.match(String(ended?.reason), reasonPattern);
     assert.deepEqual(epochd.envoyPids(), []);
-    assert.deepEqual(eventsOf(epochd, "ready_changed"), []);
+    assert.deepEqual(findEvents(epochd, "ready_changed"), []);
   });
 }
 
 Deno.test("a successor that is not LIVE by live_timeout is killed, and the next handoff succeeds", async () => {
-  await using here = scene({ epochs: { 1: { liveAfterMs: "never" } } });
-  const epochd = here.start({
+  await using fixture = createFakeEnvoyFixture({ epochs: { 1: { liveAfterMs: "never" } } });
+  const epochd = fixture.start({
     extraArguments: ["--live-timeout", "3s", "--on-lost-admin", "keep", "--retry-limit", "0"],
   });
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.equal(failed.refusal, "live_timeout");
-  assert.deepEqual(eventsOf(epochd, "epoch_ending").map(({ epoch, signal, role }) => ({ epoch, signal, role })), [
+  assert.deepEqual(findEvents(epochd, "epoch_ending").map(({ epoch, signal, role }) => ({ epoch, signal, role })), [
     { epoch: 1, signal: "SIGKILL", role: "child" },
   ]);
-  assert.deepEqual(here.envoy.recordsOf("signal", 0), []);
-  assert.deepEqual(eventsOf(epochd, "segment_repaired").map(({ cleared }) => cleared), [true]);
-  here.envoy.behave({});
+  assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
+  assert.deepEqual(findEvents(epochd, "segment_repaired").map(({ cleared }) => cleared), [true]);
+  fixture.envoy.behave({});
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done");
-  assert.deepEqual(here.envoy.recordsOf("signal", 0), []);
-  assert.equal(here.envoy.recordsOf("end", 0)[0]?.why, "ended by the successor");
-  assert.deepEqual(eventsOf(epochd, "ready_changed").map(({ ready }) => ready), [true]);
+  assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
+  assert.equal(fixture.envoy.recordsOf("end", 0)[0]?.why, "ended by the successor");
+  assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true]);
 });
 
 for (
@@ -77,35 +77,35 @@ for (
   ] as const
 ) {
   Deno.test(`a serving epoch whose admin ${what} is not ready until it recovers, and is not signalled`, async () => {
-    await using here = scene();
-    const epochd = here.start({ extraArguments: ["--watchdog", "300ms"] });
+    await using fixture = createFakeEnvoyFixture();
+    const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms"] });
     await epochd.waitForEvent("epoch_live");
-    here.envoy.behave(behaviours);
+    fixture.envoy.behave(behaviours);
     await epochd.waitForEvent("epoch_hung");
     await until("the ready marker is removed", () => !existsSync(epochd.readyMarker));
-    here.envoy.behave({});
+    fixture.envoy.behave({});
     await epochd.waitForEvent("admin_back");
     await until("the ready marker is written again", () => existsSync(epochd.readyMarker));
-    await until("the third readiness change is logged", () => eventsOf(epochd, "ready_changed").length >= 3);
-    assert.deepEqual(here.envoy.recordsOf("signal"), []);
-    assert.deepEqual(eventsOf(epochd, "ready_changed").map(({ ready }) => ready), [true, false, true]);
+    await until("the third readiness change is logged", () => findEvents(epochd, "ready_changed").length >= 3);
+    assert.deepEqual(fixture.envoy.recordsOf("signal"), []);
+    assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true, false, true]);
   });
 }
 
 Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", async () => {
-  await using here = scene();
-  const epochd = here.start({ extraArguments: ["--watchdog", "300ms", "--on-hang", "kill"] });
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms", "--on-hang", "kill"] });
   await epochd.waitForEvent("epoch_live");
-  here.envoy.behave({ admin: "hang" });
+  fixture.envoy.behave({ admin: "hang" });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-  const [died] = eventsOf(epochd, "newest_died");
+  const [died] = findEvents(epochd, "newest_died");
   assert.equal(died?.exitSignal, "SIGKILL");
 });
 
 Deno.test("a predecessor that ignores its successor's Terminate request is killed once it is overdue", async () => {
   // The test pauses the predecessor with SIGSTOP, so that it cannot act on the request.
-  await using here = scene();
-  const epochd = here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   await epochd.waitForEvent("epoch_live");
   const [pid = 0] = epochd.envoyPids();
   epochd.signal("SIGHUP");

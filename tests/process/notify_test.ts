@@ -6,35 +6,35 @@
 import assert from "node:assert/strict";
 import { notifyPeer } from "../support/peers/notify_peer.ts";
 import { until, within } from "../support/until.ts";
-import { eventsOf, scene } from "./scene.ts";
+import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
 
 /** Drops the periodic sd_notify messages and masks the MONOTONIC_USEC timestamp. */
-const kept = (lines: readonly string[]) =>
+const dropPeriodicMessages = (lines: readonly string[]) =>
   lines.filter((line) => !/^(WATCHDOG|EXTEND_TIMEOUT_USEC|STATUS)=/.test(line))
     .map((line) => line.replace(/^MONOTONIC_USEC=\d+$/, "MONOTONIC_USEC=N"));
-const statuses = (lines: readonly string[]) => lines.filter((line) => line.startsWith("STATUS="));
+const filterStatusMessages = (lines: readonly string[]) => lines.filter((line) => line.startsWith("STATUS="));
 
 for (
-  const [what, addressOf] of [
+  const [what, toAddress] of [
     ["a path", (path: string) => `${path}/notify`],
     ["an abstract name", (path: string) => `@${path}/notify`],
   ] as const
 ) {
   Deno.test(`epochd reports start, reload, refusal and stop to a NOTIFY_SOCKET that is ${what}`, async () => {
-    await using here = scene();
-    await using peer = await notifyPeer(addressOf(here.directory.path));
-    const epochd = here.start({ environment: { NOTIFY_SOCKET: peer.address } });
+    await using fixture = createFakeEnvoyFixture();
+    await using peer = await notifyPeer(toAddress(fixture.directory.path));
+    const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address } });
     await until("READY=1", () => peer.lines().includes("READY=1"));
     await epochd.waitForEvent("epoch_live");
-    assert.ok(eventsOf(epochd, "epoch_live").length === 1);
-    assert.deepEqual(kept(peer.lines()), ["READY=1"]);
+    assert.ok(findEvents(epochd, "epoch_live").length === 1);
+    assert.deepEqual(dropPeriodicMessages(peer.lines()), ["READY=1"]);
     assert.ok(
       peer.lines().some((line) => /^EXTEND_TIMEOUT_USEC=\d+$/.test(line)),
       "epochd must extend systemd's start timeout",
     );
     epochd.signal("SIGHUP");
-    await until("the reload is reported as complete", () => kept(peer.lines()).length >= 4);
-    assert.deepEqual(kept(peer.lines()), ["READY=1", "RELOADING=1", "MONOTONIC_USEC=N", "READY=1"]);
+    await until("the reload is reported as complete", () => dropPeriodicMessages(peer.lines()).length >= 4);
+    assert.deepEqual(dropPeriodicMessages(peer.lines()), ["READY=1", "RELOADING=1", "MONOTONIC_USEC=N", "READY=1"]);
     // The value must be CLOCK_MONOTONIC, which systemd uses to distinguish a new reload from an old one.
     const usec = Number(peer.lines().find((line) => line.startsWith("MONOTONIC_USEC="))!.slice(15));
     const uptime = Number(Deno.readTextFileSync("/proc/uptime").split(" ")[0]);
@@ -42,47 +42,47 @@ for (
     await epochd.waitForEvent("handoff_done");
     await until(
       "STATUS names the new epoch",
-      () => statuses(peer.lines()).at(-1) === "STATUS=epoch 1 (Envoy 1.40.0) serves",
+      () => filterStatusMessages(peer.lines()).at(-1) === "STATUS=epoch 1 (Envoy 1.40.0) serves",
     );
-    Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
+    Deno.writeTextFileSync(fixture.bootstrapPath, "nonsense: [");
     epochd.signal("SIGHUP");
     await until(
       "STATUS shows the refusal",
-      () => /last refused: bootstrap_invalid: /.test(statuses(peer.lines()).at(-1)!),
+      () => /last refused: bootstrap_invalid: /.test(filterStatusMessages(peer.lines()).at(-1)!),
     );
-    await until("READY=1 follows the refused reload", () => kept(peer.lines()).length >= 7);
-    assert.deepEqual(kept(peer.lines()).slice(4), ["RELOADING=1", "MONOTONIC_USEC=N", "READY=1"]);
+    await until("READY=1 follows the refused reload", () => dropPeriodicMessages(peer.lines()).length >= 7);
+    assert.deepEqual(dropPeriodicMessages(peer.lines()).slice(4), ["RELOADING=1", "MONOTONIC_USEC=N", "READY=1"]);
     epochd.signal("SIGTERM");
     assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     await until("STOPPING=1", () => peer.lines().includes("STOPPING=1"));
-    assert.deepEqual(kept(peer.lines()).slice(7), ["STOPPING=1"]);
+    assert.deepEqual(dropPeriodicMessages(peer.lines()).slice(7), ["STOPPING=1"]);
     assert.deepEqual([...new Set(peer.notices.map(({ pid }) => pid))], [epochd.pid]);
-    assert.deepEqual(eventsOf(epochd, "notify_failed"), []);
+    assert.deepEqual(findEvents(epochd, "notify_failed"), []);
   });
 }
 
 Deno.test("WATCHDOG=1 is sent only while epochd is running, not while it is paused", async () => {
-  await using here = scene();
-  await using peer = await notifyPeer(`${here.directory.path}/notify`);
-  const epochd = here.start({ environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "200000" } });
+  await using fixture = createFakeEnvoyFixture();
+  await using peer = await notifyPeer(`${fixture.directory.path}/notify`);
+  const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "200000" } });
   const count = () => peer.lines().filter((line) => line === "WATCHDOG=1").length;
   await until("five watchdog pings have arrived", () => count() >= 5);
   epochd.signal("SIGSTOP");
   await until("epochd is paused", () => /\nState:\tT/.test(Deno.readTextFileSync(`/proc/${epochd.pid}/status`)));
-  let [before, quietLooks] = [count(), 0];
+  let [before, quietPolls] = [count(), 0];
   await until("no ping has arrived for ten intervals", () => {
-    quietLooks = count() === before ? quietLooks + 1 : 0;
+    quietPolls = count() === before ? quietPolls + 1 : 0;
     before = count();
-    return quietLooks >= 20;
+    return quietPolls >= 20;
   }, { everyMs: 50 });
   epochd.signal("SIGCONT");
   await until("the pings have resumed", () => count() >= before + 3);
 });
 
 Deno.test("no WATCHDOG=1 is sent if WATCHDOG_PID names another process", async () => {
-  await using here = scene();
-  await using peer = await notifyPeer(`${here.directory.path}/notify`);
-  const epochd = here.start({
+  await using fixture = createFakeEnvoyFixture();
+  await using peer = await notifyPeer(`${fixture.directory.path}/notify`);
+  const epochd = fixture.start({
     environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "20000", WATCHDOG_PID: "1" },
   });
   await until("READY=1", () => peer.lines().includes("READY=1"));
@@ -95,14 +95,14 @@ Deno.test("an unusable NOTIFY_SOCKET is logged once and has no other effect", as
   for (
     const address of ["/nowhere/notify", "@nobody-listens-here", "relative", "vsock:2:1", "/".padEnd(120, "x"), "@"]
   ) {
-    await using here = scene();
-    const epochd = here.start({ environment: { NOTIFY_SOCKET: address, WATCHDOG_USEC: "10000" } });
+    await using fixture = createFakeEnvoyFixture();
+    const epochd = fixture.start({ environment: { NOTIFY_SOCKET: address, WATCHDOG_USEC: "10000" } });
     await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
     epochd.signal("SIGHUP");
     await epochd.waitForEvent("handoff_done");
     epochd.signal("SIGTERM");
     assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-    assert.equal(eventsOf(epochd, "notify_failed").length, 1, address);
-    assert.deepEqual(eventsOf(epochd, "bug"), []);
+    assert.equal(findEvents(epochd, "notify_failed").length, 1, address);
+    assert.deepEqual(findEvents(epochd, "bug"), []);
   }
 });

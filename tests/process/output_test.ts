@@ -10,7 +10,7 @@ import { epochdCommand, type Program } from "../support/epochd.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { type Scene, scene } from "./scene.ts";
+import { type FakeEnvoyFixture, createFakeEnvoyFixture } from "./scene.ts";
 
 await compile();
 
@@ -27,18 +27,18 @@ for (const [what, redirection] of Object.entries(OUTPUTS)) {
     await using pipes = tempDir();
     using pipe = await openPipe(pipes.at("stderr"));
     if (what.includes("full and never")) await pipe.fill();
-    await using here = scene();
-    const epochd = here.start({ program: withOutput(redirection, pipe.path), envoyPath: quiet(here) });
-    await here.envoy.untilRecord("live", 0);
+    await using fixture = createFakeEnvoyFixture();
+    const epochd = fixture.start({ program: withOutput(redirection, pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+    await fixture.envoy.untilRecord("live", 0);
     if (what.includes("has gone")) pipe.close();
     // Poll the API, because epochd's log is unavailable.
-    await newestIs(epochd.apiSocket, 0);
+    await waitForServingEpoch(epochd.apiSocket, 0);
     epochd.signal("SIGHUP");
-    await here.envoy.untilRecord("live", 1);
-    await newestIs(epochd.apiSocket, 1);
-    here.edit();
-    await here.envoy.untilRecord("live", 2);
-    await newestIs(epochd.apiSocket, 2);
+    await fixture.envoy.untilRecord("live", 1);
+    await waitForServingEpoch(epochd.apiSocket, 1);
+    fixture.editBootstrap();
+    await fixture.envoy.untilRecord("live", 2);
+    await waitForServingEpoch(epochd.apiSocket, 2);
     await until(
       "the ready marker names epoch 2",
       () => /^\d+ 2 \d+\n$/.test(Deno.readTextFileSync(epochd.readyMarker)),
@@ -46,13 +46,13 @@ for (const [what, redirection] of Object.entries(OUTPUTS)) {
     epochd.signal("SIGUSR1");
     await until(
       "SIGUSR1 is forwarded",
-      () => here.envoy.recordsOf("signal", 2).some(({ signal }) => signal === "SIGUSR1"),
+      () => fixture.envoy.recordsOf("signal", 2).some(({ signal }) => signal === "SIGUSR1"),
     );
     epochd.signal("SIGTERM");
     const { code, signal } = await within("epochd's exit", epochd.exit);
     assert.deepEqual({ code, signal }, { code: 0, signal: null });
-    assert.equal(here.envoy.recordsOf("end", 2)[0]?.code, 0);
-    const signalled = here.envoy.recordsOf("signal").filter(({ epoch }) => epoch < 2);
+    assert.equal(fixture.envoy.recordsOf("end", 2)[0]?.code, 0);
+    const signalled = fixture.envoy.recordsOf("signal").filter(({ epoch }) => epoch < 2);
     assert.deepEqual(signalled, [], "no predecessor may be signalled");
   });
 }
@@ -61,10 +61,10 @@ Deno.test("a blocked stderr does not keep epochd from exiting with 1 after Envoy
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
-  await using here = scene();
-  const epochd = here.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: quiet(here) });
-  const [{ pid = 0 } = {}] = await here.envoy.untilRecord("live", 0);
-  await newestIs(epochd.apiSocket, 0);
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("live", 0);
+  await waitForServingEpoch(epochd.apiSocket, 0);
   Deno.kill(pid, "SIGKILL");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });
@@ -73,12 +73,12 @@ Deno.test("signals do not change the exit code while epochd waits to flush its l
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
-  await using here = scene();
-  const epochd = here.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: quiet(here) });
-  await here.envoy.untilRecord("live", 0);
-  await newestIs(epochd.apiSocket, 0);
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  await fixture.envoy.untilRecord("live", 0);
+  await waitForServingEpoch(epochd.apiSocket, 0);
   epochd.signal("SIGTERM");
-  await here.envoy.untilRecord("end", 0);
+  await fixture.envoy.untilRecord("end", 0);
   await until("Envoy is reaped", () => epochd.envoyPids().length === 0);
   for (const signal of ["SIGTERM", "SIGHUP", "SIGINT", "SIGUSR1"] as const) epochd.signal(signal);
   const { code, signal } = await within("epochd's exit", epochd.exit);
@@ -89,13 +89,13 @@ Deno.test("buffered log lines are written in order once a blocked stderr is read
   await using pipes = tempDir();
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
-  await using here = scene();
-  const epochd = here.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: quiet(here) });
-  await newestIs(epochd.apiSocket, 0);
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  await waitForServingEpoch(epochd.apiSocket, 0);
   epochd.signal("SIGHUP");
-  await newestIs(epochd.apiSocket, 1);
+  await waitForServingEpoch(epochd.apiSocket, 1);
   const text = pipe.read();
-  await here.envoy.untilRecord("end", 0);
+  await fixture.envoy.untilRecord("end", 0);
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   pipe.close();
@@ -114,14 +114,14 @@ function withOutput(redirection: string, path: string): Program {
 }
 
 /** Writes a wrapper that discards the fake Envoy's stderr, so that only epochd can block on it. Returns its path. */
-function quiet({ directory, envoy }: Scene): string {
+function writeQuietEnvoy({ directory, envoy }: FakeEnvoyFixture): string {
   const path = directory.write("quiet-envoy", `#!/bin/sh\nexec '${envoy.path}' "$@" 2>/dev/null\n`);
   Deno.chmodSync(path, 0o755);
   return path;
 }
 
 /** Polls the API socket until `epoch` is serving. The CLI is unusable here, because it would be redirected too. */
-async function newestIs(socket: string, epoch: number): Promise<void> {
+async function waitForServingEpoch(socket: string, epoch: number): Promise<void> {
   await until(`epoch ${epoch} is serving`, async () => {
     const { body } = await fetchOnce({ path: socket }, { path: "/v1/status" });
     // deno-lint-ignore no-explicit-any

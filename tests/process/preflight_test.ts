@@ -7,14 +7,14 @@ import assert from "node:assert/strict";
 import { fakeEnvoy } from "../support/fake_envoy/fake_envoy.ts";
 import { argvOf, isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
-import { eventsOf, scene } from "./scene.ts";
+import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
 
 Deno.test("a hanging validator blocks neither status nor SIGTERM, and is killed when epochd exits", async () => {
-  await using here = scene({ validate: { afterMs: "never" } });
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture({ validate: { afterMs: "never" } });
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
-  here.edit();
-  const [{ pid = 0 } = {}] = await here.envoy.untilRecord("validate");
+  fixture.editBootstrap();
+  const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("validate");
   assert.ok(argvOf(pid).includes("validate"));
   await epochd.waitForEvent("handoff_began");
   const { code, stdout } = await epochd.command("status");
@@ -23,52 +23,52 @@ Deno.test("a hanging validator blocks neither status nor SIGTERM, and is killed 
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   await until("the validator has exited", () => !isAlive(pid));
-  assert.deepEqual(here.envoy.recordsOf("start").map(({ epoch }) => epoch), [0]);
+  assert.deepEqual(fixture.envoy.recordsOf("start").map(({ epoch }) => epoch), [0]);
 });
 
 Deno.test("an edit is validated once during its debounce, and a newer edit cancels that validation", async () => {
-  await using here = scene({ validate: { afterMs: "never" } });
-  const epochd = here.start({ extraArguments: ["--debounce", "4s"] });
+  await using fixture = createFakeEnvoyFixture({ validate: { afterMs: "never" } });
+  const epochd = fixture.start({ extraArguments: ["--debounce", "4s"] });
   await epochd.waitForEvent("epoch_live");
   await epochd.waitForEvent("watch_changed");
-  here.edit();
-  const [{ pid = 0 } = {}] = await here.envoy.untilRecord("validate");
-  here.envoy.behave({});
-  here.edit();
-  await here.envoy.untilRecord("validate", undefined, 2);
-  assert.deepEqual(eventsOf(epochd, "handoff_began"), [], "the debounce must not have ended yet");
+  fixture.editBootstrap();
+  const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("validate");
+  fixture.envoy.behave({});
+  fixture.editBootstrap();
+  await fixture.envoy.untilRecord("validate", undefined, 2);
+  assert.deepEqual(findEvents(epochd, "handoff_began"), [], "the debounce must not have ended yet");
   await until("the first validator has exited", () => !isAlive(pid));
   await epochd.waitForEvent("handoff_live");
-  assert.equal(here.envoy.recordsOf("validate").length, 2);
-  const [passed] = eventsOf(epochd, "preflight_passed");
+  assert.equal(fixture.envoy.recordsOf("validate").length, 2);
+  const [passed] = findEvents(epochd, "preflight_passed");
   assert.deepEqual([passed?.cached, passed?.known], [true, "checked_before"]);
   assert.match(String(passed?.msg), / \(Envoy had checked this content before its turn\): bootstrap /);
 });
 
 Deno.test("an invalid edit that is queued behind a drain is refused immediately", async () => {
-  await using here = scene();
-  const epochd = here.start({ drainTimeMs: 20_000, parentShutdownTimeMs: 40_000 });
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ drainTimeMs: 20_000, parentShutdownTimeMs: 40_000 });
   await epochd.waitForEvent("epoch_live");
   await epochd.waitForEvent("watch_changed");
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live");
-  const good = Deno.readTextFileSync(here.bootstrapPath);
-  Deno.writeTextFileSync(here.bootstrapPath, "admin: {address: [\n");
+  const good = Deno.readTextFileSync(fixture.bootstrapPath);
+  Deno.writeTextFileSync(fixture.bootstrapPath, "admin: {address: [\n");
   const dropped = await epochd.waitForEvent("trigger_dropped");
   assert.equal(dropped.refusal, "bootstrap_invalid");
   const { stdout } = await epochd.command("status");
   assert.match(stdout, /^envoy: serving \(predecessor_drains\), ready/m);
   assert.match(stdout, /refused .* ago: bootstrap_invalid/);
   assert.doesNotMatch(stdout, /waits|waited/);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").length, 1);
-  Deno.writeTextFileSync(here.bootstrapPath, `${good}\n`);
+  assert.deepEqual(findEvents(epochd, "handoff_began").length, 1);
+  Deno.writeTextFileSync(fixture.bootstrapPath, `${good}\n`);
   await epochd.waitForEvent("trigger_deferred");
 });
 
 Deno.test("SIGTERM stops epochd while it runs a hanging validator to diagnose a failed first epoch", async () => {
-  await using here = scene({ dieAt: { moment: "before_init", code: 1 }, validate: { afterMs: "never" } });
-  const epochd = here.start();
-  const [{ pid = 0 } = {}] = await here.envoy.untilRecord("validate");
+  await using fixture = createFakeEnvoyFixture({ dieAt: { moment: "before_init", code: 1 }, validate: { afterMs: "never" } });
+  const epochd = fixture.start();
+  const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("validate");
   epochd.signal("SIGTERM");
   const { code } = await within("epochd's exit", epochd.exit);
   assert.equal(code, 0);
@@ -76,12 +76,12 @@ Deno.test("SIGTERM stops epochd while it runs a hanging validator to diagnose a 
 });
 
 Deno.test("a binary with another hot restart version is refused, and the restored binary is accepted", async () => {
-  await using here = scene();
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
-  const other = fakeEnvoy(here.directory.path, { hotRestartVersion: "12.104" }, "other");
-  const script = Deno.readTextFileSync(here.envoy.path);
-  install(Deno.readTextFileSync(other.path), here.envoy.path);
+  const other = fakeEnvoy(fixture.directory.path, { hotRestartVersion: "12.104" }, "other");
+  const script = Deno.readTextFileSync(fixture.envoy.path);
+  installScript(Deno.readTextFileSync(other.path), fixture.envoy.path);
   epochd.signal("SIGHUP");
   const failed = await epochd.waitForEvent("handoff_failed");
   const counted = (await epochd.command("status")).stdout;
@@ -94,18 +94,18 @@ Deno.test("a binary with another hot restart version is refused, and the restore
   assert.match(String(failed.detail), /12\.104.*11\.104/);
   assert.deepEqual(other.recordsOf("start"), []);
   assert.deepEqual(other.recordsOf("validate"), []);
-  install(script, here.envoy.path);
+  installScript(script, fixture.envoy.path);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 1);
-  assert.deepEqual(eventsOf(epochd, "epoch_ending"), []);
+  assert.deepEqual(findEvents(epochd, "epoch_ending"), []);
 });
 
 Deno.test("a binary that hangs on --hot-restart-version is refused after a timeout", async () => {
-  await using here = scene();
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
-  const other = fakeEnvoy(here.directory.path, { versionAfterMs: "never" }, "other");
-  install(Deno.readTextFileSync(other.path), here.envoy.path);
+  const other = fakeEnvoy(fixture.directory.path, { versionAfterMs: "never" }, "other");
+  installScript(Deno.readTextFileSync(other.path), fixture.envoy.path);
   epochd.signal("SIGHUP");
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.equal(failed.refusal, "binary_hangs");
@@ -116,10 +116,10 @@ Deno.test("a binary that hangs on --hot-restart-version is refused after a timeo
 });
 
 Deno.test("a program that is not Envoy is refused with its error output", async () => {
-  await using here = scene();
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
-  install("#!/bin/sh\necho 'no such flag' >&2; exit 64\n", here.envoy.path);
+  installScript("#!/bin/sh\necho 'no such flag' >&2; exit 64\n", fixture.envoy.path);
   epochd.signal("SIGHUP");
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.equal(failed.refusal, "spawn_failed");
@@ -127,7 +127,7 @@ Deno.test("a program that is not Envoy is refused with its error output", async 
   assert.equal(epochd.envoyPids().length, 1);
 });
 
-function install(script: string, path: string): void {
+function installScript(script: string, path: string): void {
   Deno.writeTextFileSync(`${path}.new`, script);
   Deno.chmodSync(`${path}.new`, 0o755);
   Deno.renameSync(`${path}.new`, path);

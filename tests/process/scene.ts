@@ -10,16 +10,16 @@ import type { LogEvent } from "../support/log_lines.ts";
 import { freePorts } from "../support/ports.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 
-export interface Scene extends AsyncDisposable {
+export interface FakeEnvoyFixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly envoy: FakeEnvoy;
   readonly bootstrapPath: string;
   /** Rewrites the bootstrap with new content. */
-  edit(): void;
+  editBootstrap(): void;
   start(options?: Partial<EpochdOptions>): Epochd;
 }
 
-export function scene(behaviours: FakeBehaviours = {}): Scene {
+export function createFakeEnvoyFixture(behaviours: FakeBehaviours = {}): FakeEnvoyFixture {
   const directory = tempDir();
   const envoy = fakeEnvoy(directory.path, behaviours);
   const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -32,7 +32,7 @@ export function scene(behaviours: FakeBehaviours = {}): Scene {
     directory,
     envoy,
     bootstrapPath,
-    edit,
+    editBootstrap: edit,
     start(options = {}) {
       const epochd = startEpochd({
         envoyPath: envoy.path,
@@ -52,6 +52,6 @@ export function scene(behaviours: FakeBehaviours = {}): Scene {
   };
 }
 
-export function eventsOf(epochd: Epochd, ...names: string[]): LogEvent[] {
+export function findEvents(epochd: Epochd, ...names: string[]): LogEvent[] {
   return epochd.log.events.filter(({ event }) => names.includes(event));
 }

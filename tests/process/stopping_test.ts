@@ -6,110 +6,110 @@
 import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
-import { eventsOf, scene } from "./scene.ts";
+import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
 
 Deno.test("an Envoy that ignores SIGTERM is killed after a timeout, and epochd exits with 0", async () => {
-  await using here = scene({ ignoreTerm: true });
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture({ ignoreTerm: true });
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(eventsOf(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
-  assert.deepEqual(here.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
+  assert.deepEqual(findEvents(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
+  assert.deepEqual(fixture.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
   assert.deepEqual(epochd.envoyPids(), []);
 });
 
 Deno.test("the first SIGTERM drains Envoy, the second terminates it and the third kills it", async () => {
   // Report one permanent connection, so that the drain never ends by itself.
   const stats = { "listener.main.downstream_cx_active": 1, "listener.main.downstream_cx_total": 1 };
-  await using here = scene({ ignoreTerm: true, stats });
-  const epochd = here.start({ drainTimeMs: 600_000, parentShutdownTimeMs: 601_000 });
+  await using fixture = createFakeEnvoyFixture({ ignoreTerm: true, stats });
+  const epochd = fixture.start({ drainTimeMs: 600_000, parentShutdownTimeMs: 601_000 });
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGTERM");
   const isDrain = ({ method, path }: { method: string; path: string }) =>
     `${method} ${path}` === "POST /drain_listeners?graceful";
-  await until("Envoy has received the drain request", () => here.envoy.recordsOf("admin").some(isDrain));
-  assert.deepEqual(here.envoy.recordsOf("signal"), []);
+  await until("Envoy has received the drain request", () => fixture.envoy.recordsOf("admin").some(isDrain));
+  assert.deepEqual(fixture.envoy.recordsOf("signal"), []);
   epochd.signal("SIGTERM");
-  await here.envoy.untilRecord("signal");
+  await fixture.envoy.untilRecord("signal");
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(eventsOf(epochd, "stop_asked").map(({ times }) => times), [1, 2, 3]);
-  assert.deepEqual(eventsOf(epochd, "drain_ended").map(({ why }) => why), ["asked_twice"]);
-  assert.deepEqual(eventsOf(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
+  assert.deepEqual(findEvents(epochd, "stop_asked").map(({ times }) => times), [1, 2, 3]);
+  assert.deepEqual(findEvents(epochd, "drain_ended").map(({ why }) => why), ["asked_twice"]);
+  assert.deepEqual(findEvents(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
 });
 
 Deno.test("SIGTERM kills a stuck successor before it drains the serving epoch", async () => {
-  await using here = scene({ epochs: { 1: { liveAfterMs: "never" } } });
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture({ epochs: { 1: { liveAfterMs: "never" } } });
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
-  await here.envoy.untilRecord("admin_up", 1);
+  await fixture.envoy.untilRecord("admin_up", 1);
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  const exits = eventsOf(epochd, "epoch_exited").map(({ epoch, exitSignal }) => ({ epoch, exitSignal }));
+  const exits = findEvents(epochd, "epoch_exited").map(({ epoch, exitSignal }) => ({ epoch, exitSignal }));
   assert.deepEqual(exits, [{ epoch: 1, exitSignal: "SIGKILL" }, { epoch: 0, exitSignal: undefined }]);
   // The successor must not get SIGTERM, because it would then terminate its parent immediately.
-  const signals = here.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`);
+  const signals = fixture.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`);
   assert.deepEqual(signals, ["SIGTERM to 0"]);
-  assert.deepEqual(eventsOf(epochd, "drain_began").map(({ epoch }) => epoch), [0]);
+  assert.deepEqual(findEvents(epochd, "drain_began").map(({ epoch }) => epoch), [0]);
 });
 
 Deno.test("SIGTERM before the first epoch is LIVE exits with 0 without a drain", async () => {
-  await using here = scene({ liveAfterMs: "never" });
-  const epochd = here.start();
-  await here.envoy.untilRecord("admin_up", 0);
+  await using fixture = createFakeEnvoyFixture({ liveAfterMs: "never" });
+  const epochd = fixture.start();
+  await fixture.envoy.untilRecord("admin_up", 0);
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(eventsOf(epochd, "drain_began", "ready_changed"), []);
+  assert.deepEqual(findEvents(epochd, "drain_began", "ready_changed"), []);
   assert.deepEqual(epochd.envoyPids(), []);
 });
 
 Deno.test("SIGUSR1 is not forwarded before the first epoch is LIVE, because it would kill Envoy", async () => {
-  await using here = scene({ liveAfterMs: 500 });
-  const epochd = here.start();
-  await here.envoy.untilRecord("admin_up", 0);
+  await using fixture = createFakeEnvoyFixture({ liveAfterMs: 500 });
+  const epochd = fixture.start();
+  await fixture.envoy.untilRecord("admin_up", 0);
   epochd.signal("SIGUSR1");
   await epochd.waitForEvent("logs_reopened");
-  await here.envoy.untilRecord("signal", 0);
-  const order = here.envoy.records().map(({ kind }) => kind).filter((kind) => kind === "live" || kind === "signal");
+  await fixture.envoy.untilRecord("signal", 0);
+  const order = fixture.envoy.records().map(({ kind }) => kind).filter((kind) => kind === "live" || kind === "signal");
   assert.deepEqual(order, ["live", "signal"]);
 });
 
 Deno.test("a SIGHUP before the first epoch is LIVE is queued", async () => {
   const identity = { state: "INITIALIZING", version: "0/1.40.0/", command_line_options: { restart_epoch: 0 } };
-  await using here = scene({ serverInfo: JSON.stringify(identity) });
-  const epochd = here.start();
-  await here.envoy.untilRecord("admin_up", 0);
+  await using fixture = createFakeEnvoyFixture({ serverInfo: JSON.stringify(identity) });
+  const epochd = fixture.start();
+  await fixture.envoy.untilRecord("admin_up", 0);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("signal_received");
-  here.envoy.behave({});
+  fixture.envoy.behave({});
   await epochd.waitForEvent("handoff_done");
-  const order = eventsOf(epochd, "signal_received", "epoch_live", "handoff_began").map(({ event }) => event);
+  const order = findEvents(epochd, "signal_received", "epoch_live", "handoff_began").map(({ event }) => event);
   assert.deepEqual(order, ["signal_received", "epoch_live", "handoff_began", "epoch_live"]);
 });
 
 Deno.test("SIGUSR1 during a handoff is forwarded only to the new epoch", async () => {
-  await using here = scene({ epochs: { 1: { liveAfterMs: 500 } } });
-  const epochd = here.start();
+  await using fixture = createFakeEnvoyFixture({ epochs: { 1: { liveAfterMs: 500 } } });
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
-  await here.envoy.untilRecord("admin_up", 1);
+  await fixture.envoy.untilRecord("admin_up", 1);
   epochd.signal("SIGUSR1");
   await epochd.waitForEvent("logs_reopened", ({ epochs }) => String(epochs) === "1");
   await epochd.waitForEvent("handoff_done");
-  assert.deepEqual(here.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`), [
+  assert.deepEqual(fixture.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`), [
     "SIGUSR1 to 1",
   ]);
 });
 
 Deno.test("Ctrl-C (SIGINT to the process group) reaches only epochd, which shuts Envoy down normally", async () => {
-  await using here = scene();
-  const epochd = here.start({ program: ["setsid", ...epochdCommand()] });
+  await using fixture = createFakeEnvoyFixture();
+  const epochd = fixture.start({ program: ["setsid", ...epochdCommand()] });
   await epochd.waitForEvent("epoch_live");
   const { success } = await new Deno.Command("kill", { args: ["-INT", "--", `-${epochd.pid}`] }).output();
   assert.ok(success);
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(here.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
-  assert.deepEqual(eventsOf(epochd, "stop_asked").map(({ source }) => source), ["SIGINT"]);
+  assert.deepEqual(fixture.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
+  assert.deepEqual(findEvents(epochd, "stop_asked").map(({ source }) => source), ["SIGINT"]);
 });

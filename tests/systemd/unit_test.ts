@@ -1,7 +1,7 @@
 /** deploy/systemd under a real systemd (PID 1 of namespaces of its own), with a real Envoy under traffic. */
 import assert from "node:assert/strict";
-import { otherVersion } from "../compiled/upgrade_scene.ts";
-import { assertUnhurt } from "../integration/scene.ts";
+import { writeOtherVersion } from "../compiled/upgrade_scene.ts";
+import { assertNoFailures } from "../integration/scene.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
@@ -65,7 +65,7 @@ test("start, reload, upgrade, back and stop as a unit + nothing failed, the main
   assert.equal(await here.show("ActiveState"), "active");
   Deno.writeTextFileSync(here.bootstrapPath, good);
 
-  const other = await otherVersion(here.directory.at("new/epochd"));
+  const other = await writeOtherVersion(here.directory.at("new/epochd"));
   for (const [to, epoch] of [[other, 2], [`${EPOCHD}.previous`, 3], [`${EPOCHD}.previous`, 4]] as const) {
     const before = await here.show("MainPID");
     const { code, stdout, stderr } = await here.run(EPOCHD, "upgrade", "--to", to, "--json");
@@ -77,7 +77,7 @@ test("start, reload, upgrade, back and stop as a unit + nothing failed, the main
     assert.equal(here.pids("epochd").length, 1);
   }
   assert.equal(await here.show("NRestarts"), "0");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 
   // A main process that systemd had not taken for its child would be killed in the middle of its drain.
   const held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
@@ -127,7 +127,7 @@ test("the new supervisor is killed before it has taken over + the unit stays as 
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   const main = await here.show("MainPID");
   const traffic = startTraffic({ port });
-  const other = await otherVersion(here.directory.at("new/epochd"));
+  const other = await writeOtherVersion(here.directory.at("new/epochd"));
   // The new Envoy waits for this control plane, so the kill comes before LIVE however busy the machine is.
   // upgrade_killed_test.ts covers a kill after LIVE, which refuses connections.
   await using controlPlane = blackHole(freePort());
@@ -146,7 +146,7 @@ test("the new supervisor is killed before it has taken over + the unit stays as 
     async () => /upgrade failed: it ended by SIGKILL/.test(await here.show("StatusText")),
   );
   assert.deepEqual([await here.show("MainPID"), await here.show("NRestarts")], [main, "0"]);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 test("on_supervisor_death: serve with outlive.conf, kill -9, a hang, an upgrade, kill -9 again + nothing failed", async () => {
@@ -165,7 +165,7 @@ test("on_supervisor_death: serve with outlive.conf, kill -9, a hang, an upgrade,
     });
     await until("it has taken over", () => isAlone(epoch));
   }
-  const other = await otherVersion(here.directory.at("new/epochd"));
+  const other = await writeOtherVersion(here.directory.at("new/epochd"));
   const { code, stderr } = await here.run(EPOCHD, "upgrade", "--to", other);
   assert.equal(code, 0, stderr);
   await until("the upgrade is over", () => isAlone(3));
@@ -176,7 +176,7 @@ test("on_supervisor_death: serve with outlive.conf, kill -9, a hang, an upgrade,
   Deno.kill(main(), "SIGKILL");
   await until("restarted", async () => await here.show("NRestarts") === "3");
   await until("it has taken over", () => isAlone(5));
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal((await here.run("systemctl", "stop", "epochd")).code, 0);
   assert.equal(await here.show("ActiveState"), "inactive");
   assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);

@@ -11,7 +11,7 @@ import { blackHole } from "../../support/xds/xds.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 /** Counts the established TCP connections to a local port, as listed in /proc/net/tcp on the server side. */
-function established(port: number): number {
+function countEstablishedConnections(port: number): number {
   const local = `:${port.toString(16).toUpperCase().padStart(4, "0")}`;
   return Deno.readTextFileSync("/proc/net/tcp").split("\n").filter((line) => {
     const [, address, , state] = line.trim().split(/\s+/);
@@ -19,7 +19,7 @@ function established(port: number): number {
   }).length;
 }
 
-async function hold(port: number): Promise<HttpConnection> {
+async function openKeepAliveConnection(port: number): Promise<HttpConnection> {
   const connection = await HttpConnection.open({ port });
   await connection.request({ path: "/direct" });
   return connection;
@@ -30,11 +30,11 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
     const { admin } = envoy.plan;
-    const answer = await envoy.admin.identity(admin);
-    if (answer.kind === "silent") throw new Error(answer.detail);
-    const { version: said, ...identity } = answer.identity;
+    const response = await envoy.admin.identity(admin);
+    if (response.kind === "silent") throw new Error(response.detail);
+    const { version: fullVersion, ...identity } = response.identity;
     deepStrictEqual(identity, { epoch: 0, state: "LIVE", hotRestartVersion: "11.104", concurrency: 1 });
-    strictEqual(said.split("/")[1], version);
+    strictEqual(fullVersion.split("/")[1], version);
     deepStrictEqual(await envoy.admin.inventory(admin), { listeners: 1, clusters: 0 });
   });
 
@@ -47,7 +47,7 @@ for (const version of ENVOY_VERSIONS) {
     deepStrictEqual(await count(), { active: 0, total: 0 });
     using scraper = await HttpConnection.open({ port: admin.port });
     await scraper.request({ path: "/ready" });
-    const held = await Promise.all([1, 2, 3].map(() => hold(envoy.listenPort)));
+    const held = await Promise.all([1, 2, 3].map(() => openKeepAliveConnection(envoy.listenPort)));
     try {
       await until("Envoy reports three connections", async () => (await count())?.active === 3);
       strictEqual((await count())?.total, 3);
@@ -58,11 +58,11 @@ for (const version of ENVOY_VERSIONS) {
         () => Deno.connect({ port: envoy.listenPort }).then((it) => (it.close(), false), () => true),
       );
       // Envoy may take a moment to close the last connection made by the polling above.
-      await until("the kernel reports three connections", () => established(envoy.listenPort) === 3);
+      await until("the kernel reports three connections", () => countEstablishedConnections(envoy.listenPort) === 3);
       await until("Envoy reports three connections", async () => (await count())?.active === 3);
       held.shift()?.close();
       await until("Envoy reports two connections", async () => (await count())?.active === 2);
-      await until("the kernel reports two connections", () => established(envoy.listenPort) === 2);
+      await until("the kernel reports two connections", () => countEstablishedConnections(envoy.listenPort) === 2);
     } finally {
       for (const connection of held) connection.close();
     }
@@ -72,7 +72,7 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`EnvoyAdmin, Envoy ${version}: the successor reports its parent's connections until the parent exits`, async () => {
     await using envoy = new RealEnvoy(version, { flags: { drainTimeMs: 1000, parentShutdownTimeMs: 2000 } });
     const parent = await envoy.startLive(0);
-    using _held = await hold(envoy.listenPort);
+    using _held = await openKeepAliveConnection(envoy.listenPort);
     await envoy.startLive(1);
     await until(
       "the successor reports the parent's connection",
@@ -123,18 +123,18 @@ for (const version of ENVOY_VERSIONS) {
       ok: true,
       detail: "POST /healthcheck/fail: 200 OK",
     });
-    const answer = await envoy.admin.identity(admin);
-    strictEqual(answer.kind === "answered" ? answer.identity.state : answer.detail, "DRAINING");
+    const response = await envoy.admin.identity(admin);
+    strictEqual(response.kind === "answered" ? response.identity.state : response.detail, "DRAINING");
     // Envoy still serves the request, then closes the connection with `connection: close`.
-    using _connection = await hold(envoy.listenPort);
+    using _connection = await openKeepAliveConnection(envoy.listenPort);
     strictEqual((await envoy.admin.connections(admin))?.total, 1);
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a unix admin socket responds only while Envoy is running`, async () => {
     await using envoy = new RealEnvoy(version, { adminOnUnix: true });
     const why = async () => {
-      const answer = await envoy.admin.identity(envoy.plan.admin);
-      return answer.kind === "silent" ? answer.why : answer.identity.epoch;
+      const response = await envoy.admin.identity(envoy.plan.admin);
+      return response.kind === "silent" ? response.why : response.identity.epoch;
     };
     strictEqual(await why(), "refused");
     const child = await envoy.startLive(0);
@@ -149,8 +149,8 @@ for (const version of ENVOY_VERSIONS) {
     const child = await envoy.startLive(0);
     const admin = new EnvoyAdmin({ timeoutMs: 150 });
     const why = async () => {
-      const answer = await admin.identity(envoy.plan.admin);
-      return answer.kind === "silent" ? answer.why : "answered";
+      const response = await admin.identity(envoy.plan.admin);
+      return response.kind === "silent" ? response.why : "answered";
     };
     Deno.kill(child.pid, "SIGSTOP");
     strictEqual(await why(), "timeout");
@@ -185,8 +185,8 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port, initialFetchTimeoutMs: 0 } });
     const child = envoy.start(0);
     await until("Envoy is PRE_INITIALIZING", async () => {
-      const answer = await envoy.admin.identity(envoy.plan.admin);
-      return answer.kind === "answered" && answer.identity.state === "PRE_INITIALIZING";
+      const response = await envoy.admin.identity(envoy.plan.admin);
+      return response.kind === "answered" && response.identity.state === "PRE_INITIALIZING";
     });
     child.signal("SIGKILL");
     await child.exit;

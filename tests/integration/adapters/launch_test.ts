@@ -16,39 +16,39 @@ import { until, within } from "../../support/until.ts";
 
 const launcher = await cachedLauncher();
 
-function records(dir: TempDir, more: { place?: string; initializing?: boolean } = {}): LaunchRecords {
+function openLaunchRecords(dir: TempDir, more: { place?: string; initializing?: boolean } = {}): LaunchRecords {
   const { place = "boot/1", initializing = false } = more;
   return new LaunchRecords({ stateDir: dir.path, place, initializing: () => Promise.resolve(initializing) });
 }
 
-function start(dir: TempDir, ...command: [string, ...string[]]) {
+function launchCommand(dir: TempDir, ...command: [string, ...string[]]) {
   const [path, ...args] = command;
-  return new Launcher(launcher, records(dir)).start(path, args, { WORD: "said" }, 4);
+  return new Launcher(launcher, openLaunchRecords(dir)).start(path, args, { WORD: "said" }, 4);
 }
 
 /**
  * Waits until the epochd-launch watcher holds a pidfd for `pid`. If the process exits earlier, its exit code is lost.
  */
-async function watched(pid: number): Promise<void> {
-  const holdsIt = (watcher: number) =>
+async function waitUntilWatched(pid: number): Promise<void> {
+  const hasPidfd = (watcher: number) =>
     [...Deno.readDirSync(`/proc/${watcher}/fd`)]
       .some(({ name }) => Deno.readLinkSync(`/proc/${watcher}/fd/${name}`).includes("pidfd"));
   await until("the watcher is waiting on the pidfd", () =>
     processesWithArgument("watch", String(pid))
-      .some((watcher) => holdsIt(watcher) && processFacts(watcher)?.state === "S"));
+      .some((watcher) => hasPidfd(watcher) && processFacts(watcher)?.state === "S"));
 }
 
 Deno.test("a launched process is detached from the supervisor, gets its environment and is recorded", async () => {
   await using dir = tempDir();
-  const child = start(dir, "/bin/sleep", "30");
+  const child = launchCommand(dir, "/bin/sleep", "30");
   const facts = processFacts(child.pid);
   assert.equal(facts?.name, "sleep");
   assert.notEqual(facts?.parentPid, Deno.pid);
   assert.equal(environmentOf(child.pid).WORD, "said");
-  const record = records(dir).readOne(4)!;
+  const record = openLaunchRecords(dir).readOne(4)!;
   assert.deepEqual([record.pid, record.epoch, record.place, record.supervisor.pid], [child.pid, 4, "boot/1", Deno.pid]);
   assert.ok(isAlive(record) && isAlive(record.supervisor));
-  await watched(child.pid);
+  await waitUntilWatched(child.pid);
   assert.ok(child.signal("SIGTERM"));
   assert.deepEqual(await within("the process's exit", child.exit), { code: 143, signal: "SIGTERM" });
   assert.equal(child.signal("SIGTERM"), false);
@@ -57,8 +57,8 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
 for (const code of [0, 7]) {
   Deno.test(`exit code ${code} of a launched process is reported`, async () => {
     await using dir = tempDir();
-    const child = start(dir, "/bin/sh", "-c", `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`);
-    await watched(child.pid);
+    const child = launchCommand(dir, "/bin/sh", "-c", `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`);
+    await waitUntilWatched(child.pid);
     dir.write("go", "");
     assert.deepEqual(await within("the process's exit", child.exit), { code });
   });
@@ -66,14 +66,14 @@ for (const code of [0, 7]) {
 
 Deno.test("the exit of a launched process is reported even if it exits immediately", async () => {
   await using dir = tempDir();
-  const { code } = await within("the process's exit", start(dir, "/bin/true").exit);
+  const { code } = await within("the process's exit", launchCommand(dir, "/bin/true").exit);
   assert.ok(code === 0 || code === "unknown", String(code));
 });
 
 Deno.test("a launched process whose pid was reused is reported as exited and is never signalled", async () => {
   await using dir = tempDir();
-  const other = start(dir, "/bin/sleep", "30");
-  const { startTicks } = records(dir).readOne(4)!;
+  const other = launchCommand(dir, "/bin/sleep", "30");
+  const { startTicks } = openLaunchRecords(dir).readOne(4)!;
   const gone = { pid: other.pid, startTicks: startTicks - 1 };
   assert.equal(isAlive(gone), false);
   assert.equal(signalProcess(gone, "SIGKILL"), false);
@@ -87,8 +87,8 @@ Deno.test("a launched process whose pid was reused is reported as exited and is 
 
 Deno.test("without the launcher binary, an exit is detected but its code is unknown", async () => {
   await using dir = tempDir();
-  const child = start(dir, "/bin/sleep", "1");
-  const record = records(dir).readOne(4)!;
+  const child = launchCommand(dir, "/bin/sleep", "1");
+  const record = openLaunchRecords(dir).readOne(4)!;
   assert.deepEqual(
     await within("the exit to be detected by polling", new LaunchedProcess(record, dir.at("none")).exit),
     { code: "unknown" },
@@ -98,7 +98,7 @@ Deno.test("without the launcher binary, an exit is detected but its code is unkn
 
 Deno.test("launching a non-executable file fails with the same refusal as a direct spawn and leaves no record", async () => {
   await using dir = tempDir();
-  const started = (path: string, launch: Launcher | undefined) => {
+  const trySpawn = (path: string, launch: Launcher | undefined) => {
     const spawned = new EnvoyProcesses({
       flagsOf: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
       isStill: () => true,
@@ -120,9 +120,9 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
   const interpreter = dir.write("interpreter", "#!/none\n");
   Deno.chmodSync(interpreter, 0o755);
   for (const path of [dir.at("none"), plain, interpreter, dir.path, `${plain}/below`]) {
-    assert.deepEqual(started(path, new Launcher(launcher, records(dir))), started(path, undefined), path);
+    assert.deepEqual(trySpawn(path, new Launcher(launcher, openLaunchRecords(dir))), trySpawn(path, undefined), path);
   }
-  assert.deepEqual(records(dir).read(), []);
+  assert.deepEqual(openLaunchRecords(dir).read(), []);
 });
 
 Deno.test("nothing is launched if the launch record cannot be written", async () => {
@@ -142,29 +142,29 @@ Deno.test("nothing is launched if the launch record cannot be written", async ()
 
 Deno.test("the latest launch counts as unfinished until it has worker threads and the INITIALIZING flag is clear", async () => {
   await using dir = tempDir();
-  const launch = new Launcher(launcher, records(dir));
+  const launch = new Launcher(launcher, openLaunchRecords(dir));
   const old = launch.start("/bin/sleep", ["30"], {}, 0);
   // The script renames its only thread to look like an Envoy worker.
   const work = `until [ -e ${
     dir.at("go")
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
-  const look = async (initializing: boolean) => (await records(dir, { initializing }).look([0, 1])).unfinished?.epoch;
+  const findUnfinishedEpoch = async (initializing: boolean) => (await openLaunchRecords(dir, { initializing }).look([0, 1])).unfinished?.epoch;
   // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
-  assert.equal(await look(false), 1);
+  assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");
   await until("the process has a worker thread", () => processFacts(young.pid)?.name === "wrk:worker_0");
-  assert.equal(await look(true), 1);
-  assert.equal(await look(false), undefined);
+  assert.equal(await findUnfinishedEpoch(true), 1);
+  assert.equal(await findUnfinishedEpoch(false), undefined);
   // Epoch 0 was LIVE when epoch 1 was launched, so a set flag must be a leftover of the dead epoch 1.
   young.signal("SIGKILL");
   await within("the exit of epoch 1", young.exit);
-  assert.equal(await look(true), undefined);
+  assert.equal(await findUnfinishedEpoch(true), undefined);
   // The test process is their supervisor and is still running, so they are not orphans.
-  assert.deepEqual((await records(dir).look([0])).orphans, []);
-  await records(dir).signal(old.pid, "SIGKILL", false, [0]);
+  assert.deepEqual((await openLaunchRecords(dir).look([0])).orphans, []);
+  await openLaunchRecords(dir).signal(old.pid, "SIGKILL", false, [0]);
   assert.ok(processFacts(old.pid) !== undefined);
-  assert.equal((await records(dir, { place: "boot/2" }).look([0])).unfinished, undefined);
+  assert.equal((await openLaunchRecords(dir, { place: "boot/2" }).look([0])).unfinished, undefined);
   old.signal("SIGKILL");
   await within("the exit of epoch 0", old.exit);
 });
@@ -173,14 +173,14 @@ Deno.test("corrupt launch records are ignored", async () => {
   await using dir = tempDir();
   for (const text of ["", "what\n", "1 2 3\n", `${Deno.pid} 0 1 1 1 0 boot/1`, "-1 5 5 5 5 0 boot/1\n"]) {
     dir.write("launched-0", text);
-    assert.deepEqual(records(dir).read(), [], text);
+    assert.deepEqual(openLaunchRecords(dir).read(), [], text);
   }
 });
 
 Deno.test("the watcher exits when its supervisor closes its stdin", async () => {
   await using dir = tempDir();
-  const child = start(dir, "/bin/sleep", "30");
-  const { startTicks } = records(dir).readOne(4)!;
+  const child = launchCommand(dir, "/bin/sleep", "30");
+  const { startTicks } = openLaunchRecords(dir).readOne(4)!;
   const watcher = new Deno.Command(launcher, {
     args: ["watch", String(child.pid), String(startTicks)],
     stdin: "piped",

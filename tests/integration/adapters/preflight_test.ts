@@ -12,8 +12,8 @@ import { tempDir } from "../../support/tempdir.ts";
 const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
 const never = new AbortController().signal;
 /** Generous timeouts, because Envoy is slow on a CPU-starved test machine. */
-const PATIENT = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
-const sound: BootstrapOptions = { adminPort: 9901, listenPort: 8080 };
+const LONG_TIMEOUTS = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
+const validBootstrap: BootstrapOptions = { adminPort: 9901, listenPort: 8080 };
 
 /** Creates one preflight for a real Envoy and gives `act` a function that runs it on a modified bootstrap. */
 async function withPreflight(
@@ -30,11 +30,11 @@ async function withPreflight(
     flags: () => ({ baseId, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: ["-l", "off"] }),
     binaries,
     snapshots: new Snapshots(dir.at("state")),
-    checks: new EnvoyChecks(PATIENT),
+    checks: new EnvoyChecks(LONG_TIMEOUTS),
   });
   try {
     await act((change) => {
-      writeBootstrap(bootstrapPath, { ...sound, ...(change === undefined ? {} : { change }) });
+      writeBootstrap(bootstrapPath, { ...validBootstrap, ...(change === undefined ? {} : { change }) });
       return preflight.run(full, never);
     }, baseId);
   } finally {
@@ -42,7 +42,7 @@ async function withPreflight(
   }
 }
 
-function detailOf(outcome: PreflightOutcome): string {
+function describeRefusal(outcome: PreflightOutcome): string {
   if (outcome.kind === "passed") throw new Error("expected the preflight to fail");
   return `${outcome.refusal.name}: ${outcome.refusal.detail}`;
 }
@@ -60,9 +60,9 @@ for (const version of ENVOY_VERSIONS) {
 
   Deno.test(`preflight, Envoy ${version}: each refusal gives Envoy's reason in one line, even with logging off`, () =>
     withPreflight(version, async (run) => {
-      match(detailOf(await run((it) => (it["foo"] = 1))), /^bootstrap_invalid: .*no such field: 'foo'/);
+      match(describeRefusal(await run((it) => (it["foo"] = 1))), /^bootstrap_invalid: .*no such field: 'foo'/);
       match(
-        detailOf(await run((it) => (it["static_resources"].listeners[0].address.socket_address.port_value = 99_999))),
+        describeRefusal(await run((it) => (it["static_resources"].listeners[0].address.socket_address.port_value = 99_999))),
         /^bootstrap_invalid: Proto .* failed \(StaticResources\.Listeners\[0\]\.Address\.SocketAddress\.PortValue: /,
       );
       const tls = (it: Record<string, unknown>) => {
@@ -79,9 +79,9 @@ for (const version of ENVOY_VERSIONS) {
           },
         };
       };
-      match(detailOf(await run(tls)), /^bootstrap_invalid: .*\/nowhere\/key\.pem$/);
+      match(describeRefusal(await run(tls)), /^bootstrap_invalid: .*\/nowhere\/key\.pem$/);
       match(
-        detailOf(
+        describeRefusal(
           await run((
             it,
           ) => (it["dynamic_resources"] = { cds_config: { path_config_source: { path: "/nowhere/cds" } } })),
@@ -92,7 +92,7 @@ for (const version of ENVOY_VERSIONS) {
 }
 
 Deno.test("preflight: all supported Envoy versions have the same hot restart version", async () => {
-  const checks = new EnvoyChecks(PATIENT);
+  const checks = new EnvoyChecks(LONG_TIMEOUTS);
   for (const version of ENVOY_VERSIONS) {
     const plan = {
       key: "",

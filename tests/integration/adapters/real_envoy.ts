@@ -78,8 +78,8 @@ export class RealEnvoy implements AsyncDisposable {
 
   async untilLive(epoch: number): Promise<void> {
     await until(`epoch ${epoch} is LIVE`, async () => {
-      const answer = await this.admin.identity(this.plan.admin);
-      return answer.kind === "answered" && answer.identity.state === "LIVE" && answer.identity.epoch === epoch;
+      const response = await this.admin.identity(this.plan.admin);
+      return response.kind === "answered" && response.identity.state === "LIVE" && response.identity.epoch === epoch;
     });
   }
 

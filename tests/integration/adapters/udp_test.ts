@@ -13,7 +13,7 @@ import { within } from "../../support/until.ts";
 
 const types = "type.googleapis.com/envoy.extensions.filters.udp.udp_proxy.v3";
 
-function bootstrap(listenPort: number, adminPort: number, upstreamPort: number): string {
+function buildUdpProxyBootstrap(listenPort: number, adminPort: number, upstreamPort: number): string {
   const at = (port: number, protocol?: string) => ({
     socket_address: { address: "127.0.0.1", port_value: port, ...(protocol && { protocol }) },
   });
@@ -44,10 +44,10 @@ function bootstrap(listenPort: number, adminPort: number, upstreamPort: number):
 }
 
 /** Generous timeout for a reply that is expected to arrive. */
-const PATIENCE_MS = 30_000;
+const REPLY_TIMEOUT_MS = 30_000;
 
 /** Sends a datagram from a new source port and returns true if a reply arrives within `withinMs`. */
-async function answers(port: number, withinMs: number): Promise<boolean> {
+async function receivesUdpReply(port: number, withinMs: number): Promise<boolean> {
   const socket = dgram.createSocket("udp4");
   try {
     return await new Promise<boolean>((resolve) => {
@@ -63,7 +63,7 @@ async function answers(port: number, withinMs: number): Promise<boolean> {
   }
 }
 
-async function duringHandoff(
+async function probeUdpAcrossHandoff(
   parent: EnvoyVersion,
   child: EnvoyVersion,
   expected: boolean,
@@ -75,7 +75,7 @@ async function duringHandoff(
   echo.on("message", (data, { port, address }) => echo.send(data, port, address));
   await new Promise<void>((resolve) => echo.bind(upstreamPort, "127.0.0.1", () => resolve()));
   const options = {
-    bootstrapPath: dir.write("envoy.json", bootstrap(listenPort, adminPort, upstreamPort)),
+    bootstrapPath: dir.write("envoy.json", buildUdpProxyBootstrap(listenPort, adminPort, upstreamPort)),
     baseId,
     drainTimeS: 1,
     parentShutdownTimeS: 4,
@@ -83,15 +83,15 @@ async function duringHandoff(
   try {
     await using first = spawnEnvoy({ ...options, version: parent });
     await first.untilLive({ port: adminPort });
-    assert.ok(await answers(listenPort, PATIENCE_MS), "before");
+    assert.ok(await receivesUdpReply(listenPort, REPLY_TIMEOUT_MS), "before");
     await using second = spawnEnvoy({ ...options, version: child, epoch: 1 });
     await second.untilLive({ port: adminPort });
     await new Promise((resolve) => setTimeout(resolve, 500));
     // The parent keeps running for another three seconds.
-    const during = await answers(listenPort, expected ? 2_500 : 500);
+    const during = await receivesUdpReply(listenPort, expected ? 2_500 : 500);
     await within("the parent's exit", first.exit);
     await new Promise((resolve) => setTimeout(resolve, 500));
-    return { during, after: await answers(listenPort, PATIENCE_MS) };
+    return { during, after: await receivesUdpReply(listenPort, REPLY_TIMEOUT_MS) };
   } finally {
     echo.close();
     removeSegment(baseId);
@@ -107,6 +107,6 @@ for (
   ] as const
 ) {
   Deno.test(`non-QUIC UDP ${during ? "is served" : "is dropped until the parent exits"} in a handoff from Envoy ${parent} to ${child}`, async () => {
-    assert.deepEqual(await duringHandoff(parent, child, during), { during, after: true });
+    assert.deepEqual(await probeUdpAcrossHandoff(parent, child, during), { during, after: true });
   });
 }

@@ -19,255 +19,255 @@ interface Case {
   /** Overrides for a valid set of flags. `undefined` omits the flag. */
   readonly flags?: Readonly<Record<string, string | undefined>>;
   /** Arguments appended after the flags. */
-  readonly more?: readonly string[];
+  readonly extraArgs?: readonly string[];
   /** Creates files in the test directory before epochd starts. */
-  readonly make?: (directory: TempDir) => unknown;
+  readonly prepare?: (directory: TempDir) => unknown;
   readonly code: 2 | 3;
   /** Patterns that must all match stderr. */
-  readonly says: readonly RegExp[];
+  readonly stderrPatterns: readonly RegExp[];
 }
 
 /** `DIR` is replaced with the test's temporary directory. */
 const CASES: readonly Case[] = [
   {
     input: "an unknown flag",
-    more: ["--drain-tme", "10s"],
+    extraArgs: ["--drain-tme", "10s"],
     code: 2,
-    says: [/unknown option '--drain-tme'/, /Did you mean --drain-time\?/],
+    stderrPatterns: [/unknown option '--drain-tme'/, /Did you mean --drain-time\?/],
   },
-  { input: "a positional argument", more: ["envoy.yaml"], code: 2, says: [/too many arguments/] },
+  { input: "a positional argument", extraArgs: ["envoy.yaml"], code: 2, stderrPatterns: [/too many arguments/] },
   {
     input: "a flag without its value",
-    more: ["--debounce"],
+    extraArgs: ["--debounce"],
     code: 2,
-    says: [/--debounce <DURATION>' argument missing/],
+    stderrPatterns: [/--debounce <DURATION>' argument missing/],
   },
   {
     input: "a repeated flag",
-    more: ["--base-id", "5"],
+    extraArgs: ["--base-id", "5"],
     code: 2,
-    says: [/--base-id <NUMBER>' argument '5' is invalid/, /stands there twice/],
+    stderrPatterns: [/--base-id <NUMBER>' argument '5' is invalid/, /stands there twice/],
   },
   {
     input: "--drain-time below one second",
     flags: { "--drain-time": "500ms" },
     code: 2,
-    says: [/--drain-time 500ms: expected at least 1s \(Envoy counts this in whole seconds\)/],
+    stderrPatterns: [/--drain-time 500ms: expected at least 1s \(Envoy counts this in whole seconds\)/],
   },
   {
     input: "--drain-time of one and a half seconds",
     flags: { "--drain-time": "1500ms" },
     code: 2,
-    says: [/--drain-time 1500ms: expected whole seconds/],
+    stderrPatterns: [/--drain-time 1500ms: expected whole seconds/],
   },
   {
     input: "--drain-time without a unit",
     flags: { "--drain-time": "10" },
     code: 2,
-    says: [/--drain-time 10: expected a duration such as 500ms, 10s or 1m30s/],
+    stderrPatterns: [/--drain-time 10: expected a duration such as 500ms, 10s or 1m30s/],
   },
   {
     input: "--drain-time below zero",
-    more: ["--drain-time=-5s"],
+    extraArgs: ["--drain-time=-5s"],
     flags: { "--drain-time": undefined },
     code: 2,
-    says: [/--drain-time -5s: expected a duration/],
+    stderrPatterns: [/--drain-time -5s: expected a duration/],
   },
   {
     input: "a parent shutdown time equal to the drain time",
     flags: { "--drain-time": "10s", "--parent-shutdown-time": "10s" },
     code: 2,
-    says: [/--parent-shutdown-time 10s: must be greater than --drain-time \(10s\)/],
+    stderrPatterns: [/--parent-shutdown-time 10s: must be greater than --drain-time \(10s\)/],
   },
   {
     input: "a non-numeric base id",
     flags: { "--base-id": "one" },
     code: 2,
-    says: [/--base-id one: expected a whole number/],
+    stderrPatterns: [/--base-id one: expected a whole number/],
   },
-  { input: "a base id below zero", flags: { "--base-id": "-1" }, code: 2, says: [/--base-id -1: expected .*0/] },
+  { input: "a base id below zero", flags: { "--base-id": "-1" }, code: 2, stderrPatterns: [/--base-id -1: expected .*0/] },
   {
     input: "a base id that is too large for Envoy",
     flags: { "--base-id": "429496729" },
     code: 2,
-    says: [/--base-id 429496729: expected .*429496728/],
+    stderrPatterns: [/--base-id 429496729: expected .*429496728/],
   },
-  { input: "a concurrency of zero", flags: { "--concurrency": "0" }, code: 2, says: [/--concurrency 0: expected .*1/] },
+  { input: "a concurrency of zero", flags: { "--concurrency": "0" }, code: 2, stderrPatterns: [/--concurrency 0: expected .*1/] },
   {
     input: "no bootstrap",
     flags: { "--envoy-config": undefined },
     code: 2,
-    says: [/--envoy-config: missing \(Envoy's bootstrap/],
+    stderrPatterns: [/--envoy-config: missing \(Envoy's bootstrap/],
   },
   {
     input: "a bootstrap that does not exist",
     flags: { "--envoy-config": "DIR/none.yaml" },
     code: 2,
-    says: [/--envoy-config DIR\/none\.yaml: does not exist, expected Envoy's bootstrap file/],
+    stderrPatterns: [/--envoy-config DIR\/none\.yaml: does not exist, expected Envoy's bootstrap file/],
   },
   {
     input: "a directory as bootstrap",
     flags: { "--envoy-config": "DIR" },
     code: 2,
-    says: [/--envoy-config DIR: is a directory, expected Envoy's bootstrap file/],
+    stderrPatterns: [/--envoy-config DIR: is a directory, expected Envoy's bootstrap file/],
   },
   {
     input: "an Envoy that does not exist",
     flags: { "--envoy-path": "DIR/none" },
     code: 2,
-    says: [/--envoy-path DIR\/none: does not exist, expected Envoy's executable/],
+    stderrPatterns: [/--envoy-path DIR\/none: does not exist, expected Envoy's executable/],
   },
   {
     input: "an Envoy that is not on the PATH",
     flags: { "--envoy-path": "no-such-envoy" },
     code: 2,
-    says: [/--envoy-path no-such-envoy: is not in PATH/],
+    stderrPatterns: [/--envoy-path no-such-envoy: is not in PATH/],
   },
   {
     input: "an Envoy that is not executable",
     flags: { "--envoy-path": "DIR/envoy.txt" },
-    make: (directory) => directory.write("envoy.txt", "not a program\n"),
+    prepare: (directory) => directory.write("envoy.txt", "not a program\n"),
     code: 2,
-    says: [/--envoy-path DIR\/envoy\.txt: is not executable/],
+    stderrPatterns: [/--envoy-path DIR\/envoy\.txt: is not executable/],
   },
   {
     input: "--envoy-arg with a flag that epochd sets",
-    more: ["--envoy-arg", "--base-id", "--envoy-arg", "7"],
+    extraArgs: ["--envoy-arg", "--base-id", "--envoy-arg", "7"],
     code: 2,
-    says: [/--envoy-arg "--base-id 7": expected epochd's own --base-id/],
+    stderrPatterns: [/--envoy-arg "--base-id 7": expected epochd's own --base-id/],
   },
   {
     input: "--envoy-arg with a flag that epochd sets, and no value",
-    more: ["--envoy-arg", "--base-id"],
+    extraArgs: ["--envoy-arg", "--base-id"],
     code: 2,
-    says: [/--envoy-arg --base-id: expected epochd's own --base-id/],
+    stderrPatterns: [/--envoy-arg --base-id: expected epochd's own --base-id/],
   },
   {
     input: "--envoy-arg in the form --flag=value",
-    more: ["--envoy-arg=--foo=bar"],
+    extraArgs: ["--envoy-arg=--foo=bar"],
     code: 2,
-    says: [/--envoy-arg --foo=bar: expected flag and value as two items: --envoy-arg=--foo --envoy-arg=bar/],
+    stderrPatterns: [/--envoy-arg --foo=bar: expected flag and value as two items: --envoy-arg=--foo --envoy-arg=bar/],
   },
   {
     input: "--envoy-arg with a repeated flag",
-    more: ["-l", "info", "--log-level", "debug"].flatMap((item) => ["--envoy-arg", item]),
+    extraArgs: ["-l", "info", "--log-level", "debug"].flatMap((item) => ["--envoy-arg", item]),
     code: 2,
-    says: [/--envoy-arg "--log-level debug": expected --log-level once: Envoy refuses a repeated flag/],
+    stderrPatterns: [/--envoy-arg "--log-level debug": expected --log-level once: Envoy refuses a repeated flag/],
   },
   {
     input: "--envoy-arg that disables hot restart",
-    more: ["--envoy-arg", "--disable-hot-restart"],
+    extraArgs: ["--envoy-arg", "--disable-hot-restart"],
     code: 2,
-    says: [/--envoy-arg --disable-hot-restart: expected no such flag: without hot restart/],
+    stderrPatterns: [/--envoy-arg --disable-hot-restart: expected no such flag: without hot restart/],
   },
   {
     input: "an admin address without a port",
-    more: ["--admin-address", "localhost"],
+    extraArgs: ["--admin-address", "localhost"],
     code: 2,
-    says: [/--admin-address localhost: expected an address such as 127\.0\.0\.1:9901/],
+    stderrPatterns: [/--admin-address localhost: expected an address such as 127\.0\.0\.1:9901/],
   },
   {
     input: "an unknown enum value",
-    more: ["--on-crash", "retry"],
+    extraArgs: ["--on-crash", "retry"],
     code: 2,
-    says: [/--on-crash retry: expected exit or restart/],
+    stderrPatterns: [/--on-crash retry: expected exit or restart/],
   },
   {
     input: "several errors, reported on separate lines",
     flags: { "--drain-time": "soon", "--concurrency": "many" },
     code: 2,
-    says: [/^error: --drain-time soon: /m, /^error: --concurrency many: /m],
+    stderrPatterns: [/^error: --drain-time soon: /m, /^error: --concurrency many: /m],
   },
   {
     input: "an epochd.yaml that does not exist",
-    more: ["--config", "DIR/none.yaml"],
+    extraArgs: ["--config", "DIR/none.yaml"],
     code: 2,
-    says: [/--config DIR\/none\.yaml: does not exist/],
+    stderrPatterns: [/--config DIR\/none\.yaml: does not exist/],
   },
   {
     input: "an unknown field in epochd.yaml",
-    more: ["--config", "DIR/epochd.yaml"],
-    make: (directory) => directory.write("epochd.yaml", "services: {envoy: {drain_tme: 10s}}\n"),
+    extraArgs: ["--config", "DIR/epochd.yaml"],
+    prepare: (directory) => directory.write("epochd.yaml", "services: {envoy: {drain_tme: 10s}}\n"),
     code: 2,
-    says: [/DIR\/epochd\.yaml: services\.envoy\.drain_tme: unknown field, did you mean drain_time\?/],
+    stderrPatterns: [/DIR\/epochd\.yaml: services\.envoy\.drain_tme: unknown field, did you mean drain_time\?/],
   },
   {
     input: "a bad value in epochd.yaml",
     flags: { "--drain-time": undefined },
-    more: ["--config", "DIR/epochd.yaml"],
-    make: (directory) => directory.write("epochd.yaml", "services: {envoy: {drain_time: 500ms}}\n"),
+    extraArgs: ["--config", "DIR/epochd.yaml"],
+    prepare: (directory) => directory.write("epochd.yaml", "services: {envoy: {drain_time: 500ms}}\n"),
     code: 2,
-    says: [/DIR\/epochd\.yaml: services\.envoy\.drain_time 500ms: expected at least 1s/],
+    stderrPatterns: [/DIR\/epochd\.yaml: services\.envoy\.drain_time 500ms: expected at least 1s/],
   },
   {
     input: "an epochd.yaml with a syntax error",
-    more: ["--config", "DIR/epochd.yaml"],
-    make: (directory) => directory.write("epochd.yaml", "services: {envoy: [\n"),
+    extraArgs: ["--config", "DIR/epochd.yaml"],
+    prepare: (directory) => directory.write("epochd.yaml", "services: {envoy: [\n"),
     code: 2,
-    says: [/DIR\/epochd\.yaml: .*line 2/],
+    stderrPatterns: [/DIR\/epochd\.yaml: .*line 2/],
   },
   {
     input: "a state directory that is a file",
     flags: { "--state-dir": "DIR/state" },
-    make: (directory) => directory.write("state", ""),
+    prepare: (directory) => directory.write("state", ""),
     code: 2,
-    says: [/use state directory DIR\/state: is not a directory/],
+    stderrPatterns: [/use state directory DIR\/state: is not a directory/],
   },
   {
     input: "a ready marker that is a directory",
-    more: ["--ready-marker", "DIR/ready"],
-    make: (directory) => Deno.mkdirSync(directory.at("ready")),
+    extraArgs: ["--ready-marker", "DIR/ready"],
+    prepare: (directory) => Deno.mkdirSync(directory.at("ready")),
     code: 2,
-    says: [/ready marker DIR\/ready: it is a directory/],
+    stderrPatterns: [/ready marker DIR\/ready: it is a directory/],
   },
   {
     input: "an API socket that cannot be created (reported on stderr despite --log-file)",
     flags: { "--api-socket": "DIR/file/api.sock", "--log-file": "DIR/epochd.log" },
-    make: (directory) => directory.write("file", ""),
+    prepare: (directory) => directory.write("file", ""),
     code: 2,
-    says: [/API socket DIR\/file\/api\.sock: DIR\/file .*; --api-optional starts without the API/],
+    stderrPatterns: [/API socket DIR\/file\/api\.sock: DIR\/file .*; --api-optional starts without the API/],
   },
   {
     input: "an API socket path that is a regular file",
     flags: { "--api-socket": "DIR/precious" },
-    make: (directory) => directory.write("precious", "data"),
+    prepare: (directory) => directory.write("precious", "data"),
     code: 2,
-    says: [/API socket DIR\/precious: DIR\/precious exists and is no link of epochd/],
+    stderrPatterns: [/API socket DIR\/precious: DIR\/precious exists and is no link of epochd/],
   },
   {
     input: "an Envoy binary that is neither ELF nor a script",
     flags: { "--envoy-path": "DIR/envoy" },
-    make: (directory) => Deno.chmodSync(directory.write("envoy", "no program, no script\n"), 0o755),
+    prepare: (directory) => Deno.chmodSync(directory.write("envoy", "no program, no script\n"), 0o755),
     code: 3,
-    says: [/binary_not_elf: run DIR\/envoy: /],
+    stderrPatterns: [/binary_not_elf: run DIR\/envoy: /],
   },
   {
     input: "a bootstrap with a syntax error",
-    make: (directory) => directory.write("envoy.yaml", "admin: {address: [\n"),
+    prepare: (directory) => directory.write("envoy.yaml", "admin: {address: [\n"),
     code: 3,
-    says: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
+    stderrPatterns: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
   },
   {
     input: "an empty bootstrap",
-    make: (directory) => directory.write("envoy.yaml", ""),
+    prepare: (directory) => directory.write("envoy.yaml", ""),
     code: 3,
-    says: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
+    stderrPatterns: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
   },
   {
     input: "a bootstrap without an admin address",
-    make: (directory) => directory.write("envoy.yaml", "static_resources: {}\n"),
+    prepare: (directory) => directory.write("envoy.yaml", "static_resources: {}\n"),
     code: 3,
-    says: [/admin_address_missing: .*DIR\/envoy\.yaml: .*expected an admin with a fixed address/],
+    stderrPatterns: [/admin_address_missing: .*DIR\/envoy\.yaml: .*expected an admin with a fixed address/],
   },
 ];
 
-for (const { input, flags = {}, more = [], make = () => {}, code, says } of CASES) {
+for (const { input, flags = {}, extraArgs = [], prepare = () => {}, code, stderrPatterns } of CASES) {
   Deno.test(`epochd run exits with ${code} and starts nothing given ${input}`, async () => {
     await using directory = tempDir();
     const baseId = freeBaseId();
     const [listenPort, adminPort] = freePorts(2) as [number, number];
     writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
-    make(directory);
+    prepare(directory);
     const all: Record<string, string | undefined> = {
       "--envoy-path": envoyPath(),
       "--envoy-config": "DIR/envoy.yaml",
@@ -279,12 +279,12 @@ for (const { input, flags = {}, more = [], make = () => {}, code, says } of CASE
       ...flags,
     };
     const given = Object.entries(all).flatMap(([flag, value]) => value === undefined ? [] : [flag, value]);
-    const args = [...given, ...more].map((item) => item.replaceAll("DIR", directory.path));
+    const args = [...given, ...extraArgs].map((item) => item.replaceAll("DIR", directory.path));
     const ended = await runEpochd(["run", ...args]);
     const stderr = ended.stderr.replaceAll(directory.path, "DIR");
     assert.equal(ended.code, code, stderr);
     assert.equal(ended.stdout, "");
-    for (const expected of says) assert.match(stderr, expected);
+    for (const expected of stderrPatterns) assert.match(stderr, expected);
     assert.doesNotMatch(
       stderr,
       /\bat (file|async)\b|undefined|\[object/,

@@ -14,7 +14,7 @@ import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { startTraffic, type Traffic } from "../../support/traffic/traffic.ts";
 import { until } from "../../support/until.ts";
 
-export interface ServiceOnStage {
+export interface FixtureService {
   readonly name: string;
   readonly port: number;
   readonly baseId: number;
@@ -24,23 +24,23 @@ export interface ServiceOnStage {
   edit(generation: string, changes?: Partial<BootstrapOptions>): void;
 }
 
-export interface ConfigStage extends AsyncDisposable {
+export interface ConfigFixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly configPath: string;
-  readonly edge: ServiceOnStage;
-  readonly core: ServiceOnStage;
+  readonly edge: FixtureService;
+  readonly core: FixtureService;
   /** A third service that is not in epochd.yaml initially. */
-  readonly extra: ServiceOnStage;
+  readonly extra: FixtureService;
   /** Returns the service's settings as they would appear in epochd.yaml. */
-  fieldsOf(service: ServiceOnStage): Record<string, unknown>;
-  text(): string;
+  buildSettings(service: FixtureService): Record<string, unknown>;
+  readConfig(): string;
   /** Replaces text in epochd.yaml and renames the result into place. Throws if `from` does not match. */
   edit(from: string | RegExp, to: string): void;
   start(extraArguments?: readonly string[]): Promise<Epochd>;
-  traffic(service: ServiceOnStage): Traffic;
+  traffic(service: FixtureService): Traffic;
 }
 
-export interface Answer {
+export interface ApiResponse {
   readonly status: number;
   readonly headers: Headers;
   // deno-lint-ignore no-explicit-any
@@ -48,13 +48,13 @@ export interface Answer {
 }
 
 /** Sends one HTTP request to a supervisor's API socket. The response body is parsed if it is JSON. */
-export async function api(
+export async function callApi(
   epochd: Epochd,
   method: string,
   target: string,
   body?: unknown,
   etag?: string,
-): Promise<Answer> {
+): Promise<ApiResponse> {
   const connection = await Deno.connect({ transport: "unix", path: epochd.apiSocket });
   const content = body === undefined ? "" : JSON.stringify(body);
   const lines = [
@@ -77,10 +77,10 @@ export async function api(
   return { status: Number(first.split(" ")[1]), headers, body: isJson ? JSON.parse(rest) : rest };
 }
 
-export function configStage(): ConfigStage {
+export function createConfigFixture(): ConfigFixture {
   const directory = tempDir();
   const configPath = directory.at("epochd.yaml");
-  const services = ["edge", "core", "extra"].map((name): ServiceOnStage => {
+  const services = ["edge", "core", "extra"].map((name): FixtureService => {
     const [port, adminPort] = freePorts(2) as [number, number];
     const baseId = freeBaseId();
     const bootstrapPath = directory.at(`${name}.yaml`);
@@ -90,8 +90,8 @@ export function configStage(): ConfigStage {
     const pids = () => processesWithArgument("--base-id", String(baseId)).filter((pid) => pid !== Deno.pid);
     return { name, port, baseId, bootstrapPath, pids, edit };
   });
-  const [edge, core, extra] = services as [ServiceOnStage, ServiceOnStage, ServiceOnStage];
-  const fieldsOf = ({ name, baseId, bootstrapPath }: ServiceOnStage) => ({
+  const [edge, core, extra] = services as [FixtureService, FixtureService, FixtureService];
+  const buildSettings = ({ name, baseId, bootstrapPath }: FixtureService) => ({
     envoy_path: envoyPath(),
     envoy_config: bootstrapPath,
     base_id: baseId,
@@ -104,19 +104,19 @@ export function configStage(): ConfigStage {
   directory.write(
     "epochd.yaml",
     `# two services\n${
-      stringify({ services: { edge: fieldsOf(edge), core: fieldsOf(core) }, log: { level: "info" } })
+      stringify({ services: { edge: buildSettings(edge), core: buildSettings(core) }, log: { level: "info" } })
     }`,
   );
   const started: Epochd[] = [];
-  const flowing: Traffic[] = [];
+  const traffics: Traffic[] = [];
   return {
     directory,
     configPath,
     edge,
     core,
     extra,
-    fieldsOf,
-    text: () => Deno.readTextFileSync(configPath),
+    buildSettings,
+    readConfig: () => Deno.readTextFileSync(configPath),
     edit(from, to) {
       const before = Deno.readTextFileSync(configPath);
       const after = before.replace(from, to);
@@ -141,11 +141,11 @@ export function configStage(): ConfigStage {
     },
     traffic({ port }) {
       const traffic = startTraffic({ port, requestsPerSecond: 200 });
-      flowing.push(traffic);
+      traffics.push(traffic);
       return traffic;
     },
     async [Symbol.asyncDispose]() {
-      for (const traffic of flowing) await traffic.stop();
+      for (const traffic of traffics) await traffic.stop();
       for (const epochd of started.toReversed()) await epochd[Symbol.asyncDispose]();
       for (const { name, pids, baseId } of services) {
         await until(`no Envoy of ${name} is left`, () => pids().length === 0);

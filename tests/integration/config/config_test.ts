@@ -7,168 +7,168 @@ import assert from "node:assert/strict";
 import { isAlive } from "../../support/system/procfs.ts";
 import { unbindable } from "../../support/envoy/unbindable.ts";
 import { until, within } from "../../support/until.ts";
-import { api, configStage, type ServiceOnStage } from "./config_scene.ts";
-import { assertUnhurt, eventsOf } from "../scene.ts";
+import { callApi, createConfigFixture, type FixtureService } from "./config_scene.ts";
+import { assertNoFailures, findEvents } from "../scene.ts";
 
 /** Asserts that the service has exactly one Envoy and returns its pid. */
-function only(service: ServiceOnStage): number {
+function getOnlyPid(service: FixtureService): number {
   const pids = service.pids();
   assert.equal(pids.length, 1, `${service.name}: ${pids.join(", ")}`);
   return pids[0]!;
 }
 
-async function settled(service: ServiceOnStage): Promise<number> {
+async function waitForOnlyPid(service: FixtureService): Promise<number> {
   await until(`${service.name} has exactly one Envoy`, () => service.pids().length === 1);
-  return only(service);
+  return getOnlyPid(service);
 }
 
 Deno.test("a PATCH of one service hot restarts only that service and drops no request", async () => {
-  await using stage = configStage();
-  const epochd = await stage.start();
-  const [edge, core] = [stage.traffic(stage.edge), stage.traffic(stage.core)];
-  const before = [only(stage.edge), only(stage.core)];
-  const dynamic = await api(epochd, "PATCH", "/v1/config/services/edge", { watchdog: "5s" });
+  await using fixture = createConfigFixture();
+  const epochd = await fixture.start();
+  const [edge, core] = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  const dynamic = await callApi(epochd, "PATCH", "/v1/config/services/edge", { watchdog: "5s" });
   assert.deepEqual([dynamic.status, dynamic.body.verdict], [200, "dynamic"]);
-  assert.deepEqual([only(stage.edge), only(stage.core)], before);
-  const dry = await api(epochd, "PATCH", "/v1/config/services/edge?dry_run=true", { parent_shutdown_time: "3s" });
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  const dry = await callApi(epochd, "PATCH", "/v1/config/services/edge?dry_run=true", { parent_shutdown_time: "3s" });
   assert.equal(dry.body.services.edge.action, "hot_restart");
   assert.ok(dry.body.services.edge.connections > 0, JSON.stringify(dry.body));
-  assert.deepEqual([only(stage.edge), only(stage.core)], before);
-  const hot = await api(epochd, "PATCH", "/v1/config/services/edge?wait=drained", { parent_shutdown_time: "3s" });
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  const hot = await callApi(epochd, "PATCH", "/v1/config/services/edge?wait=drained", { parent_shutdown_time: "3s" });
   assert.deepEqual([hot.status, hot.body.services.edge.outcome], [200, "drained"]);
-  assert.notEqual(await settled(stage.edge), before[0]);
-  assert.equal(only(stage.core), before[1]);
-  const args = Deno.readTextFileSync(`/proc/${only(stage.edge)}/cmdline`).split("\0");
+  assert.notEqual(await waitForOnlyPid(fixture.edge), before[0]);
+  assert.equal(getOnlyPid(fixture.core), before[1]);
+  const args = Deno.readTextFileSync(`/proc/${getOnlyPid(fixture.edge)}/cmdline`).split("\0");
   assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "3");
-  assert.match(stage.text(), /^# two services\n[^]*parent_shutdown_time: 3s\n[^]*watchdog: 5s\n/);
-  const fixed = await api(epochd, "PATCH", "/v1/config/services/edge", { base_id: 7, drain_time: "2s" });
+  assert.match(fixture.readConfig(), /^# two services\n[^]*parent_shutdown_time: 3s\n[^]*watchdog: 5s\n/);
+  const fixed = await callApi(epochd, "PATCH", "/v1/config/services/edge", { base_id: 7, drain_time: "2s" });
   assert.deepEqual([fixed.status, fixed.body.fields[0].field], [409, "services.edge.base_id"]);
-  assertUnhurt(await edge.stop());
-  assertUnhurt(await core.stop());
+  assertNoFailures(await edge.stop());
+  assertNoFailures(await core.stop());
 });
 
 Deno.test("a service is added and removed by the API under traffic, and the others keep their processes", async () => {
-  await using stage = configStage();
-  const epochd = await stage.start();
-  const traffic = [stage.traffic(stage.edge), stage.traffic(stage.core)];
-  const before = [only(stage.edge), only(stage.core)];
-  const added = await api(epochd, "PATCH", "/v1/config?wait=live", {
-    services: { extra: stage.fieldsOf(stage.extra) },
+  await using fixture = createConfigFixture();
+  const epochd = await fixture.start();
+  const traffic = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  const added = await callApi(epochd, "PATCH", "/v1/config?wait=live", {
+    services: { extra: fixture.buildSettings(fixture.extra) },
   });
   assert.equal(added.status, 200, JSON.stringify(added.body));
   assert.deepEqual([added.body.verdict, added.body.services.extra.outcome], ["dynamic", "live"]);
-  only(stage.extra);
-  await until("the added service is ready", async () => (await api(epochd, "GET", "/readyz")).status === 200);
+  getOnlyPid(fixture.extra);
+  await until("the added service is ready", async () => (await callApi(epochd, "GET", "/readyz")).status === 200);
   // The ready marker is written shortly after the service becomes ready.
-  await until("the added service's ready marker exists", () => Deno.statSync(stage.directory.at("ready-extra")).isFile);
-  const extra = stage.traffic(stage.extra);
+  await until("the added service's ready marker exists", () => Deno.statSync(fixture.directory.at("ready-extra")).isFile);
+  const extra = fixture.traffic(fixture.extra);
   await until("the added service serves requests", () => extra.snapshot().requests > 20);
-  assertUnhurt(await extra.stop());
-  const removed = await api(epochd, "PATCH", "/v1/config", { services: { extra: null } });
+  assertNoFailures(await extra.stop());
+  const removed = await callApi(epochd, "PATCH", "/v1/config", { services: { extra: null } });
   assert.deepEqual([removed.status, removed.body.services.extra.action], [200, "remove"]);
   await epochd.waitForEvent("ended", ({ service }) => service === "extra");
-  await until("the removed service's Envoy has exited", () => stage.extra.pids().length === 0);
-  assert.equal((await api(epochd, "GET", "/v1/services/extra/epochs")).status, 404);
-  assert.deepEqual([only(stage.edge), only(stage.core)], before);
-  for (const one of traffic) assertUnhurt(await one.stop());
+  await until("the removed service's Envoy has exited", () => fixture.extra.pids().length === 0);
+  assert.equal((await callApi(epochd, "GET", "/v1/services/extra/epochs")).status, 404);
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  for (const one of traffic) assertNoFailures(await one.stop());
   assert.ok(isAlive(epochd.pid));
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
 });
 
 Deno.test("an added service that cannot start does not affect the other services", async () => {
-  await using stage = configStage();
-  const epochd = await stage.start();
-  const before = [only(stage.edge), only(stage.core), stage.text()];
-  stage.directory.write(
+  await using fixture = createConfigFixture();
+  const epochd = await fixture.start();
+  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()];
+  fixture.directory.write(
     "extra.yaml",
     "static_resources: {listeners: [{nonsense: 1}]}\nadmin: {address: {pipe: {path: /x}}}",
   );
-  const services = { extra: stage.fieldsOf(stage.extra) };
-  const refused = await api(epochd, "PATCH", "/v1/config", { services });
+  const services = { extra: fixture.buildSettings(fixture.extra) };
+  const refused = await callApi(epochd, "PATCH", "/v1/config", { services });
   assert.deepEqual([refused.status, refused.body.type], [409, "urn:epochd:problem:preflight_failed"]);
   assert.match(refused.body.detail, /service extra would not start: .*nonsense/);
-  assert.deepEqual([only(stage.edge), only(stage.core), stage.text()], before);
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()], before);
   // This bootstrap passes validation, but Envoy exits at startup.
-  stage.extra.edit("first", unbindable());
-  const taken = await api(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
+  fixture.extra.edit("first", unbindable());
+  const taken = await callApi(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
   assert.deepEqual([taken.status, taken.body.type], [409, "urn:epochd:problem:handoff_failed"]);
-  const ready = await api(epochd, "GET", "/readyz");
+  const ready = await callApi(epochd, "GET", "/readyz");
   assert.equal(ready.status, 503);
   assert.match(ready.body.detail, /^not ready: extra \(ended/);
-  assert.deepEqual([only(stage.edge), only(stage.core)], before.slice(0, 2));
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before.slice(0, 2));
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("config_applied", ({ source }) => source === "signal");
   await until(
     "the reload has removed the failed service",
-    async () => (await api(epochd, "GET", "/readyz")).status === 200,
+    async () => (await callApi(epochd, "GET", "/readyz")).status === 200,
   );
 });
 
 Deno.test("a change to a static setting is refused by file watch, SIGHUP and reload alike, and restarts nothing", async () => {
-  await using stage = configStage();
-  const epochd = await stage.start();
-  const traffic = [stage.traffic(stage.edge), stage.traffic(stage.core)];
-  const [edge, core] = [only(stage.edge), only(stage.core)];
-  stage.edit(`base_id: ${stage.core.baseId}`, `base_id: ${stage.extra.baseId}`);
+  await using fixture = createConfigFixture();
+  const epochd = await fixture.start();
+  const traffic = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const [edge, core] = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  fixture.edit(`base_id: ${fixture.core.baseId}`, `base_id: ${fixture.extra.baseId}`);
   await epochd.waitForEvent(
     "config_refused",
     ({ source, refusal }) => source === "file" && refusal === "static_parameter",
   );
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("config_refused", ({ source }) => source === "signal");
-  const reload = await api(epochd, "POST", "/v1/config/reload");
+  const reload = await callApi(epochd, "POST", "/v1/config/reload");
   assert.deepEqual([reload.status, reload.body.fields[0].field], [409, "services.core.base_id"]);
-  const status = await api(epochd, "GET", "/v1/status");
+  const status = await callApi(epochd, "GET", "/v1/status");
   assert.equal(status.body.config.refused.name, "static_parameter");
-  assert.deepEqual([only(stage.edge), only(stage.core)], [edge, core]);
-  stage.edit(`base_id: ${stage.extra.baseId}`, `base_id: ${stage.core.baseId}`);
+  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], [edge, core]);
+  fixture.edit(`base_id: ${fixture.extra.baseId}`, `base_id: ${fixture.core.baseId}`);
   // The file matches the running configuration again, so the watcher only has to clear the reported refusal.
-  stage.edit(/(core:[^]*?)drain_time: 1s/, "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]");
+  fixture.edit(/(core:[^]*?)drain_time: 1s/, "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]");
   await epochd.waitForEvent("handoff_done", ({ service }) => service === "core");
-  assert.equal(only(stage.edge), edge);
-  assert.notEqual(await settled(stage.core), core);
-  const [, coreNow] = [only(stage.edge), only(stage.core)];
+  assert.equal(getOnlyPid(fixture.edge), edge);
+  assert.notEqual(await waitForOnlyPid(fixture.core), core);
+  const [, coreNow] = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "core" && handoff === 2);
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "edge" && handoff === 1);
-  assert.notEqual(await settled(stage.edge), edge);
-  assert.notEqual(await settled(stage.core), coreNow);
-  for (const one of traffic) assertUnhurt(await one.stop());
-  assert.equal((await api(epochd, "GET", "/v1/status")).body.config.refused, undefined);
+  assert.notEqual(await waitForOnlyPid(fixture.edge), edge);
+  assert.notEqual(await waitForOnlyPid(fixture.core), coreNow);
+  for (const one of traffic) assertNoFailures(await one.stop());
+  assert.equal((await callApi(epochd, "GET", "/v1/status")).body.config.refused, undefined);
 });
 
 Deno.test("changing envoy_config through the API moves the file watch to the new bootstrap", async () => {
-  await using stage = configStage();
-  const epochd = await stage.start();
-  const second = stage.directory.at("second.yaml");
-  Deno.copyFileSync(stage.edge.bootstrapPath, second);
-  const changed = await api(epochd, "PATCH", "/v1/config/services/edge?wait=drained", {
+  await using fixture = createConfigFixture();
+  const epochd = await fixture.start();
+  const second = fixture.directory.at("second.yaml");
+  Deno.copyFileSync(fixture.edge.bootstrapPath, second);
+  const changed = await callApi(epochd, "PATCH", "/v1/config/services/edge?wait=drained", {
     envoy_config: second,
     min_gap: "0s",
   });
   assert.equal(changed.status, 200, JSON.stringify(changed.body));
-  stage.edge.edit("not watched");
+  fixture.edge.edit("not watched");
   Deno.writeTextFileSync(second, Deno.readTextFileSync(second).replaceAll("first", "second"));
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "edge" && handoff === 2);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), ["api", "bootstrap"]);
-  const off = await api(epochd, "PATCH", "/v1/config/services/edge", { watch_config: false });
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), ["api", "bootstrap"]);
+  const off = await callApi(epochd, "PATCH", "/v1/config/services/edge", { watch_config: false });
   assert.equal(off.status, 200);
-  assert.deepEqual((await api(epochd, "GET", "/v1/status")).body.services.edge.watch, []);
+  assert.deepEqual((await callApi(epochd, "GET", "/v1/status")).body.services.edge.watch, []);
   Deno.writeTextFileSync(second, Deno.readTextFileSync(second).replaceAll("second", "third"));
-  const restarted = await api(epochd, "POST", "/v1/services/edge/restart?wait=drained");
+  const restarted = await callApi(epochd, "POST", "/v1/services/edge/restart?wait=drained");
   assert.equal(restarted.status, 200);
   assert.equal(
-    eventsOf(epochd, "handoff_began").length,
+    findEvents(epochd, "handoff_began").length,
     3,
     "an edit of an unwatched bootstrap must not start a handoff",
   );
 });
 
 Deno.test("a rollback restores log.level and the previous Envoy flags", async () => {
-  await using stage = configStage();
+  await using fixture = createConfigFixture();
   // Do not pass --log-format, because a flag would override the file.
-  const epochd = await stage.start();
+  const epochd = await fixture.start();
   const level = await epochd.command("config", "set", "log.level=debug", "services.edge.drain_time=2s");
   assert.equal(level.code, 1, "a drain_time equal to parent_shutdown_time must be refused");
   assert.match(level.stderr, /parent_shutdown_time 2s: must be greater than drain_time \(2s\)/);
@@ -179,9 +179,9 @@ Deno.test("a rollback restores log.level and the previous Envoy flags", async ()
   const back = await epochd.command("rollback", "--wait", "--json");
   assert.equal(back.code, 0, back.stderr);
   assert.equal(JSON.parse(back.stdout).services.edge.outcome, "drained");
-  const args = Deno.readTextFileSync(`/proc/${await settled(stage.edge)}/cmdline`).split("\0");
+  const args = Deno.readTextFileSync(`/proc/${await waitForOnlyPid(fixture.edge)}/cmdline`).split("\0");
   assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "2");
-  assert.match(stage.text(), /level: info/);
+  assert.match(fixture.readConfig(), /level: info/);
   const list = await epochd.command("rollback", "--list");
   assert.equal(list.stdout.trimEnd().split("\n").length, 4);
 });

@@ -12,69 +12,69 @@ import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
-import { eventsOf, handoff, type Scene, scene } from "../scene.ts";
+import { findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** Starts epochd with --watch-files and a route `/file` that returns the content `path` had when Envoy started. */
-async function withFile(here: Scene, path: string): Promise<Epochd> {
-  here.edit({ bodyPath: path });
-  const epochd = await here.start({ ...SHORT, extraArguments: ["--watch-files"] });
+async function startWithWatchedFile(fixture: Fixture, path: string): Promise<Epochd> {
+  fixture.editBootstrap({ bodyPath: path });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--watch-files"] });
   const { files } = await epochd.waitForEvent("named_files_watched");
   assert.deepEqual(files, [path]);
   return epochd;
 }
 
-async function answer(here: Scene): Promise<string> {
-  return (await fetchOnce(here.listener, { path: "/file" })).body;
+async function fetchFileRoute(fixture: Fixture): Promise<string> {
+  return (await fetchOnce(fixture.listener, { path: "/file" })).body;
 }
 
 Deno.test("--watch-files: a changed file triggers a handoff unless Envoy rejects its content", async () => {
-  await using here = scene();
-  const path = here.directory.write("body", "one");
-  const epochd = await withFile(here, path);
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const path = fixture.directory.write("body", "one");
+  const epochd = await startWithWatchedFile(fixture, path);
+  const traffic = fixture.startTraffic();
   Deno.writeTextFileSync(path, "two");
   assert.equal((await epochd.waitForEvent("handoff_began")).source, "files");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   // The predecessor may accept connections until it receives the drain request.
-  await until("the new content is served", async () => await answer(here) === "two");
+  await until("the new content is served", async () => await fetchFileRoute(fixture) === "two");
   // Exceeds Envoy's size limit for a direct response. The refusal is logged as trigger_dropped if the predecessor is
   // still draining, and as handoff_failed otherwise.
   Deno.writeTextFileSync(path, "x".repeat(5_000));
-  const refusals = () => eventsOf(epochd, "trigger_dropped", "handoff_failed").map(({ refusal }) => refusal);
-  await until("the oversized file is refused", () => refusals().length > 0);
-  assert.deepEqual(refusals(), ["bootstrap_invalid"]);
-  assert.equal(await answer(here), "two");
+  const listRefusals = () => findEvents(epochd, "trigger_dropped", "handoff_failed").map(({ refusal }) => refusal);
+  await until("the oversized file is refused", () => listRefusals().length > 0);
+  assert.deepEqual(listRefusals(), ["bootstrap_invalid"]);
+  assert.equal(await fetchFileRoute(fixture), "two");
   Deno.writeTextFileSync(path, "three");
-  await until("the corrected file is served", async () => await answer(here) === "three");
+  await until("the corrected file is served", async () => await fetchFileRoute(fixture) === "three");
   const { failed } = await traffic.stop();
   assert.equal(failed, 0);
   const off = await epochd.command("config", "set", "services.envoy.watch_files=false", "--no-persist");
   assert.match(off.stderr, /--watch-files of this supervisor sets it/);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assert.deepEqual(eventsOf(epochd, "bug"), []);
+  assert.deepEqual(findEvents(epochd, "bug"), []);
 });
 
 Deno.test("--watch-files: a file that the bootstrap no longer references is not watched", async () => {
-  await using here = scene();
-  const path = here.directory.write("body", "one");
-  const epochd = await withFile(here, path);
-  here.edit({ generation: "second" });
+  await using fixture = createFixture();
+  const path = fixture.directory.write("body", "one");
+  const epochd = await startWithWatchedFile(fixture, path);
+  fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("named_files_watched", ({ files }) => (files as string[]).length === 0);
   Deno.writeTextFileSync(path, "two");
-  await handoff(epochd, 1, "done");
-  here.edit({ generation: "third" });
-  await handoff(epochd, 2);
-  assert.deepEqual(eventsOf(epochd, "named_file_changed"), []);
+  await waitForHandoff(epochd, 1, "done");
+  fixture.editBootstrap({ generation: "third" });
+  await waitForHandoff(epochd, 2);
+  assert.deepEqual(findEvents(epochd, "named_file_changed"), []);
 });
 
 Deno.test("Envoy reloads a file by itself only on a rename onto it or a change in its watched_directory", async () => {
   await using scratch = tempDir();
   const [listenPort, adminPort, port] = freePorts(3) as [number, number, number];
   const swap = (version: string) => {
-    scratch.write(`map/..${version}/lds.yaml`, JSON.stringify({ resources: [listener(version, port)] }));
+    scratch.write(`map/..${version}/lds.yaml`, JSON.stringify({ resources: [buildListener(version, port)] }));
     scratch.write(`map/..${version}/body`, version);
     Deno.symlinkSync(`..${version}`, scratch.at("map/..data_tmp"));
     Deno.renameSync(scratch.at("map/..data_tmp"), scratch.at("map/..data"));
@@ -95,7 +95,7 @@ Deno.test("Envoy reloads a file by itself only on a rename onto it or a change i
   });
   const baseId = freeBaseId();
   await using envoy = spawnEnvoy({ bootstrapPath, baseId });
-  const answers = async () => {
+  const fetchServedVersions = async () => {
     const get = async (path: string, port = listenPort) => (await fetchOnce({ port }, { path })).body;
     return [await get("/watched"), await get("/file"), /one|two/.exec(await get("/listeners", adminPort))?.[0]];
   };
@@ -103,22 +103,22 @@ Deno.test("Envoy reloads a file by itself only on a rename onto it or a change i
     await envoy.untilLive({ port: adminPort });
     await until(
       "Envoy serves the first version of all three files",
-      async () => (await answers()).join() === "one,one,one",
+      async () => (await fetchServedVersions()).join() === "one,one,one",
     );
     swap("two");
-    await until("Envoy has reloaded the file in the watched directory", async () => (await answers())[0] === "two");
-    assert.deepEqual(await answers(), ["two", "one", "one"]);
+    await until("Envoy has reloaded the file in the watched directory", async () => (await fetchServedVersions())[0] === "two");
+    assert.deepEqual(await fetchServedVersions(), ["two", "one", "one"]);
     Deno.copyFileSync(scratch.at("map/lds.yaml"), scratch.at("map/new"));
     Deno.renameSync(scratch.at("map/new"), scratch.at("map/lds.yaml"));
-    await until("Envoy has reloaded the renamed LDS file", async () => (await answers())[2] === "two");
-    assert.equal((await answers())[1], "one");
+    await until("Envoy has reloaded the renamed LDS file", async () => (await fetchServedVersions())[2] === "two");
+    assert.equal((await fetchServedVersions())[1], "one");
   } finally {
     await envoy[Symbol.asyncDispose]();
     removeSegment(baseId);
   }
 });
 
-function listener(name: string, port: number) {
+function buildListener(name: string, port: number) {
   const type = "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
   const filters = [{ name: "tcp", typed_config: { "@type": type, stat_prefix: "tcp", cluster: "none" } }];
   return {

@@ -1,4 +1,4 @@
-import { register } from "./support/scenario.ts";
+import { registerScenarios } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/hang.ts";
 
-register(scenarios);
+registerScenarios(scenarios);

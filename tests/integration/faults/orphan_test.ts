@@ -1,7 +1,7 @@
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
-import { register } from "./support/scenario.ts";
+import { registerScenarios } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/orphan.ts";
 
 // Build epochd-stand-in at the path where an epochd that runs from source expects it.
 await provideStandIn();
-register(scenarios);
+registerScenarios(scenarios);

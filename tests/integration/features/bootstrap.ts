@@ -6,7 +6,7 @@
 import type { Json } from "../../support/envoy/listeners.ts";
 import type { Target } from "./clients.ts";
 
-export interface FeaturePlaces {
+export interface FeatureOptions {
   /**
    * Directory that contains `server.crt`, `server.key`, `secrets/server.yaml`, `token.yaml`, `hmac.yaml` and
    * `filter.wasm`.
@@ -31,10 +31,10 @@ const SINK = { envoy_grpc: { cluster_name: "away" } };
  * Returns a function that adds all features to a bootstrap, and the client targets that exercise them. Targets in the
  * other network namespace are returned separately.
  */
-export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNetwork }: FeaturePlaces) {
+export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, otherNetwork }: FeatureOptions) {
   const left = [...ports];
   const listeners: Json[] = [];
-  const [targets, elsewhere]: [Target[], Target[]] = [[], []];
+  const [targets, otherNetworkTargets]: [Target[], Target[]] = [[], []];
   const tcp = (address: string, port: number, more: Json = {}) => ({
     socket_address: { address, port_value: port, ...more },
   });
@@ -42,13 +42,13 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
     void listeners.push({
       name,
       address,
-      filter_chains: [{ filters: [manager(filters, http)], ...more.chain }],
+      filter_chains: [{ filters: [buildConnectionManager(filters, http)], ...more.chain }],
       ...more.listener,
     });
-  const onPort = (name: string, filters: Json[] = [], more: Json = {}, ask: Partial<Target> = {}, http: Json = {}) => {
+  const addPortListener = (name: string, filters: Json[] = [], more: Json = {}, targetOptions: Partial<Target> = {}, http: Json = {}) => {
     const port = left.pop()!;
     add(name, tcp("127.0.0.1", port), filters, more, http);
-    targets.push({ name, address: "127.0.0.1", port, ...ask });
+    targets.push({ name, address: "127.0.0.1", port, ...targetOptions });
   };
 
   add("unix socket", { pipe: { path: `${directory}/http.sock` } });
@@ -70,27 +70,27 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
   if (otherNetwork !== undefined) {
     const port = left.pop()!;
     add("network namespace", tcp("127.0.0.1", port, { network_namespace_filepath: otherNetwork }));
-    elsewhere.push({ name: "network namespace", address: "127.0.0.1", port });
+    otherNetworkTargets.push({ name: "network namespace", address: "127.0.0.1", port });
   }
-  onPort("enable_reuse_port: false", [], { listener: { enable_reuse_port: false } });
-  listeners.push({ name: "inner", internal_listener: {}, filter_chains: [{ filters: [manager([])] }] });
-  onPort("internal listener", [], {}, { path: "/inner" });
+  addPortListener("enable_reuse_port: false", [], { listener: { enable_reuse_port: false } });
+  listeners.push({ name: "inner", internal_listener: {}, filter_chains: [{ filters: [buildConnectionManager([])] }] });
+  addPortListener("internal listener", [], {}, { path: "/inner" });
 
   const file = (filename: string) => ({ filename: `${directory}/${filename}` });
   const pair = { certificate_chain: file("server.crt"), private_key: file("server.key") };
-  onPort("certificate by file", [], tls({ tls_certificates: [pair] }), { tls: true });
+  addPortListener("certificate by file", [], buildTlsOptions({ tls_certificates: [pair] }), { tls: true });
   const secrets = { path: `${directory}/secrets/server.yaml`, watched_directory: { path: `${directory}/secrets` } };
   const sds = { name: "server", sds_config: { path_config_source: secrets, resource_api_version: "V3" } };
-  onPort("secret by watched file", [], tls({ tls_certificate_sds_secret_configs: [sds] }), { tls: true });
+  addPortListener("secret by watched file", [], buildTlsOptions({ tls_certificate_sds_secret_configs: [sds] }), { tls: true });
 
   const lua = "function envoy_on_request(handle) handle:headers():add('x-lua', 'yes') end";
-  onPort("Lua", [filter("http.lua.v3.Lua", { default_source_code: { inline_string: lua } })]);
+  addPortListener("Lua", [buildFilter("http.lua.v3.Lua", { default_source_code: { inline_string: lua } })]);
   if (hasWasm) {
     const vm_config = { runtime: "envoy.wasm.runtime.v8", code: { local: file("filter.wasm") } };
-    onPort("Wasm", [filter("http.wasm.v3.Wasm", { config: { name: "least", vm_config } })]);
+    addPortListener("Wasm", [buildFilter("http.wasm.v3.Wasm", { config: { name: "least", vm_config } })]);
   }
-  onPort("ext_proc with an unreachable server", [
-    filter("http.ext_proc.v3.ExternalProcessor", { grpc_service: SINK, failure_mode_allow: true }),
+  addPortListener("ext_proc with an unreachable server", [
+    buildFilter("http.ext_proc.v3.ExternalProcessor", { grpc_service: SINK, failure_mode_allow: true }),
   ]);
   const hmac = (name: string) => ({
     name,
@@ -104,14 +104,14 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
     signout_path: { path: { exact: "/signout" } },
     credentials: { client_id: "test", token_secret: hmac("token"), hmac_secret: hmac("hmac") },
   };
-  onPort("OAuth2 with secrets", [filter("http.oauth2.v3.OAuth2", { config: oauth2 })], {}, { status: 302 });
+  addPortListener("OAuth2 with secrets", [buildFilter("http.oauth2.v3.OAuth2", { config: oauth2 })], {}, { status: 302 });
 
   const common = { log_name: "test", transport_api_version: "V3", grpc_service: SINK };
-  onPort("access logs and tracing", [], {}, {}, {
+  addPortListener("access logs and tracing", [], {}, {}, {
     access_log: [
-      typed("access_loggers.file.v3.FileAccessLog", { path: `${directory}/access.log` }),
-      typed("access_loggers.grpc.v3.HttpGrpcAccessLogConfig", { common_config: common }),
-      typed("access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig", { common_config: common }),
+      buildTypedExtension("access_loggers.file.v3.FileAccessLog", { path: `${directory}/access.log` }),
+      buildTypedExtension("access_loggers.grpc.v3.HttpGrpcAccessLogConfig", { common_config: common }),
+      buildTypedExtension("access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig", { common_config: common }),
     ],
     tracing: {
       provider: {
@@ -128,8 +128,8 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
   const change = (bootstrap: Json) => {
     bootstrap.static_resources.listeners.push(...listeners);
     bootstrap.static_resources.clusters.push(
-      cluster("away", tcp("127.0.0.1", deadPort)),
-      cluster("inner", { envoy_internal_address: { server_listener_name: "inner" } }),
+      buildCluster("away", tcp("127.0.0.1", deadPort)),
+      buildCluster("inner", { envoy_internal_address: { server_listener_name: "inner" } }),
     );
     const extension = { "@type": `${EXT}.bootstrap.internal_listener.v3.InternalListener` };
     bootstrap.bootstrap_extensions = [{ name: "internal", typed_config: extension }];
@@ -139,7 +139,7 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
     const statsd = { "@type": `${API}.config.metrics.v3.StatsdSink`, address: tcp("127.0.0.1", deadPort) };
     bootstrap.stats_sinks = [
       { name: "envoy.stat_sinks.statsd", typed_config: statsd },
-      typed("stat_sinks.open_telemetry.v3.SinkConfig", { grpc_service: SINK }),
+      buildTypedExtension("stat_sinks.open_telemetry.v3.SinkConfig", { grpc_service: SINK }),
     ];
     const heap = { "@type": `${EXT}.resource_monitors.fixed_heap.v3.FixedHeapConfig`, max_heap_size_bytes: 2 ** 40 };
     bootstrap.overload_manager = {
@@ -151,36 +151,36 @@ export function features({ directory, ports, deadPort, hasIpv6, hasWasm, otherNe
       }],
     };
   };
-  return { change, targets, elsewhere };
+  return { change, targets, otherNetworkTargets };
 }
 
-function manager(filters: readonly Json[], more: Json = {}): Json {
+function buildConnectionManager(filters: readonly Json[], more: Json = {}): Json {
   const routes = [
     { match: { path: "/inner" }, route: { cluster: "inner", prefix_rewrite: "/" } },
     { match: { prefix: "/" }, direct_response: { status: 200 } },
   ];
-  return typed("filters.network.http_connection_manager.v3.HttpConnectionManager", {
+  return buildTypedExtension("filters.network.http_connection_manager.v3.HttpConnectionManager", {
     stat_prefix: "feature",
     route_config: { virtual_hosts: [{ name: "all", domains: ["*"], routes }] },
-    http_filters: [...filters, filter("http.router.v3.Router", {})],
+    http_filters: [...filters, buildFilter("http.router.v3.Router", {})],
     ...more,
   });
 }
 
-function filter(type: string, config: Json): Json {
-  return typed(`filters.${type}`, config);
+function buildFilter(type: string, config: Json): Json {
+  return buildTypedExtension(`filters.${type}`, config);
 }
 
-function typed(type: string, config: Json): Json {
+function buildTypedExtension(type: string, config: Json): Json {
   return { name: type, typed_config: { "@type": `${EXT}.${type}`, ...config } };
 }
 
-function tls(common_tls_context: Json): Json {
-  const context = typed("transport_sockets.tls.v3.DownstreamTlsContext", { common_tls_context });
+function buildTlsOptions(common_tls_context: Json): Json {
+  const context = buildTypedExtension("transport_sockets.tls.v3.DownstreamTlsContext", { common_tls_context });
   return { chain: { transport_socket: context } };
 }
 
-function cluster(name: string, address: Json): Json {
+function buildCluster(name: string, address: Json): Json {
   const endpoints = [{ lb_endpoints: [{ endpoint: { address } }] }];
   return { name, type: "STATIC", connect_timeout: "1s", load_assignment: { cluster_name: name, endpoints } };
 }

@@ -9,8 +9,8 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certif
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
-import { eventsOf, scene } from "../scene.ts";
-import { features } from "./bootstrap.ts";
+import { findEvents, createFixture } from "../scene.ts";
+import { buildFeatures } from "./bootstrap.ts";
 import { Clients, type Report } from "./clients.ts";
 import { WASM } from "./wasm.ts";
 
@@ -24,13 +24,13 @@ for (const version of ENVOY_VERSIONS) {
     }`,
     ignore: !hasOpenssl,
     async fn() {
-      await using network = await otherNetwork();
+      await using network = await createNetworkNamespace();
       const adminPath = `/tmp/epd-${crypto.randomUUID().slice(0, 8)}.sock`;
       const changes: ((bootstrap: Record<string, unknown>) => void)[] = [];
-      await using here = scene({
+      await using fixture = createFixture({
         bootstrap: { adminPath, change: (bootstrap) => changes.forEach((one) => one(bootstrap)) },
       });
-      const { directory } = here;
+      const { directory } = fixture;
       makeAuthority(directory);
       const { certPath, keyPath } = makeCertificate(directory, "server");
       const secret = (name: string, value: object) => ({ "@type": SECRET, name, ...value });
@@ -40,7 +40,7 @@ for (const version of ENVOY_VERSIONS) {
       for (const name of ["token", "hmac"]) directory.write(`${name}.yaml`, stringify({ resources: [generic(name)] }));
       directory.write("runtime/all/some/key", "1");
       Deno.writeFileSync(directory.at("filter.wasm"), WASM);
-      const { change, targets, elsewhere } = features({
+      const { change, targets, otherNetworkTargets } = buildFeatures({
         directory: directory.path,
         ports: freePorts(20),
         deadPort: freePort(),
@@ -49,16 +49,16 @@ for (const version of ENVOY_VERSIONS) {
         ...(network === undefined ? {} : { otherNetwork: `/proc/${network.pid}/ns/net` }),
       });
       changes.push(change);
-      here.edit({});
+      fixture.editBootstrap({});
 
-      const epochd = await here.start({
+      const epochd = await fixture.start({
         envoyPath: envoyPath(version),
         drainTimeMs: 1_000,
         parentShutdownTimeMs: 2_000,
       });
       const startClients = () => [
         new Clients(targets),
-        ...(network === undefined ? [] : [new Clients(elsewhere, network.pid)]),
+        ...(network === undefined ? [] : [new Clients(otherNetworkTargets, network.pid)]),
       ];
       await using clients = new AsyncDisposableStack();
       const across = startClients().map((one) => clients.use(one));
@@ -66,13 +66,13 @@ for (const version of ENVOY_VERSIONS) {
       await epochd.waitForEvent("handoff_done");
       // These clients reach only the new epoch.
       const afterwards = startClients().map((one) => clients.use(one));
-      for (const asked of [across, afterwards]) {
-        const report: Report = Object.assign({}, ...await Promise.all(asked.map((one) => one.stop())));
-        assert.equal(Object.keys(report).length, targets.length + (network === undefined ? 0 : elsewhere.length));
+      for (const group of [across, afterwards]) {
+        const report: Report = Object.assign({}, ...await Promise.all(group.map((one) => one.stop())));
+        assert.equal(Object.keys(report).length, targets.length + (network === undefined ? 0 : otherNetworkTargets.length));
         const failed = Object.entries(report).filter(([, { failures }]) => failures.length > 0);
         assert.deepEqual(Object.fromEntries(failed), {});
       }
-      assert.deepEqual(eventsOf(epochd, "handoff_failed", "successor_has_fewer"), []);
+      assert.deepEqual(findEvents(epochd, "handoff_failed", "successor_has_fewer"), []);
     },
   });
 }
@@ -82,7 +82,7 @@ interface Network extends AsyncDisposable {
 }
 
 /** Starts a process in a new network namespace with loopback up. Returns undefined if this user may not do that. */
-async function otherNetwork(): Promise<Network | undefined> {
+async function createNetworkNamespace(): Promise<Network | undefined> {
   if (Deno.uid() !== 0) return undefined;
   const child = new Deno.Command("unshare", {
     args: ["--net", "sh", "-c", "ip link set lo up && echo up && exec sleep infinity"],

@@ -8,47 +8,47 @@ import assert from "node:assert/strict";
 import { FleetLockServer } from "../../support/peers/fleet_lock.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt, handoff, type Scene, scene } from "../scene.ts";
+import { assertNoFailures, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
 
-interface Place {
+interface GateStatus {
   readonly place: string;
   readonly why?: string;
 }
 
-async function statusOf(epochd: Epochd): Promise<{ gate: Place; waiting?: { reason: string; why?: string } }> {
-  const status = await epochd.status() as { services: { envoy: Awaited<ReturnType<typeof statusOf>> } };
+async function fetchServiceStatus(epochd: Epochd): Promise<{ gate: GateStatus; waiting?: { reason: string; why?: string } }> {
+  const status = await epochd.status() as { services: { envoy: Awaited<ReturnType<typeof fetchServiceStatus>> } };
   return status.services.envoy;
 }
 
-const startNode = (node: Scene, id: string, server: FleetLockServer) =>
+const startNode = (node: Fixture, id: string, server: FleetLockServer) =>
   node.start({ extraArguments: ["--gate-url", server.url, "--gate-group", "edge", "--gate-id", id] });
 
 Deno.test("two nodes that share one lock apply an edit in turn, and a failure blocks the second until released", async () => {
   await using server = new FleetLockServer(1);
-  await using a = scene();
-  await using b = scene();
+  await using a = createFixture();
+  await using b = createFixture();
   let [first, second] = [await startNode(a, "a", server), await startNode(b, "b", server)];
-  const traffic = [a.traffic(), b.traffic()];
-  for (const node of [a, b]) node.edit({ generation: "second" });
-  await Promise.all([handoff(first, 1), handoff(second, 1)]);
+  const traffic = [a.startTraffic(), b.startTraffic()];
+  for (const node of [a, b]) node.editBootstrap({ generation: "second" });
+  await Promise.all([waitForHandoff(first, 1), waitForHandoff(second, 1)]);
   await Promise.all([first, second].map((node) => node.waitForEvent("gate_left")));
   assert.equal(server.most, 1);
   assert.deepEqual([...server.holders], []);
   assert.deepEqual([...new Set(server.asked.map(({ group }) => group))], ["edge"]);
-  for (const one of traffic) assertUnhurt(await one.stop());
+  for (const one of traffic) assertNoFailures(await one.stop());
 
   // This bootstrap is valid, but its extra port is in use.
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = taken.addr as Deno.NetAddr;
-  a.edit({ generation: "third", extraListenPorts: [port] });
+  a.editBootstrap({ generation: "third", extraListenPorts: [port] });
   await first.waitForEvent("gate_kept");
-  b.edit({ generation: "third" });
+  b.editBootstrap({ generation: "third" });
   const closed = await until(
     "the second node is waiting for the lock",
-    async () => (await statusOf(second)).waiting?.why,
+    async () => (await fetchServiceStatus(second)).waiting?.why,
   );
   assert.match(closed, /all 1 semaphore slots currently locked/);
-  const kept = await statusOf(first);
+  const kept = await fetchServiceStatus(first);
   assert.equal(kept.gate.place, "kept");
   assert.match(String(kept.gate.why), new RegExp(String(port)));
   assert.match((await second.command("gate", "status")).stdout, /at the gate of the fleet: http.*locked/);
@@ -58,73 +58,73 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   await first.exit;
   await until("the killed epochd's Envoys have exited", () => first.envoyPids().length === 0);
   first = await startNode(a, "a", server);
-  assert.equal((await statusOf(first)).gate.place, "kept");
+  assert.equal((await fetchServiceStatus(first)).gate.place, "kept");
   assert.deepEqual([...server.holders], ["a"]);
   assert.equal(await (await fetch(`http://127.0.0.1:${a.listener.port}/`)).headers.get("x-generation"), "second");
 
   await first.waitForEvent("handoff_failed");
   const released = await first.command("gate", "release", "--reason", "understood");
   assert.deepEqual(released, { code: 0, stdout: "service envoy holds no place in its fleet\n", stderr: "" });
-  await handoff(second, 2);
+  await waitForHandoff(second, 2);
 });
 
 Deno.test("an edit waits until the approval file lists its digest, but a manual restart does not wait", async () => {
-  await using node = scene();
+  await using node = createFixture();
   const file = node.directory.at("admitted");
   Deno.writeTextFileSync(file, "");
   const epochd = await node.start({ extraArguments: ["--gate-approved", file] });
-  node.edit({ generation: "second" });
-  const why = await until("the edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
+  node.editBootstrap({ generation: "second" });
+  const why = await until("the edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   assert.equal(why, `bootstrap ${digest} is not admitted yet, ${file} names none`);
   Deno.writeTextFileSync(file, `${digest}\n`);
-  await handoff(epochd, 1);
-  node.edit({ generation: "third" });
-  await until("the second edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
+  await waitForHandoff(epochd, 1);
+  node.editBootstrap({ generation: "third" });
+  await until("the second edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
   const restarted = await epochd.command("restart", "--wait=live");
   assert.equal(restarted.code, 0, restarted.stderr);
   assert.deepEqual(epochd.log.events.filter(({ event }) => event === "gate_kept"), []);
 });
 
 Deno.test("a new node starts with the fleet's last bootstrap and applies its own once that is approved", async () => {
-  await using node = scene();
-  const fleets = node.edit({ generation: "first" }, node.directory.at("fleets.yaml"));
-  node.edit({ generation: "second" });
+  await using node = createFixture();
+  const fleetBootstrap = node.editBootstrap({ generation: "first" }, node.directory.at("fleets.yaml"));
+  node.editBootstrap({ generation: "second" });
   const admitted = node.directory.write("admitted", "");
   const generation = async () => {
-    const answer = await fetch(`http://127.0.0.1:${node.listener.port}/direct`, { headers: { connection: "close" } });
-    await answer.body?.cancel();
-    return answer.headers.get("x-generation");
+    const response = await fetch(`http://127.0.0.1:${node.listener.port}/direct`, { headers: { connection: "close" } });
+    await response.body?.cancel();
+    return response.headers.get("x-generation");
   };
-  const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleets];
+  const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
   await epochd.waitForEvent("fleet_bootstrap_taken");
-  const why = await until("the edit is waiting for approval", async () => (await statusOf(epochd)).waiting?.why);
+  const why = await until("the edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
   assert.equal(await generation(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   Deno.writeTextFileSync(admitted, `${digest}`);
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   // The predecessor may still accept a connection right after LIVE.
   await until("the edited bootstrap is served", async () => await generation() === "second");
 });
 
 Deno.test("a node starts with its configured bootstrap and logs it if the fleet has no bootstrap yet", async () => {
-  await using node = scene();
-  const fleets = node.directory.at("fleets.yaml");
-  const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleets];
+  await using node = createFixture();
+  const fleetBootstrap = node.directory.at("fleets.yaml");
+  const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
   const { why } = await epochd.waitForEvent("started_unadmitted");
-  assert.match(String(why), new RegExp(`^read ${fleets}: no such file`, "i"));
+  assert.match(String(why), new RegExp(`^read ${fleetBootstrap}: no such file`, "i"));
 });
 
 Deno.test("with --gate-when-away go, a handoff proceeds although the lock server does not respond", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
   const epochd = await node.start({ extraArguments: away });
   server.trouble = "loses_answers";
-  node.edit({ generation: "second" });
-  await handoff(epochd, 1);
+  node.editBootstrap({ generation: "second" });
+  await waitForHandoff(epochd, 1);
   const passed = await epochd.waitForEvent("gate_passed");
   assert.equal(passed.isAway, true);
   // The server granted the lock, but its response was lost.

@@ -10,7 +10,7 @@ import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd, startEpochd } from "../../support/epochd.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { scene } from "../scene.ts";
+import { createFixture } from "../scene.ts";
 
 Deno.test({
   name: "fleet status --hosts lists reachable, unreachable and unauthorised hosts",
@@ -23,11 +23,11 @@ Deno.test({
       typeof ca,
       typeof ca,
     ];
-    await using one = scene();
-    await using other = scene();
-    const ports = await Promise.all([one, other].map(async (here) => {
+    await using one = createFixture();
+    await using other = createFixture();
+    const ports = await Promise.all([one, other].map(async (fixture) => {
       const port = freePort();
-      const epochd = await here.start({
+      const epochd = await fixture.start({
         extraArguments: [
           ...["--api-listen", `127.0.0.1:${port}`, "--api-tls-cert", server.certPath, "--api-tls-key", server.keyPath],
           ...["--api-client-ca", ca.certPath, "--api-client-role", "read:CN=alice"],
@@ -59,8 +59,8 @@ Deno.test({
       members[1].bootstrap,
       "the digests must differ, because the bootstraps use different ports",
     );
-    const shown = (await by(alice)).stdout;
-    assert.match(shown, new RegExp(`${names[0]} +current +1\\.\\d+\\.\\d+ +${members[0].bootstrap}`));
+    const reported = (await by(alice)).stdout;
+    assert.match(reported, new RegExp(`${names[0]} +current +1\\.\\d+\\.\\d+ +${members[0].bootstrap}`));
     assert.match((await by(stranger)).stdout, new RegExp(`${names[0]} +silent .* answers 401`));
     // A certificate from a CA that neither host trusts.
     makeAuthority(directory, "rogue");
@@ -73,7 +73,7 @@ Deno.test({
   ignore: !hasOpenssl,
   fn: async () => {
     await using directory = tempDir();
-    await using here = scene();
+    await using fixture = createFixture();
     const ca = makeAuthority(directory);
     const server = makeCertificate(directory, "server", { alternatives: "IP:127.0.0.1" });
     const alice = makeCertificate(directory, "alice");
@@ -85,8 +85,8 @@ Deno.test({
       concurrency: 1,
       state_dir: directory.at(`state-${name}`),
     });
-    const core = here.edit({ listenPort, adminPort }, directory.at("core.yaml"));
-    const services = { edge: service("edge", here.bootstrapPath), core: service("core", core) };
+    const core = fixture.editBootstrap({ listenPort, adminPort }, directory.at("core.yaml"));
+    const services = { edge: service("edge", fixture.bootstrapPath), core: service("core", core) };
     const configPath = directory.write("epochd.yaml", JSON.stringify({ services }));
     await using epochd = startEpochd({
       envoyPath: "",
@@ -100,19 +100,19 @@ Deno.test({
     for (const name of ["edge", "core"]) await epochd.waitForEvent("epoch_live", ({ service }) => service === name);
     assert.equal((await epochd.command("restart", "--service", "core", "--wait=live")).code, 0);
     const host = `127.0.0.1:${apiPort}`;
-    const ask = async (...more: string[]) =>
+    const runFleetStatus = async (...more: string[]) =>
       (await runEpochd([
         ...["fleet", "status", "--hosts", directory.write("hosts", `${host}\n`), "--ca", ca.certPath],
         ...["--cert", alice.certPath, "--cert-key", alice.keyPath, ...more],
       ])).stdout;
-    const [{ status: { members } }] = JSON.parse(await ask("--json"));
+    const [{ status: { members } }] = JSON.parse(await runFleetStatus("--json"));
     // deno-lint-ignore no-explicit-any
     assert.deepEqual(members.map(({ node, service, state, epoch }: any) => [node, service, state, epoch]), [
       [host, "edge", "current", 0],
       [host, "core", "current", 1],
     ]);
     assert.notEqual(members[0].bootstrap, members[1].bootstrap);
-    assert.match(await ask(), new RegExp(`${host} edge +current .*\n +${host} core +current `));
+    assert.match(await runFleetStatus(), new RegExp(`${host} edge +current .*\n +${host} core +current `));
   },
 });
 
@@ -132,9 +132,9 @@ Deno.test("fleet status --hosts exits with 2 and names an invalid flag or file",
     [["--hosts", "/dev/null", "--key", pem], /--hosts/],
     [["--key", pem], /--key: expected --hosts with it/],
   ];
-  for (const [args, says] of cases) {
+  for (const [args, stderrPattern] of cases) {
     const { code, stdout, stderr } = await runEpochd(["fleet", "status", ...args]);
     assert.deepEqual([code, stdout], [2, ""], args.join(" "));
-    assert.match(stderr, says);
+    assert.match(stderr, stderrPattern);
   }
 });

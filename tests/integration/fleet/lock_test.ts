@@ -11,16 +11,16 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certif
 import type { Json } from "../../support/envoy/listeners.ts";
 import { FleetLockServer } from "../../support/peers/fleet_lock.ts";
 import { until } from "../../support/until.ts";
-import { eventsOf, handoff, type Scene, scene } from "../scene.ts";
+import { findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
 
 const UNKNOWN_FIELD = { change: (bootstrap: Json) => void (bootstrap.no_such_field = 1) };
 
-const startNode = (node: Scene, url: string, environment: Record<string, string> = {}) =>
+const startNode = (node: Fixture, url: string, environment: Record<string, string> = {}) =>
   node.start({ extraArguments: ["--gate-url", url, "--gate-id", "a"], environment });
 
-async function startAndFail(node: Scene, server: FleetLockServer) {
+async function startAndFail(node: Fixture, server: FleetLockServer) {
   const epochd = await startNode(node, server.url);
-  node.edit(UNKNOWN_FIELD);
+  node.editBootstrap(UNKNOWN_FIELD);
   await epochd.waitForEvent("gate_kept");
   assert.deepEqual([...server.holders], ["a"]);
   return epochd;
@@ -28,52 +28,52 @@ async function startAndFail(node: Scene, server: FleetLockServer) {
 
 Deno.test("a node whose bootstrap is refused while it waits for the lock keeps the lock once it gets it", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   server.holders.add("other");
   const epochd = await startNode(node, server.url);
-  node.edit(UNKNOWN_FIELD);
+  node.editBootstrap(UNKNOWN_FIELD);
   await until("the node has requested the lock three times", () => server.asked.length >= 3);
   server.holders.delete("other");
   await epochd.waitForEvent("gate_kept");
-  assert.deepEqual([[...server.holders], eventsOf(epochd, "gate_left")], [["a"], []]);
+  assert.deepEqual([[...server.holders], findEvents(epochd, "gate_left")], [["a"], []]);
 });
 
 Deno.test("a failed node that gets a 429 remembers its lock and releases it after a revert", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   const epochd = await startAndFail(node, server);
   server.trouble = "rate_limited";
-  node.edit({ generation: "second" });
+  node.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("gate_closed");
-  node.edit({});
-  await epochd.waitForEvent("content_changed", () => eventsOf(epochd, "content_changed").length === 3);
+  node.editBootstrap({});
+  await epochd.waitForEvent("content_changed", () => findEvents(epochd, "content_changed").length === 3);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 2);
+  await waitForHandoff(epochd, 2);
   server.trouble = undefined;
   await until("the lock is released", () => server.holders.size === 0);
 });
 
 Deno.test("a failed node releases its lock when it is restarted after a revert", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   const epochd = await startAndFail(node, server);
   epochd.signal("SIGTERM");
   await epochd.exit;
   assert.deepEqual([...server.holders], ["a"]);
-  node.edit({});
+  node.editBootstrap({});
   await startNode(node, server.url);
   await until("the lock is released", () => server.holders.size === 0);
 });
 
 Deno.test("a second supervisor that fails to start does not change the first one's lock or gate.json", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   const extraArguments = ["--gate-url", server.url, "--gate-id", "a", "--verdict-window", "10m"];
   const first = await node.start({ extraArguments });
   const readRecord = () => JSON.parse(Deno.readTextFileSync(`${first.stateDir}/gate.json`));
   await until("the first bootstrap is recorded as good", () => readRecord().admitted);
-  node.edit({ generation: "second" });
-  await handoff(first, 1);
+  node.editBootstrap({ generation: "second" });
+  await waitForHandoff(first, 1);
   const before = readRecord();
   const { code, stderr } = await runEpochd([
     ...["run", "--envoy-path", envoyPath(), "--envoy-config", node.bootstrapPath, "--base-id", String(first.baseId)],
@@ -84,25 +84,25 @@ Deno.test("a second supervisor that fails to start does not change the first one
 });
 
 Deno.test("an https gate is verified against SSL_CERT_FILE", { ignore: !hasOpenssl }, async () => {
-  await using node = scene();
+  await using node = createFixture();
   const authority = makeAuthority(node.directory);
   const { certPath, keyPath } = makeCertificate(node.directory, "gate", { alternatives: "IP:127.0.0.1" });
   const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
   await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {}, ...tls }, () => new Response());
   const url = `https://127.0.0.1:${server.addr.port}`;
   const epochd = await startNode(node, url, { DENO_TLS_CA_STORE: "", SSL_CERT_FILE: authority.certPath });
-  node.edit({ generation: "second" });
+  node.editBootstrap({ generation: "second" });
   await until(
     "the gate request has succeeded or failed",
-    () => eventsOf(epochd, "gate_passed", "gate_away").length > 0,
+    () => findEvents(epochd, "gate_passed", "gate_away").length > 0,
   );
-  assert.deepEqual(eventsOf(epochd, "gate_away"), []);
+  assert.deepEqual(findEvents(epochd, "gate_away"), []);
 });
 
 Deno.test("an http gate works although SSL_CERT_FILE is unreadable", async () => {
   await using server = new FleetLockServer(1);
-  await using node = scene();
+  await using node = createFixture();
   const epochd = await startNode(node, server.url, { DENO_TLS_CA_STORE: "", SSL_CERT_FILE: node.directory.path });
-  node.edit({ generation: "second" });
-  await handoff(epochd, 1);
+  node.editBootstrap({ generation: "second" });
+  await waitForHandoff(epochd, 1);
 });

@@ -8,46 +8,46 @@ import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { handoff, scene } from "../scene.ts";
+import { waitForHandoff, createFixture } from "../scene.ts";
 import { routes, shown } from "./verdict_scene.ts";
 
 Deno.test("taken back: the next epochd of the node does not take a refused bootstrap either, and a person's word does", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using here = scene({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
   const options = {
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
     extraArguments: ["--verdict-window", "6s", "--verdict-min-requests", "20", "--verdict-max-error-ratio", "20%"],
   };
   const generation = async () => {
-    const answer = await fetch(`http://127.0.0.1:${here.listener.port}/direct`, { headers: { connection: "close" } });
-    await answer.body?.cancel();
-    return answer.headers.get("x-generation");
+    const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/direct`, { headers: { connection: "close" } });
+    await response.body?.cancel();
+    return response.headers.get("x-generation");
   };
-  const first = await here.start(options);
-  const traffic = here.traffic({ requestsPerSecond: 150 });
+  const first = await fixture.start(options);
+  const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
   await until("there was traffic", () => traffic.snapshot().requests > 300);
-  here.edit({ generation: "bad", change: routes(illPort, 503) });
-  await handoff(first, 2);
+  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  await waitForHandoff(first, 2);
   await traffic.stop();
   first.signal("SIGKILL");
   await first.exit;
   await until("its Envoys have ended", () => first.envoyPids().length === 0);
 
-  const next = await here.start(options);
+  const next = await fixture.start(options);
   await next.waitForEvent("good_bootstrap_taken");
   assert.equal(await generation(), "first");
   assert.deepEqual((await shown(next)).refused.map(({ refusal: { name } }) => name), ["verdict_bad"]);
-  const asked = await next.command("restart", "--wait=live");
-  assert.equal(asked.code, 0, asked.stderr);
+  const result = await next.command("restart", "--wait=live");
+  assert.equal(result.code, 0, result.stderr);
   assert.equal(await until("the refused one answers", async () => await generation() === "bad" && "bad"), "bad");
 });
 
 Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until that names it anew", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using here = scene({ bootstrap: { change: routes(illPort) } });
-  const admitted = here.directory.write("admitted", "*");
-  const epochd = await here.start({
+  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
+  const admitted = fixture.directory.write("admitted", "*");
+  const epochd = await fixture.start({
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
     extraArguments: [
@@ -55,40 +55,40 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
       ...["--gate-approved", admitted],
     ],
   });
-  const traffic = here.traffic({ requestsPerSecond: 150 });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
   await until("there was traffic", () => traffic.snapshot().requests > 300);
-  here.edit({ generation: "bad", change: routes(illPort, 503) });
-  await handoff(epochd, 2);
+  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  await waitForHandoff(epochd, 2);
   const { why } = await epochd.waitForEvent("gate_closed");
   assert.match(String(why), /^bootstrap [0-9a-f]{12} was taken back on this node, expected .* DIGEST@MARK$/);
   // The next verdict needs a baseline, and epoch 2's counters include its predecessor's until that has exited.
   const { requests } = traffic.snapshot();
   await until("epoch 2 has served alone", () => traffic.snapshot().requests > requests + 600);
   Deno.writeTextFileSync(admitted, "*@again");
-  await handoff(epochd, 3);
-  await handoff(epochd, 4);
+  await waitForHandoff(epochd, 3);
+  await waitForHandoff(epochd, 4);
   assert.equal((await shown(epochd)).refused[0]?.mark, "again");
   await traffic.stop();
 });
 
 Deno.test("taken back: an upstream that dies just after a handoff condemns the epoch, until what came back fails as often", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using here = scene({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
   const upstream = startUpstream(illPort);
-  const epochd = await here.start({
+  const epochd = await fixture.start({
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
     extraArguments: ["--verdict-window", "8s", "--verdict-min-requests", "20", "--verdict-max-error-ratio", "5%"],
   });
-  const traffic = here.traffic({ requestsPerSecond: 150 });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
   await until("there was traffic", () => traffic.snapshot().requests > 300);
-  here.edit({ generation: "second" });
-  await handoff(epochd, 1);
+  fixture.editBootstrap({ generation: "second" });
+  await waitForHandoff(epochd, 1);
   await upstream[Symbol.asyncDispose]();
   const judged = (epoch: number) => epochd.waitForEvent("epoch_judged", (event) => event.epoch === epoch);
   assert.equal((await judged(1)).outcome, "bad");
   await epochd.waitForEvent("verdict_withdrawn");
-  await handoff(epochd, 3);
+  await waitForHandoff(epochd, 3);
   assert.notEqual((await judged(3)).outcome, "bad");
   assert.deepEqual((await shown(epochd)).refused, []);
   await traffic.stop();

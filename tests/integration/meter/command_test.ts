@@ -27,13 +27,13 @@ Deno.test("Ctrl-C makes epochd-bench stop all its processes without writing a re
   const { code } = await child.status;
   assert.equal(code, 130, marks.join(""));
   assert.match(marks.join(""), /ended by SIGINT/);
-  const left = () => processesOf(directory.path);
-  assert.deepEqual(left(), []);
+  const findLeftovers = () => findProcessesUsingPath(directory.path);
+  assert.deepEqual(findLeftovers(), []);
   assert.deepEqual([...Deno.readDirSync(directory.at("out"))], []);
 });
 
 /** Returns the pids of running processes whose command line contains `path`. */
-function processesOf(path: string): number[] {
+function findProcessesUsingPath(path: string): number[] {
   return [...Deno.readDirSync("/proc")].map(({ name }) => Number(name)).filter((pid) => {
     if (!(pid > 0) || pid === Deno.pid || !isAlive(pid)) return false;
     try {

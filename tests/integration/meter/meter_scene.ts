@@ -9,7 +9,7 @@ import type { Row, ScenarioReport } from "../../../bench/meter/results/meter_rep
 import type { MeterOptions } from "../../../bench/meter/options.ts";
 import { type Protocol, PROTOCOL_NAMES } from "../../../bench/meter/protocols.ts";
 
-export const QUICK: Partial<MeterOptions> = {
+export const SHORT_RUN: Partial<MeterOptions> = {
   scenarios: ["restart"],
   handoffs: 2,
   rolls: 2,
@@ -19,17 +19,17 @@ export const QUICK: Partial<MeterOptions> = {
   parentShutdownTimeMs: 6_000,
   program: "source",
 };
-export const quiet = () => {};
-export const held = PROTOCOL_NAMES.filter((name) => name !== "h3" || http3Obstacle() === undefined);
+export const ignoreProgress = () => {};
+export const TESTED_PROTOCOLS = PROTOCOL_NAMES.filter((name) => name !== "h3" || http3Obstacle() === undefined);
 
-export function rowOf(report: ScenarioReport, protocol: Protocol | "load"): Row {
+export function findProtocolRow(report: ScenarioReport, protocol: Protocol | "load"): Row {
   const row = report.rows.find((row) => row.protocol === protocol);
   assert.ok(row !== undefined, `the report has no row for ${protocol}`);
   return row;
 }
 
 /** Returns a minimal bash supervisor. On SIGHUP it runs the shell command `onHup` and then starts a new Envoy. */
-export function supervisorScript(onHup: string): string {
+export function buildSupervisorScript(onHup: string): string {
   return `#!/bin/bash
 start() {
   "$METER_ENVOY" -c "$METER_BOOTSTRAP" --base-id "$METER_BASE_ID" --restart-epoch 0 \\
@@ -44,6 +44,6 @@ while :; do wait $child; sleep 0.05; done
 `;
 }
 
-export function peerOf(script: string): Partial<MeterOptions> {
+export function buildPeerOptions(script: string): Partial<MeterOptions> {
   return { peer: `bash ${script}`, peerOnly: true };
 }

@@ -10,17 +10,17 @@ import { meterFigures } from "../../../bench/meter/run.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { held, QUICK, quiet, rowOf } from "./meter_scene.ts";
+import { TESTED_PROTOCOLS, SHORT_RUN, ignoreProgress, findProtocolRow } from "./meter_scene.ts";
 
 Deno.test("epochd-bench finds no drops in any protocol during handoffs, and counts graceful closes separately", async () => {
-  const report = await meterFigures(QUICK, quiet);
+  const report = await meterFigures(SHORT_RUN, ignoreProgress);
   const [restart] = report.scenarios;
   assert.ok(restart !== undefined && report.scenarios.length === 1);
   assert.equal(restart.problem, undefined);
   assert.deepEqual(restart.marks.map(({ kind }) => kind), ["handoff", "handoff"]);
   assert.deepEqual([restart.drops, restart.losses.filter(({ limit }) => limit === undefined)], [0, []]);
-  for (const protocol of [...held, "load"] as const) {
-    const { sent, answered, limits } = rowOf(restart, protocol);
+  for (const protocol of [...TESTED_PROTOCOLS, "load"] as const) {
+    const { sent, answered, limits } = findProtocolRow(restart, protocol);
     const own = Object.values(limits).reduce((sum, count) => sum + count, 0);
     assert.ok(answered > 0, `${protocol} got no responses`);
     assert.equal(
@@ -30,13 +30,13 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
     );
   }
   for (const protocol of ["h1-keep-alive", "h2", "tls", "load"] as const) {
-    assert.ok(rowOf(restart, protocol).toldToGo > 0, `${protocol} never got a graceful close from Envoy`);
+    assert.ok(findProtocolRow(restart, protocol).toldToGo > 0, `${protocol} never got a graceful close from Envoy`);
   }
-  for (const protocol of held.filter((name) => name !== "h1-new")) {
-    assert.ok(rowOf(restart, protocol).heldAcross > 0, `no ${protocol} connection stayed open across a handoff`);
+  for (const protocol of TESTED_PROTOCOLS.filter((name) => name !== "h1-new")) {
+    assert.ok(findProtocolRow(restart, protocol).heldAcross > 0, `no ${protocol} connection stayed open across a handoff`);
   }
   assert.ok(
-    rowOf(restart, "tcp-for-ever").limits.parent_shutdown! > 0,
+    findProtocolRow(restart, "tcp-for-ever").limits.parent_shutdown! > 0,
     "an endless TCP connection must be cut at parent shutdown",
   );
   assert.match(meterMarkdown(report), /in-place restarts \(SIGHUP\)/);
@@ -44,7 +44,7 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
 });
 
 Deno.test("epochd-bench finds no drops when one supervisor hands off to another", async () => {
-  const [roll] = (await meterFigures({ ...QUICK, scenarios: ["roll"] }, quiet)).scenarios;
+  const [roll] = (await meterFigures({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
   assert.deepEqual(roll?.marks.map(({ kind }) => kind), ["handoff", "handoff"]);
   assert.deepEqual([roll?.drops, roll?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });

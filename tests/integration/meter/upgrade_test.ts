@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { meterFigures } from "../../../bench/meter/run.ts";
 import { epochdCommand } from "../../support/epochd.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { QUICK, quiet } from "./meter_scene.ts";
+import { SHORT_RUN, ignoreProgress } from "./meter_scene.ts";
 
 Deno.test("epochd-bench finds no drops in upgrades and stops, whether epochd is run directly or as a peer command", async () => {
   await using directory = tempDir();
@@ -16,7 +16,7 @@ Deno.test("epochd-bench finds no drops in upgrades and stops, whether epochd is 
     "--api-socket": directory.at("api.sock"),
   };
   const peer = [...epochdCommand("source"), "run", ...Object.entries(flags).flat()].join(" ");
-  const { scenarios } = await meterFigures({ ...QUICK, scenarios: ["upgrade", "stop"], peer }, quiet);
+  const { scenarios } = await meterFigures({ ...SHORT_RUN, scenarios: ["upgrade", "stop"], peer }, ignoreProgress);
   assert.deepEqual(scenarios.map(({ scenario, key }) => `${scenario} ${key}`), [
     "upgrade epochd",
     "upgrade peer",

@@ -13,12 +13,12 @@ import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/ht
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { assertUnhurt, handoff, scene } from "../scene.ts";
+import { assertNoFailures, waitForHandoff, createFixture } from "../scene.ts";
 
 await provideStandIn();
 
 const HANDOFFS = 3;
-const TIMES = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
+const REQUEST_TIME_COUNT = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
 
 /** Scrapes Envoy's metrics through epochd and returns the value of each counter and histogram series. */
 async function scrape(target: Target): Promise<ReadonlyMap<string, number>> {
@@ -32,14 +32,14 @@ Deno.test(`counters include each request exactly once and never decrease across 
   // Test the Envoy versions concurrently, because each run mostly waits.
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     // Flush rarely, so that the predecessor has unflushed counts at each handoff.
-    await using here = scene({ bootstrap: { statsFlushIntervalMs: 1_000 } });
-    const epochd = await here.start({
+    await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 1_000 } });
+    const epochd = await fixture.start({
       envoyPath: envoyPath(version),
       drainTimeMs: 1_000,
       parentShutdownTimeMs: 3_600_000,
     });
     const seen = new Map<string, number>();
-    const look = async () => {
+    const scrapeAndAssertMonotonic = async () => {
       const counted = await scrape({ path: epochd.apiSocket });
       for (const [series, value] of counted) {
         assert.ok(value >= (seen.get(series) ?? 0), `${series} decreased from ${seen.get(series)} to ${value}`);
@@ -48,35 +48,35 @@ Deno.test(`counters include each request exactly once and never decrease across 
       return counted;
     };
     let sent = 0;
-    const ask = async (connection: HttpConnection, times: number) => {
+    const sendRequests = async (connection: HttpConnection, times: number) => {
       for (; times > 0 && connection.reusable; times--) {
         assert.equal((await connection.request({ path: "/direct" })).status, 200);
         sent++;
       }
     };
-    let before = await HttpConnection.open(here.listener);
-    await ask(before, 50);
-    assert.equal((await look()).get(REQUESTS), sent);
+    let before = await HttpConnection.open(fixture.listener);
+    await sendRequests(before, 50);
+    assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
     for (let number = 1; number <= HANDOFFS; number++) {
-      await ask(before, 7);
+      await sendRequests(before, 7);
       epochd.signal("SIGHUP");
-      await handoff(epochd, number);
+      await waitForHandoff(epochd, number);
       // This scrape blocks until epochd has carried the counters over to the new epoch.
-      assert.equal((await look()).get(REQUESTS), sent);
-      await ask(before, 5);
-      const next = await HttpConnection.open(here.listener);
-      await ask(next, 3);
-      await until("all requests are counted", async () => (await look()).get(REQUESTS) === sent);
+      assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
+      await sendRequests(before, 5);
+      const next = await HttpConnection.open(fixture.listener);
+      await sendRequests(next, 3);
+      await until("all requests are counted", async () => (await scrapeAndAssertMonotonic()).get(REQUESTS) === sent);
       before.close();
       before = next;
       assert.equal((await epochd.command("drain", "--finish")).code, 0);
-      await handoff(epochd, number, "done");
-      await ask(before, 2);
-      assert.equal((await look()).get(REQUESTS), sent);
+      await waitForHandoff(epochd, number, "done");
+      await sendRequests(before, 2);
+      assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
     }
     before.close();
     assert.ok(
-      seen.get(TIMES)! > 0 && seen.get(TIMES)! <= sent,
+      seen.get(REQUEST_TIME_COUNT)! > 0 && seen.get(REQUEST_TIME_COUNT)! <= sent,
       "the histogram may miss a draining epoch's last requests but must not overcount",
     );
   }));
@@ -84,43 +84,43 @@ Deno.test(`counters include each request exactly once and never decrease across 
 
 Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most the requests sent during them`, async () => {
   // Flush rarely, so that the burst just before each handoff is still unflushed.
-  await using here = scene({ bootstrap: { statsFlushIntervalMs: 2_000 } });
-  const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 3_600_000 });
+  await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 2_000 } });
+  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 3_600_000 });
   const count = async () => (await scrape({ path: epochd.apiSocket })).get(REQUESTS)!;
-  let [sent, off] = [0, 0];
+  let [sent, tolerance] = [0, 0];
   assert.equal(await count().catch(() => 0), 0);
   for (let number = 1; number <= HANDOFFS; number++) {
-    const burst = here.traffic({ requestsPerSecond: Infinity });
+    const burst = fixture.startTraffic({ requestsPerSecond: Infinity });
     await until("the burst has sent 2,000 requests", () => burst.snapshot().requests >= 2_000);
     sent += (await burst.stop()).requests;
-    const traffic = here.traffic({ requestsPerSecond: 100 });
+    const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
     epochd.signal("SIGHUP");
-    await handoff(epochd, number);
+    await waitForHandoff(epochd, number);
     // This scrape blocks until epochd has carried the counters over to the new epoch.
     await count();
-    off += traffic.snapshot().requests;
+    tolerance += traffic.snapshot().requests;
     const report = await traffic.stop();
-    assertUnhurt(report);
+    assertNoFailures(report);
     sent += report.requests;
-    await until("the predecessor's last requests are counted", async () => await count() >= sent - off);
+    await until("the predecessor's last requests are counted", async () => await count() >= sent - tolerance);
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
-    await handoff(epochd, number, "done");
+    await waitForHandoff(epochd, number, "done");
   }
   const counted = await count();
-  assert.ok(Math.abs(counted - sent) <= off, `${counted} counted, ${sent} sent, ${off} of them during a handoff`);
+  assert.ok(Math.abs(counted - sent) <= tolerance, `${counted} counted, ${sent} sent, ${tolerance} of them during a handoff`);
 });
 
 Deno.test("scrapes return the serving epoch's metrics while a successor holds the admin address and after it dies", async () => {
   await using controlPlane = blackHole(freePort());
-  await using here = scene();
-  const epochd = await here.start({ parentShutdownTimeMs: 60_000 });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 60_000 });
   let sent = 0;
   const counted = async () => {
-    for (const until = sent + 5; sent < until; sent++) await fetchOnce(here.listener, { path: "/direct" });
+    for (const until = sent + 5; sent < until; sent++) await fetchOnce(fixture.listener, { path: "/direct" });
     return (await scrape({ path: epochd.apiSocket })).get(REQUESTS);
   };
   assert.equal(await counted(), sent);
-  here.edit({ xds: { kind: "rest", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } });
+  fixture.editBootstrap({ xds: { kind: "rest", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } });
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("epoch_progress");
   assert.equal(await counted(), sent);
@@ -135,14 +135,14 @@ Deno.test("scrapes return the serving epoch's metrics while a successor holds th
 });
 
 Deno.test("a HEAD request and clients that disconnect early do not block later scrapes", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   for (const method of ["HEAD", "GET", "GET", "GET"]) {
     using client = await Deno.connect({ transport: "unix", path: epochd.apiSocket });
     const request = `${method} /v1/services/envoy/envoy/metrics HTTP/1.1\r\nhost: localhost\r\n\r\n`;
     await client.write(new TextEncoder().encode(request));
     if (method === "HEAD") await client.read(new Uint8Array(1));
   }
-  await fetchOnce(here.listener, { path: "/direct" });
+  await fetchOnce(fixture.listener, { path: "/direct" });
   assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), 1);
 });

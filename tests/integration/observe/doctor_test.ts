@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
-import { scene } from "../scene.ts";
+import { createFixture } from "../scene.ts";
 
 interface Finding {
   readonly check: string;
@@ -15,7 +15,7 @@ interface Finding {
   readonly todo?: string;
 }
 
-function findings(stdout: string): (check: string) => Finding {
+function parseFindings(stdout: string): (check: string) => Finding {
   const { services } = JSON.parse(stdout);
   return (check) =>
     services[0].findings.find((finding: Finding) => finding.check === check) ??
@@ -23,18 +23,18 @@ function findings(stdout: string): (check: string) => Finding {
 }
 
 Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   const { code, stdout, stderr } = await epochd.command("doctor", "--json");
   assert.deepEqual([code, stderr], [0, ""], stdout);
-  const of = findings(stdout);
+  const getFinding = parseFindings(stdout);
   const checks = JSON.parse(stdout).services[0].findings as Finding[];
   assert.deepEqual(checks.filter(({ verdict }) => verdict === "fail"), []);
-  assert.match(of("base_id").found, new RegExp(`base id ${epochd.baseId} is held by this supervisor's epoch 0`));
-  assert.equal(of("hot_restart_version").verdict, "ok");
-  assert.match(of("admin").found, /answers as epoch 0, LIVE/);
-  assert.equal(of("memory").verdict, "ok");
-  assert.equal(of("preflight").verdict, "ok");
+  assert.match(getFinding("base_id").found, new RegExp(`base id ${epochd.baseId} is held by this supervisor's epoch 0`));
+  assert.equal(getFinding("hot_restart_version").verdict, "ok");
+  assert.match(getFinding("admin").found, /answers as epoch 0, LIVE/);
+  assert.equal(getFinding("memory").verdict, "ok");
+  assert.equal(getFinding("preflight").verdict, "ok");
   const text = await epochd.command("doctor");
   assert.match(text.stdout, /^ {2}ok {4}base id {14}base id \d+ is held/m);
   assert.match(text.stdout, /^\d+ passed, \d+ warnings, 0 failed(, \d+ unknown)?$/m);
@@ -43,22 +43,22 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
 });
 
 Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a missing admin address", async () => {
-  await using here = scene();
-  const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ extraArguments: ["--no-watch-config"] });
   using file = Deno.openSync(`/dev/shm/envoy_shared_memory_${epochd.baseId * 10}`, { write: true });
   file.seekSync(96, Deno.SeekMode.Start);
   file.writeSync(Uint8Array.of(1));
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   const { code, stdout } = await epochd.command("doctor", "--json");
   assert.equal(code, 1);
-  const of = findings(stdout);
-  assert.equal(of("segment").verdict, "warn");
-  assert.match(of("segment").todo ?? "", /epochd clears the flag/);
-  assert.equal(of("preflight").verdict, "fail");
-  assert.match(of("preflight").found, /no_such_field/);
-  here.edit({ change: (bootstrap) => delete bootstrap.admin });
+  const getFinding = parseFindings(stdout);
+  assert.equal(getFinding("segment").verdict, "warn");
+  assert.match(getFinding("segment").todo ?? "", /epochd clears the flag/);
+  assert.equal(getFinding("preflight").verdict, "fail");
+  assert.match(getFinding("preflight").found, /no_such_field/);
+  fixture.editBootstrap({ change: (bootstrap) => delete bootstrap.admin });
   assert.equal(
-    findings((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
+    parseFindings((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
     "ok",
     "the running Envoy still has an admin",
   );
@@ -71,25 +71,25 @@ Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a 
 });
 
 Deno.test("without a supervisor, doctor checks the flags that `epochd run` would get", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   const flagsWith = (bootstrapPath: string) => [
     ...["--envoy-path", envoyPath(), "--envoy-config", bootstrapPath],
-    ...["--state-dir", here.directory.at("other")],
+    ...["--state-dir", fixture.directory.at("other")],
   ];
   const held = await runEpochd([
     "doctor",
     "--json",
-    ...flagsWith(here.bootstrapPath),
+    ...flagsWith(fixture.bootstrapPath),
     "--base-id",
     String(epochd.baseId),
   ]);
   assert.equal(held.code, 1);
-  const of = findings(held.stdout);
-  assert.equal(of("base_id").verdict, "fail");
-  assert.match(of("base_id").found, new RegExp(`held by process ${epochd.envoyPids()[0]} \\(envoy\\)`));
+  const getFinding = parseFindings(held.stdout);
+  assert.equal(getFinding("base_id").verdict, "fail");
+  assert.match(getFinding("base_id").found, new RegExp(`held by process ${epochd.envoyPids()[0]} \\(envoy\\)`));
   // Use a second bootstrap, because the running Envoy holds the first one's ports.
-  await using other = scene();
+  await using other = createFixture();
   const flags = flagsWith(other.bootstrapPath);
   const free = await runEpochd(["doctor", ...flags, "--base-id", String(epochd.baseId + 400)]);
   assert.equal(free.code, 0, free.stdout);
@@ -101,14 +101,14 @@ Deno.test("without a supervisor, doctor checks the flags that `epochd run` would
   assert.equal(shared.code, 1);
   assert.match(shared.stdout, /fail {2}configuration .*--base-id auto: expected a number/);
   assert.ok(
-    ![...Deno.readDirSync(here.directory.path)].some(({ name }) => name === "other"),
+    ![...Deno.readDirSync(fixture.directory.path)].some(({ name }) => name === "other"),
     "doctor must not create the state directory",
   );
   const wrong = await runEpochd(["doctor", ...flags, "--drain-time", "50s"]);
   assert.equal(wrong.code, 1);
   assert.match(wrong.stdout, /fail {2}configuration .*parent-shutdown-time/);
   assert.equal((await runEpochd(["doctor", "--base-idd", "1"])).code, 2);
-  const unanswered = await runEpochd(["doctor", "--api-socket", here.directory.at("none.sock")]);
+  const unanswered = await runEpochd(["doctor", "--api-socket", fixture.directory.at("none.sock")]);
   assert.equal(unanswered.code, 1);
   assert.match(unanswered.stderr, /no supervisor.*\n.*flags of `epochd run`/);
 });

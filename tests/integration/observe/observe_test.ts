@@ -13,23 +13,23 @@ import { type Epochd, epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { holdStream } from "../../support/traffic/held_stream.ts";
 import { until, within } from "../../support/until.ts";
-import { handoff, scene } from "../scene.ts";
+import { waitForHandoff, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 3_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 3_000 };
 
-async function metricsOf(epochd: Epochd): Promise<string> {
+async function scrapeMetrics(epochd: Epochd): Promise<string> {
   const { status, body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/metrics" });
   assert.equal(status, 200);
   return body;
 }
 
-function valueOf(text: string, series: string): number {
+function findSeriesValue(text: string, series: string): number {
   const line = text.split("\n").find((one) => one.startsWith(`${series} `));
   return line === undefined ? NaN : Number(line.slice(series.length + 1));
 }
 
 /** Starts a long-running epochd CLI command and collects its output while it runs. */
-function follow(epochd: Epochd, ...args: string[]) {
+function startCliCommand(epochd: Epochd, ...args: string[]) {
   const [path, ...first] = epochdCommand();
   const [name = "", ...rest] = args;
   const child = new Deno.Command(path, {
@@ -48,7 +48,7 @@ function follow(epochd: Epochd, ...args: string[]) {
       return stdout;
     },
     kill: (signal: Deno.Signal) => child.kill(signal),
-    async ended() {
+    async waitForExit() {
       const { code } = await within(`the exit of epochd ${args.join(" ")}`, child.status);
       await read;
       return { code, stdout, stderr: await stderr };
@@ -57,36 +57,36 @@ function follow(epochd: Epochd, ...args: string[]) {
 }
 
 Deno.test("metrics count the first start, a successful handoff and a refused one", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  await waitForHandoff(epochd, 1, "done");
+  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   await epochd.waitForEvent("handoff_failed");
-  const text = await metricsOf(epochd);
-  const of = (name: string, labels = "") => valueOf(text, `epochd_${name}{service="envoy"${labels}}`);
-  assert.equal(of("epochs_spawned_total"), 2);
-  assert.equal(of("handoffs_total", ',source="signal",result="live"'), 1);
-  assert.equal(of("handoffs_total", ',source="bootstrap",result="failed"'), 1);
-  assert.equal(of("refusals_total", ',reason="bootstrap_invalid"'), 1);
-  assert.equal(of("child_exits_total", ',role="predecessor",how="clean"'), 1);
-  assert.equal(of("epoch_start_seconds_count"), 2);
-  assert.equal(of("drain_seconds_count"), 1);
-  assert.ok(of("drain_seconds_sum") > 2.5, text);
-  assert.deepEqual([of("ready"), of("refused_contents"), of("epoch", ',envoy_version="1.40.0"')], [1, 1, 1]);
-  const again = await metricsOf(epochd);
-  assert.equal(valueOf(again, 'epochd_api_requests_total{route="/metrics",method="GET",code="200"}'), 1);
+  const text = await scrapeMetrics(epochd);
+  const getMetric = (name: string, labels = "") => findSeriesValue(text, `epochd_${name}{service="envoy"${labels}}`);
+  assert.equal(getMetric("epochs_spawned_total"), 2);
+  assert.equal(getMetric("handoffs_total", ',source="signal",result="live"'), 1);
+  assert.equal(getMetric("handoffs_total", ',source="bootstrap",result="failed"'), 1);
+  assert.equal(getMetric("refusals_total", ',reason="bootstrap_invalid"'), 1);
+  assert.equal(getMetric("child_exits_total", ',role="predecessor",how="clean"'), 1);
+  assert.equal(getMetric("epoch_start_seconds_count"), 2);
+  assert.equal(getMetric("drain_seconds_count"), 1);
+  assert.ok(getMetric("drain_seconds_sum") > 2.5, text);
+  assert.deepEqual([getMetric("ready"), getMetric("refused_contents"), getMetric("epoch", ',envoy_version="1.40.0"')], [1, 1, 1]);
+  const again = await scrapeMetrics(epochd);
+  assert.equal(findSeriesValue(again, 'epochd_api_requests_total{route="/metrics",method="GET",code="200"}'), 1);
 });
 
 Deno.test("history records a handoff's caller, versions, durations and connections, and is readable after epochd exits", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
-  const held = [0, 1].map(() => holdStream({ target: here.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
+  const held = [0, 1].map(() => holdStream({ target: fixture.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
   await Promise.all(held.map(({ opened }) => opened));
-  const counted = async () => (await stats(here.admin, "^server\\.total_connections$")).get("server.total_connections");
+  const counted = async () => (await stats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
   await until("Envoy's stats include both streams", async () => await counted() === 2);
-  const asked = await epochd.command("restart", "--wait");
-  assert.equal(asked.code, 0, asked.stderr);
+  const result = await epochd.command("restart", "--wait");
+  assert.equal(result.code, 0, result.stderr);
   const past = await until("the handoff is in the history", async () => {
     const { stdout } = await epochd.command("history", "--kind", "handoff", "--json");
     const [entry] = JSON.parse(stdout);
@@ -98,10 +98,10 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   // Both streams outlast the drain and are cut at the parent shutdown time, which connectionsAtEnd records.
   assert.deepEqual([connectionsAtDrain, connectionsAtEnd], [2, 2]);
   assert.ok(past.drainMs > 2_500 && past.liveMs > 10 && past.preflightMs > 0, JSON.stringify(past));
-  assert.equal(valueOf(await metricsOf(epochd), 'epochd_connections_cut_total{service="envoy"}'), 2);
+  assert.equal(findSeriesValue(await scrapeMetrics(epochd), 'epochd_connections_cut_total{service="envoy"}'), 2);
   for (const stream of held) stream.abandon();
   epochd.signal("SIGHUP");
-  await handoff(epochd, 2);
+  await waitForHandoff(epochd, 2);
   // Pause the new epoch so that it cannot terminate its predecessor while the command runs.
   const { pid: newest } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
   Deno.kill(Number(newest), "SIGSTOP");
@@ -120,25 +120,25 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
 });
 
 Deno.test("the Envoy binary's SHA-256 appears in status, history, log and metrics once it is computed", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
   const sha256 = createHash("sha256").update(Deno.readFileSync(envoyPath("1.40.0"))).digest("hex");
   assert.equal((await epochd.waitForEvent("executable_hashed")).sha256, sha256);
   const { services } = await epochd.status() as { services: { envoy: { epochs: { binaryDigest: string }[] } } };
   assert.equal(services.envoy.epochs[0]?.binaryDigest, sha256);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   assert.equal((await epochd.waitForEvent("preflight_passed")).binaryDigest, sha256);
   const [entry] = JSON.parse((await epochd.command("history", "--kind", "handoff", "--json")).stdout);
   assert.equal(entry.binaryDigest, sha256);
-  const text = await metricsOf(epochd);
+  const text = await scrapeMetrics(epochd);
   const labels = `service="envoy",bootstrap_digest="${entry.bootstrapDigest}",executable_digest="${sha256}"`;
-  assert.equal(valueOf(text, `epochd_epoch_info{${labels}}`), 1);
+  assert.equal(findSeriesValue(text, `epochd_epoch_info{${labels}}`), 1);
 });
 
 Deno.test("events prints past events, and --follow exits with 0 on SIGINT or when the supervisor exits", async () => {
-  await using here = scene();
-  const epochd = await here.start(SHORT);
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
   const past = await epochd.command("events");
   assert.deepEqual([past.code, past.stderr], [0, ""]);
   assert.match(past.stdout, /INFO {2}envoy: epoch 0 is LIVE/);
@@ -146,15 +146,15 @@ Deno.test("events prints past events, and --follow exits with 0 on SIGINT or whe
     JSON.parse(line)
   );
   assert.deepEqual(lines.map(({ event }) => event).includes("epoch_live"), true);
-  const stopped = follow(epochd, "events", "--follow");
-  const whole = follow(epochd, "events", "--follow", "--last", "0", "--json");
+  const stopped = startCliCommand(epochd, "events", "--follow");
+  const whole = startCliCommand(epochd, "events", "--follow", "--last", "0", "--json");
   await until("the past events are printed", () => stopped.stdout.includes("epoch 0 is LIVE"));
   epochd.signal("SIGHUP");
   await until("the new events are printed", () => stopped.stdout.includes("handoff 1 is done"));
   stopped.kill("SIGINT");
-  assert.deepEqual({ ...await stopped.ended(), stdout: "" }, { code: 0, stdout: "", stderr: "" });
+  assert.deepEqual({ ...await stopped.waitForExit(), stdout: "" }, { code: 0, stdout: "", stderr: "" });
   epochd.signal("SIGTERM");
-  const { code, stdout, stderr } = await whole.ended();
+  const { code, stdout, stderr } = await whole.waitForExit();
   assert.deepEqual([code, stderr], [0, "the supervisor has ended\n"]);
   const seen = stdout.trimEnd().split("\n").map((line) => JSON.parse(line));
   assert.ok(
@@ -172,12 +172,12 @@ Deno.test("events prints past events, and --follow exits with 0 on SIGINT or whe
 });
 
 Deno.test("status --watch on a pipe prints one line per change, with connection counts and drain time left", async () => {
-  await using here = scene();
-  const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 5_000 });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 5_000 });
   // Keep the stream open until its Envoy exits, so that the watch sees it during the drain however late it polls.
-  const stream = holdStream({ target: here.listener, chunks: 1_000, everyMs: 50, stallMs: 20_000 });
+  const stream = holdStream({ target: fixture.listener, chunks: 1_000, everyMs: 50, stallMs: 20_000 });
   await stream.opened;
-  const watching = follow(epochd, "status", "--watch");
+  const watching = startCliCommand(epochd, "status", "--watch");
   await until(
     "the watch shows the connection",
     () => /envoy: serving, ready, newest 0 \(1 connections\)/.test(watching.stdout),
@@ -189,7 +189,7 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
       /serving \(predecessor_drains\), ready, newest 1 \(\d+ connections\), predecessor 0 \(1 connections\), epoch 0 ends in \d+(\.\d)? m?s/
         .test(watching.stdout),
   ).catch((error) => assert.fail(`${error}\n${watching.stdout}`));
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   await until(
     "the watch shows only the new epoch",
     () => /serving, ready, newest 1 \(\d+ connections\)\n$/.test(watching.stdout),
@@ -197,15 +197,15 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
   stream.abandon();
   assert.ok(!watching.stdout.includes("\x1b"), "piped output must contain no escape sequences");
   watching.kill("SIGINT");
-  assert.equal((await watching.ended()).code, 0);
+  assert.equal((await watching.waitForExit()).code, 0);
 });
 
 Deno.test("each handoff exports one trace, and a failing collector is logged once without affecting handoffs", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   await using collector = startCollector();
-  const epochd = await here.start({ ...SHORT, environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint } });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint } });
   assert.equal((await epochd.command("restart", "--wait")).code, 0);
-  here.edit({ change: (bootstrap) => bootstrap.no_such_field = 1 });
+  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   await epochd.waitForEvent("handoff_failed");
   await until(
     "the collector has both traces",
@@ -224,8 +224,8 @@ Deno.test("each handoff exports one trace, and a failing collector is logged onc
   assert.ok(drain.tookMs > 2_500 && drain.tookMs < 60_000, String(drain.tookMs));
   assert.equal(spans[4]?.attributes["epochd.refusal"], "bootstrap_invalid");
   collector.answer = () => new Response("", { status: 503 });
-  here.edit({ generation: "good again" });
-  await handoff(epochd, 3, "done");
+  fixture.editBootstrap({ generation: "good again" });
+  await waitForHandoff(epochd, 3, "done");
   await epochd.waitForEvent("traces_failed");
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
@@ -235,8 +235,8 @@ Deno.test("each handoff exports one trace, and a failing collector is logged onc
 Deno.test("status --watch on a terminal uses the alternate screen and restores it on Ctrl-C", {
   ignore: !existsSync("/usr/bin/script"),
 }, async () => {
-  await using here = scene();
-  const epochd = await here.start({ drainTimeMs: 2_000, parentShutdownTimeMs: 4_000 });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ drainTimeMs: 2_000, parentShutdownTimeMs: 4_000 });
   const command = [...epochdCommand(), "status", "--watch", "--api-socket", epochd.apiSocket].join(" ");
   const child = new Deno.Command("/usr/bin/script", {
     args: ["-qfec", `stty rows 30 columns 140; exec ${command}`, "/dev/null"],
@@ -252,7 +252,7 @@ Deno.test("status --watch on a terminal uses the alternate screen and restores i
   await until("the table is drawn", () => seen.includes("CONNECTIONS"));
   epochd.signal("SIGHUP");
   await until("the drain countdown is shown", () => /epoch 0 drains .*#.*ends in \d/.test(seen));
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   await until(
     "the completed handoff is shown",
     // deno-lint-ignore no-control-regex

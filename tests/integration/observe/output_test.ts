@@ -8,48 +8,48 @@ import { epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { processFacts } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt, envoyLinesOf, handoff, logRequests, scene } from "../scene.ts";
+import { assertNoFailures, findEnvoyLogLines, waitForHandoff, addAccessLog, createFixture } from "../scene.ts";
 
 Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () => {
-  await using here = scene({ bootstrap: { change: logRequests("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
-  const epochd = await here.start({ extraArguments: flags, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+  const epochd = await fixture.start({ extraArguments: flags, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   const [envoy] = epochd.envoyPids();
   assert.ok(envoy !== undefined);
   epochd.signal("SIGSTOP");
   try {
     await until("epochd is stopped", () => processFacts(epochd.pid)?.state === "T");
-    const traffic = here.traffic({ requestsPerSecond: 1_000, path: `/direct/${"x".repeat(100)}` });
+    const traffic = fixture.startTraffic({ requestsPerSecond: 1_000, path: `/direct/${"x".repeat(100)}` });
     // Produce more than a pipe buffer (64 kB), which would block Envoy if the paused epochd relayed its output.
     await until("traffic", () => traffic.snapshot().requests >= 1_000);
-    await fetchOnce(here.listener, { path: `/direct/${"x".repeat(4_000)}/last` });
-    assertUnhurt(await traffic.stop());
+    await fetchOnce(fixture.listener, { path: `/direct/${"x".repeat(4_000)}/last` });
+    assertNoFailures(await traffic.stop());
     await until("the last request is in the access log", () => epochd.stdout().includes("/last"));
     Deno.kill(envoy, "SIGUSR1");
-    await until("Envoy has logged the signal", () => envoyLinesOf(epochd, 0).some((line) => line.includes("SIGUSR1")));
+    await until("Envoy has logged the signal", () => findEnvoyLogLines(epochd, 0).some((line) => line.includes("SIGUSR1")));
     assert.equal(processFacts(epochd.pid)?.state, "T");
   } finally {
     epochd.signal("SIGCONT");
   }
   assert.ok(epochd.stdout().length > 70_000, `${epochd.stdout().length} bytes of access log`);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
 });
 
 Deno.test("Envoy's log lines include the epoch unless the user passes --log-format", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   for (const epoch of [0, 1]) {
     await until(
       "the epoch has logged its start",
-      () => envoyLinesOf(epochd, epoch).some((line) => line.includes("starting main dispatch loop")),
+      () => findEnvoyLogLines(epochd, epoch).some((line) => line.includes("starting main dispatch loop")),
     );
   }
   assert.deepEqual(epochd.log.envoyLines.filter((line) => /^\[\d{4}-/.test(line) && !/\[epoch [01]\]/.test(line)), []);
 
-  await using other = scene();
+  await using other = createFixture();
   const format = ["--log-format", "mine %l %v"].flatMap((item) => ["--envoy-arg", item]);
   const second = await other.start({ extraArguments: format });
   await until(
@@ -60,10 +60,10 @@ Deno.test("Envoy's log lines include the epoch unless the user passes --log-form
 });
 
 Deno.test("each epochd log line has a time, level, event name and one-line message", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
+  await waitForHandoff(epochd, 1);
   assert.ok(epochd.log.events.length > 8);
   for (const { time, level, msg, event, service } of epochd.log.events) {
     assert.match(String(time), /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
@@ -76,16 +76,16 @@ Deno.test("each epochd log line has a time, level, event name and one-line messa
 
 Deno.test("on a pipe, --log-format text prints text and --log-format auto prints JSON", async () => {
   for (const format of ["text", "auto"]) {
-    await using here = scene();
+    await using fixture = createFixture();
     // `start` waits for a JSON event, so with text logs it only settles when epochd exits.
-    const starting = here.start({ extraArguments: ["--log-format", format] }).catch((error) => error);
+    const starting = fixture.start({ extraArguments: ["--log-format", format] }).catch((error) => error);
     if (format === "auto") {
       const epochd = await starting;
       assert.ok(!(epochd instanceof Error), String(epochd));
       continue;
     }
-    await until("ready", async () => (await fetchOnce(here.listener, { path: "/direct" })).status === 200);
-    const [epochd] = here.started;
+    await until("ready", async () => (await fetchOnce(fixture.listener, { path: "/direct" })).status === 200);
+    const [epochd] = fixture.started;
     assert.ok(epochd !== undefined);
     await until(
       "epochd has logged LIVE as text",

@@ -12,21 +12,21 @@ import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { argvOf, isAlive } from "../../support/system/procfs.ts";
 import { pause, until } from "../../support/until.ts";
 import { Random } from "../../property/world/random.ts";
-import { assertUnhurt } from "../scene.ts";
-import { type Generation, type Unit, unit } from "./unit.ts";
+import { assertNoFailures } from "../scene.ts";
+import { type SupervisorProcess, type HostFixture, createHostFixture } from "./unit.ts";
 
 const SEED = Number(Deno.env.get("EPOCHD_CHAOS_SEED") ?? 1);
 const ROUNDS = Number(Deno.env.get("EPOCHD_CHAOS_ROUNDS") ?? 10);
 const SETTINGS = { flags: ["--parent-shutdown-time", "3s"] };
 
 /** Applies a seeded random sequence of faults to one node and records them for the failure message. */
-class Story {
-  readonly told: string[] = [];
-  readonly #supervisors: Generation[] = [];
+class ChaosRun {
+  readonly history: string[] = [];
+  readonly #supervisors: SupervisorProcess[] = [];
 
-  constructor(readonly here: Unit, readonly random: Random) {}
+  constructor(readonly host: HostFixture, readonly random: Random) {}
 
-  get living(): readonly Generation[] {
+  get running(): readonly SupervisorProcess[] {
     return this.#supervisors.filter(({ ended }) => ended === undefined);
   }
 
@@ -38,55 +38,55 @@ class Story {
   }
 
   /** Starts another supervisor with a random Envoy version, even if one is already running. */
-  async start(): Promise<Generation> {
+  async start(): Promise<SupervisorProcess> {
     const version = ENVOY_VERSIONS[this.random.between(0, ENVOY_VERSIONS.length - 1)]!;
-    const one = await this.here.start({ ...SETTINGS, version });
+    const one = await this.host.start({ ...SETTINGS, version });
     this.#supervisors.push(one);
     return one;
   }
 
   /** Starts a supervisor if none is running, as a service manager would. */
-  async ensure(): Promise<void> {
-    if (this.living.length === 0) await this.start();
+  async ensureSupervisor(): Promise<void> {
+    if (this.running.length === 0) await this.start();
   }
 
-  async round(): Promise<void> {
-    const all = Object.entries(this.#deeds);
-    const [name, deed] = all[this.random.between(0, all.length - 1)]!;
-    this.told.push(
-      `${name}, supervisors ${this.living.map(({ pid }) => pid)}, epochs ${[...this.here.envoys().keys()]}`,
+  async runRound(): Promise<void> {
+    const all = Object.entries(this.#faults);
+    const [name, inject] = all[this.random.between(0, all.length - 1)]!;
+    this.history.push(
+      `${name}, supervisors ${this.running.map(({ pid }) => pid)}, epochs ${[...this.host.findEnvoys().keys()]}`,
     );
-    await deed();
-    await this.ensure();
+    await inject();
+    await this.ensureSupervisor();
     await pause(this.random.between(0, 2_500));
   }
 
-  readonly #deeds: Readonly<Record<string, () => Promise<void>>> = {
+  readonly #faults: Readonly<Record<string, () => Promise<void>>> = {
     hangup: async () => {
       await this.#hangup();
     },
     kill: async () => {
-      const { living } = this;
-      await living[this.random.between(0, living.length - 1)]?.kill();
+      const { running } = this;
+      await running[this.random.between(0, running.length - 1)]?.kill();
     },
     "kill all": () => this.#killAll(),
     "kill draining Envoys": () => this.#killDraining(),
     "kill watchers": async () => {
-      for (const pid of this.living.flatMap((one) => one.watchers())) end(pid);
+      for (const pid of this.running.flatMap((one) => one.findWatchers())) killIfAlive(pid);
       await Promise.resolve();
     },
     "kill stand-ins": async () => {
-      for (const pid of standIns(this.here)) end(pid);
+      for (const pid of findStandInPids(this.host)) killIfAlive(pid);
       await Promise.resolve();
     },
     freeze: async () => {
-      const [one] = this.living;
+      const [one] = this.running;
       one?.signal("SIGSTOP");
       await pause(this.random.between(0, 4_000));
       one?.signal("SIGCONT");
     },
     "freeze and take over": async () => {
-      const [one] = this.living;
+      const [one] = this.running;
       one?.signal("SIGSTOP");
       await this.start();
       await pause(this.random.between(0, 6_000));
@@ -108,7 +108,7 @@ class Story {
   };
 
   async #hangup(): Promise<void> {
-    for (const one of this.living) {
+    for (const one of this.running) {
       // Wait until the signal handler is installed, or SIGHUP would terminate the supervisor.
       await one.event("supervisor_started");
       one.signal("SIGHUP");
@@ -116,42 +116,42 @@ class Story {
   }
 
   async #killAll(): Promise<void> {
-    await Promise.all(this.living.map((one) => one.kill()));
+    await Promise.all(this.running.map((one) => one.kill()));
   }
 
   async #killDraining(): Promise<void> {
-    const target = { hostname: "127.0.0.1", port: this.here.node.adminPort };
+    const target = { hostname: "127.0.0.1", port: this.host.node.adminPort };
     const info = await serverInfo(target, 1_000).catch(() => undefined);
     if (info?.state !== "LIVE") return;
-    for (const [epoch, pid] of this.here.envoys()) if (epoch < info.epoch) end(pid);
+    for (const [epoch, pid] of this.host.findEnvoys()) if (epoch < info.epoch) killIfAlive(pid);
   }
 }
 
 Deno.test(`random kills and pauses fail no request and leave no process behind (seed ${SEED}, ${ROUNDS} rounds)`, async () => {
-  await using here = await unit();
-  const story = new Story(here, new Random(SEED));
-  const first = await story.start();
+  await using host = await createHostFixture();
+  const chaos = new ChaosRun(host, new Random(SEED));
+  const first = await chaos.start();
   await first.event("ready_changed", ({ ready }) => ready === true);
-  const traffic = here.node.traffic({ keepAliveClients: 0, newConnectionClients: 2, requestsPerSecond: 100 });
-  for (let round = 0; round < ROUNDS; round++) await story.round();
+  const traffic = host.node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2, requestsPerSecond: 100 });
+  for (let round = 0; round < ROUNDS; round++) await chaos.runRound();
   await until("exactly one supervisor is running and ready", async () => {
-    await story.ensure();
-    const [one, ...others] = story.living;
+    await chaos.ensureSupervisor();
+    const [one, ...others] = chaos.running;
     return one !== undefined && others.length === 0 && await isReady(one);
   }, { everyMs: 500 });
   try {
-    assertUnhurt(await traffic.stop());
+    assertNoFailures(await traffic.stop());
   } catch (error) {
-    throw new Error([...story.told, ...story.logs()].join("\n"), { cause: error });
+    throw new Error([...chaos.history, ...chaos.logs()].join("\n"), { cause: error });
   }
-  assert.equal(await story.living[0]!.stop(), 0);
-  await until("no Envoy is left", () => here.envoys().size === 0);
-  await until("no launcher is left", () => here.launchers().length === 0);
-  await until("no stand-in is left", () => standIns(here).length === 0);
-  await until("no socket is left", () => domainSockets(here.node.baseId).length === 0);
+  assert.equal(await chaos.running[0]!.stop(), 0);
+  await until("no Envoy is left", () => host.findEnvoys().size === 0);
+  await until("no launcher is left", () => host.findLaunchers().length === 0);
+  await until("no stand-in is left", () => findStandInPids(host).length === 0);
+  await until("no socket is left", () => domainSockets(host.node.baseId).length === 0);
 });
 
-async function isReady(one: Generation): Promise<boolean> {
+async function isReady(one: SupervisorProcess): Promise<boolean> {
   try {
     const { phase, ready } = await one.status();
     return phase === "serving" && ready;
@@ -162,15 +162,15 @@ async function isReady(one: Generation): Promise<boolean> {
 }
 
 /** Returns the pids of this node's stand-in processes, whose first argument is the base id. */
-function standIns({ node: { baseId } }: Unit): number[] {
-  return livingPids().filter((pid) => argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId));
+function findStandInPids({ node: { baseId } }: HostFixture): number[] {
+  return listRunningPids().filter((pid) => argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId));
 }
 
-function livingPids(): number[] {
+function listRunningPids(): number[] {
   return [...Deno.readDirSync("/proc")].map(({ name }) => Number(name)).filter((pid) => pid > 0 && isAlive(pid));
 }
 
-function end(pid: number): void {
+function killIfAlive(pid: number): void {
   try {
     Deno.kill(pid, "SIGKILL");
   } catch {

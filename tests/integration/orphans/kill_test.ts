@@ -14,107 +14,107 @@ import { processFacts } from "../../support/system/procfs.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { unbindable } from "../../support/envoy/unbindable.ts";
 import { pause, until, within } from "../../support/until.ts";
-import { assertUnhurt, assertWhole } from "../scene.ts";
-import { unit } from "./unit.ts";
+import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { createHostFixture } from "./unit.ts";
 
 const KILLS = 20;
 
 Deno.test("with --on-supervisor-death serve, Envoy is not epochd's child but a normal stop still terminates it", async () => {
-  await using here = await unit();
-  const epochd = await here.serving();
-  const [pid] = [...here.envoys().values()] as [number];
+  await using host = await createHostFixture();
+  const epochd = await host.startServing();
+  const [pid] = [...host.findEnvoys().values()] as [number];
   assert.notEqual(processFacts(pid)?.parentPid, epochd.pid);
-  await until("the epochd-launch watcher is running", () => epochd.watchers().length === 1);
+  await until("the epochd-launch watcher is running", () => epochd.findWatchers().length === 1);
   assert.equal(await epochd.stop(), 0);
   assert.deepEqual(epochd.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
-  assert.deepEqual([...here.envoys()], []);
-  await until("no launcher is left", () => here.launchers().length === 0);
+  assert.deepEqual([...host.findEnvoys()], []);
+  await until("no launcher is left", () => host.findLaunchers().length === 0);
 });
 
 Deno.test(`killing and restarting epochd ${KILLS} times fails no request and breaks no stream`, async () => {
-  await using here = await unit();
-  let epochd = await here.serving();
-  const traffic = here.node.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
+  await using host = await createHostFixture();
+  let epochd = await host.startServing();
+  const traffic = host.node.startTraffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   for (let kill = 0; kill < KILLS; kill++) {
-    const socket = await echoing(here.node.listenPort);
+    const socket = await openEchoWebSocket(host.node.listenPort);
     await epochd.kill();
-    assert.ok(here.envoys().size > 0, "Envoy must outlive the supervisor");
-    assert.equal(await socket.ask(`${kill}`), `${kill}`, "the WebSocket must survive the kill");
-    epochd = await here.serving({ version: ENVOY_VERSIONS[kill % ENVOY_VERSIONS.length]! });
-    assert.equal(await socket.ask(`${kill} again`), `${kill} again`, "the WebSocket must survive the handoff");
+    assert.ok(host.findEnvoys().size > 0, "Envoy must outlive the supervisor");
+    assert.equal(await socket.echo(`${kill}`), `${kill}`, "the WebSocket must survive the kill");
+    epochd = await host.startServing({ version: ENVOY_VERSIONS[kill % ENVOY_VERSIONS.length]! });
+    assert.equal(await socket.echo(`${kill} again`), `${kill} again`, "the WebSocket must survive the handoff");
     await socket.close();
   }
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   await epochd.event("ready_changed", ({ ready }) => ready === true);
   assert.equal(await epochd.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
-  await using here = await unit();
+  await using host = await createHostFixture();
   // Give epochd enough time to read the predecessor's counters on a busy machine.
   const options = { flags: ["--parent-shutdown-time", "15s"] };
-  let epochd = await here.serving(options);
+  let epochd = await host.startServing(options);
   const ask = async (times: number) => {
-    for (; times > 0; times--) await fetchOnce({ port: here.node.listenPort }, { path: "/direct" });
+    for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
   };
-  const counted = async () => {
+  const readRequestCounter = async () => {
     const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/services/envoy/envoy/metrics" });
     return parseExposition(body).get(REQUESTS);
   };
   await ask(20);
-  assert.equal(await counted(), 20);
+  assert.equal(await readRequestCounter(), 20);
   for (const sent of [25, 30]) {
     await epochd.kill();
     await ask(5);
-    epochd = await here.serving(options);
-    assert.equal(await counted(), sent);
+    epochd = await host.startServing(options);
+    assert.equal(await readRequestCounter(), sent);
   }
 });
 
 Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers exceed 2^31", async () => {
-  await using here = await unit({}, freeLargeBaseId());
-  const epochd = await here.serving();
-  const traffic = here.node.traffic();
+  await using host = await createHostFixture({}, freeLargeBaseId());
+  const epochd = await host.startServing();
+  const traffic = host.node.startTraffic();
   await epochd.kill();
-  const next = await here.serving();
+  const next = await host.startServing();
   assert.deepEqual(next.said("orphan_awaited", "orphan_ending"), []);
-  const says = (words: string) => epochd.log.envoyLines.some((line) => line.includes(words));
-  await until("the orphaned Envoy has logged its shutdown", () => says("shutting down due to child"));
-  assertUnhurt(await traffic.stop());
+  const hasEnvoyLogged = (words: string) => epochd.log.envoyLines.some((line) => line.includes(words));
+  await until("the orphaned Envoy has logged its shutdown", () => hasEnvoyLogged("shutting down due to child"));
+  assertNoFailures(await traffic.stop());
   assert.equal(await next.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("killing epochd repeatedly during its startup fails no request", async () => {
-  await using here = await unit();
-  await (await here.serving()).kill();
-  const traffic = here.node.traffic();
+  await using host = await createHostFixture();
+  await (await host.startServing()).kill();
+  const traffic = host.node.startTraffic();
   for (let moment = 0; moment < KILLS; moment++) {
-    const epochd = await here.start();
+    const epochd = await host.start();
     await epochd.event("supervisor_started");
     // Vary the moment of the kill, from before epochd's first check for orphans until after LIVE.
     await pause(moment * 40);
     await epochd.kill();
   }
-  const last = await here.serving();
+  const last = await host.startServing();
   await last.event("ready_changed", ({ ready }) => ready === true);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await last.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("the error of an Envoy started by epochd-launch is reported if it exits before LIVE", async () => {
-  await using here = await unit();
-  const epochd = await here.start({ bootstrapPath: here.node.bootstrap("unbindable", unbindable()) });
+  await using host = await createHostFixture();
+  const epochd = await host.start({ bootstrapPath: host.node.writeBootstrap("unbindable", unbindable()) });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [ended] = epochd.said("ended");
   assert.match(String(ended?.reason), /^epoch 0 ended before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
 });
 
 Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd is PID 1", async () => {
-  await using here = await unit();
-  const epochd = await here.start({ under: ["unshare", "--pid", "--fork", "--mount-proc", "--mount"] });
+  await using host = await createHostFixture();
+  const epochd = await host.start({ wrapper: ["unshare", "--pid", "--fork", "--mount-proc", "--mount"] });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 2);
   const refused = epochd.said("start_refused");
   assert.equal(refused.length, 1);
@@ -122,22 +122,22 @@ Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd i
     String(refused[0]?.problem),
     /^--on-supervisor-death serve: epochd is PID 1 here, whose end is everyone's/,
   );
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("--on-supervisor-death serve is refused with exit code 2 in a Kubernetes pod or without epochd-launch", async () => {
-  await using here = await unit();
-  const pod = await here.start({ environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } });
+  await using host = await createHostFixture();
+  const pod = await host.start({ environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } });
   assert.equal((await within("epochd's exit", pod.exit)).code, 2);
   assert.match(String(pod.said("start_refused")[0]?.problem), /this is a Kubernetes pod/);
-  const bare = await here.start({ environment: { EPOCHD_LAUNCHER: "/none/epochd-launch" } });
+  const bare = await host.start({ environment: { EPOCHD_LAUNCHER: "/none/epochd-launch" } });
   assert.equal((await within("epochd's exit", bare.exit)).code, 2);
   assert.match(String(bare.said("start_refused")[0]?.problem), /\/none\/epochd-launch is no executable file/);
 });
 
 Deno.test("status and doctor report that Envoy outlives epochd", async () => {
-  await using here = await unit();
-  const epochd = await here.serving();
+  await using host = await createHostFixture();
+  const epochd = await host.startServing();
   await until(
     "the API responds",
     async () => (await runEpochd(["status", "--api-socket", epochd.apiSocket])).code === 0,
@@ -151,35 +151,35 @@ Deno.test("status and doctor report that Envoy outlives epochd", async () => {
 
 for (const signal of ["SIGABRT", "SIGSEGV"] as const) {
   Deno.test(`Envoy keeps serving after epochd dies of ${signal}, and the next epochd takes over`, async () => {
-    await using here = await unit();
-    const first = await here.serving();
-    const traffic = here.node.traffic();
+    await using host = await createHostFixture();
+    const first = await host.startServing();
+    const traffic = host.node.startTraffic();
     const held = traffic.hold();
     await held.opened;
     await first.kill(signal);
-    const second = await here.serving();
-    await assertWhole(held);
-    assertUnhurt(await traffic.stop());
+    const second = await host.startServing();
+    await assertStreamCompletes(held);
+    assertNoFailures(await traffic.stop());
     assert.equal(await second.stop(), 0);
-    assert.deepEqual([...here.envoys()], []);
+    assert.deepEqual([...host.findEnvoys()], []);
   });
 }
 
 Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an Envoy exit", async () => {
-  await using here = await unit();
-  const epochd = await here.serving();
-  const traffic = here.node.traffic();
+  await using host = await createHostFixture();
+  const epochd = await host.startServing();
+  const traffic = host.node.startTraffic();
   for (let kill = 0; kill < 3; kill++) {
     const [watcher] = await until("the watcher is running", () => {
-      const found = epochd.watchers();
+      const found = epochd.findWatchers();
       return found.length === 1 ? found as [number] : undefined;
     });
     Deno.kill(watcher, "SIGKILL");
-    await until("a new watcher is running", () => epochd.watchers().some((pid) => pid !== watcher));
+    await until("a new watcher is running", () => epochd.findWatchers().some((pid) => pid !== watcher));
   }
   assert.deepEqual(epochd.said("epoch_exited", "newest_died"), []);
-  assertUnhurt(await traffic.stop());
-  const [pid] = [...here.envoys().values()] as [number];
+  assertNoFailures(await traffic.stop());
+  const [pid] = [...host.findEnvoys().values()] as [number];
   Deno.kill(pid, "SIGKILL");
   const died = await epochd.event("epoch_exited");
   assert.deepEqual([died.exitCode, died.exitSignal], [137, "SIGKILL"]);
@@ -187,7 +187,7 @@ Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an E
 });
 
 /** Opens a WebSocket through Envoy to the echo upstream. */
-async function echoing(port: number) {
+async function openEchoWebSocket(port: number) {
   const socket = new WebSocket(`ws://127.0.0.1:${port}/ws`);
   const once = (name: "open" | "message" | "close") =>
     new Promise<unknown>((resolve, reject) => {
@@ -198,10 +198,10 @@ async function echoing(port: number) {
     });
   await within("the WebSocket to open", once("open"));
   return {
-    async ask(text: string) {
-      const answer = once("message");
+    async echo(text: string) {
+      const response = once("message");
       socket.send(text);
-      return await within("the echoed message", answer);
+      return await within("the echoed message", response);
     },
     async close() {
       const closed = once("close");

@@ -7,45 +7,45 @@
 import assert from "node:assert/strict";
 import { isAlive, processesWithArgument } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt } from "../scene.ts";
-import { unit } from "./unit.ts";
+import { assertNoFailures } from "../scene.ts";
+import { createHostFixture } from "./unit.ts";
 
-const LONG = { flags: ["--parent-shutdown-time", "60s", "--drain-time", "30s"] };
+const LONG_DRAIN = { flags: ["--parent-shutdown-time", "60s", "--drain-time", "30s"] };
 
 /** Traffic without keep-alive clients, whose connections would die with the killed Envoy. */
-const FRESH = { keepAliveClients: 0, newConnectionClients: 2 };
+const NEW_CONNECTIONS = { keepAliveClients: 0, newConnectionClients: 2 };
 
 Deno.test("after epochd and the draining Envoy are killed, the next epochd takes over without failed requests", async () => {
-  await using here = await unit();
-  const first = await here.serving(LONG);
-  const traffic = here.node.traffic(FRESH);
+  await using host = await createHostFixture();
+  const first = await host.startServing(LONG_DRAIN);
+  const traffic = host.node.startTraffic(NEW_CONNECTIONS);
   first.signal("SIGHUP");
   await first.event("handoff_live");
-  const draining = here.envoys().get(0)!;
+  const draining = host.findEnvoys().get(0)!;
   await first.kill();
   Deno.kill(draining, "SIGKILL");
   await until("the draining Envoy has exited", () => !isAlive(draining));
-  const second = await here.serving();
+  const second = await host.startServing();
   await second.event("ready_changed", ({ ready }) => ready === true);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [2]);
   assert.equal(await second.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
-  await until("no stand-in is left", () => standIns(here.node.baseId).length === 0);
+  assert.deepEqual([...host.findEnvoys()], []);
+  await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
 });
 
 Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks the next epoch 0", async () => {
-  await using here = await unit();
-  const first = await here.serving(LONG);
+  await using host = await createHostFixture();
+  const first = await host.startServing(LONG_DRAIN);
   first.signal("SIGHUP");
   await first.event("handoff_live");
-  Deno.kill(here.envoys().get(0)!, "SIGKILL");
+  Deno.kill(host.findEnvoys().get(0)!, "SIGKILL");
   await first.event("stand_in_began");
-  const serving = here.envoys().get(1)!;
+  const serving = host.findEnvoys().get(1)!;
   await first.kill();
   Deno.kill(serving, "SIGKILL");
-  await until("no stand-in is left", () => standIns(here.node.baseId).length === 0);
-  const second = await here.serving();
+  await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
+  const second = await host.startServing();
   assert.deepEqual(second.said("epoch_exited", "epoch_live").map(({ event, epoch }) => [event, epoch]), [
     ["epoch_live", 0],
   ]);
@@ -53,21 +53,21 @@ Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks 
 });
 
 Deno.test("after epochd and the serving Envoy are killed in a handoff, the next epochd does not wait for the stuck child", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   // Pausing the parent makes the child block on its first hot restart request.
-  const parent = here.envoys().get(0)!;
+  const parent = host.findEnvoys().get(0)!;
   Deno.kill(parent, "SIGSTOP");
   first.signal("SIGHUP");
   await first.event("epoch_spawned", ({ epoch }) => epoch === 1);
   await first.kill();
   Deno.kill(parent, "SIGKILL");
-  const second = await here.start();
+  const second = await host.start();
   await second.event("epoch_live");
   assert.equal(await second.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
-function standIns(baseId: number): number[] {
+function findStandInPids(baseId: number): number[] {
   return processesWithArgument(String(baseId), "0");
 }

@@ -8,37 +8,37 @@ import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt } from "../scene.ts";
-import { type Generation, unit } from "./unit.ts";
+import { assertNoFailures } from "../scene.ts";
+import { type SupervisorProcess, createHostFixture } from "./unit.ts";
 
-async function push(epochd: Generation, version: "1.39.3" | "1.40.0"): Promise<void> {
+async function push(epochd: SupervisorProcess, version: "1.39.3" | "1.40.0"): Promise<void> {
   const args = ["push", envoyPath(version), "--wait=live", "--api-socket", epochd.apiSocket];
   const { code, stderr } = await runEpochd(args);
   assert.equal(code, 0, stderr);
 }
 
-function versionOf(epochd: Generation): string {
+function getLiveEnvoyVersion(epochd: SupervisorProcess): string {
   return String(epochd.said("epoch_live").at(-1)?.version).split("/")[1] ?? "";
 }
 
 Deno.test("a restarted epochd rolls back a pushed binary that was still on probation and keeps one that had passed", async () => {
-  await using here = await unit();
-  const flags = ["--binary-dir", here.node.directory.at("slots")];
-  const start = (...more: string[]) => here.serving({ version: "1.38.3", flags: [...flags, ...more] });
+  await using host = await createHostFixture();
+  const flags = ["--binary-dir", host.node.directory.at("slots")];
+  const start = (...more: string[]) => host.startServing({ version: "1.38.3", flags: [...flags, ...more] });
   const first = await start();
-  const traffic = here.node.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
+  const traffic = host.node.startTraffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   await push(first, "1.40.0");
   await first.kill();
   const second = await start("--binary-trial", "0s");
   assert.match(String(second.said("binary_store_repaired")[0]?.what), /had not passed its trial/);
-  assert.equal(versionOf(second), "1.38.3");
+  assert.equal(getLiveEnvoyVersion(second), "1.38.3");
   await push(second, "1.39.3");
   await second.event("binary_proven");
   await second.kill();
   const third = await start();
   assert.deepEqual(third.said("binary_store_repaired"), []);
-  assert.equal(versionOf(third), "1.39.3");
+  assert.equal(getLiveEnvoyVersion(third), "1.39.3");
   await until("the service is ready", async () => (await third.status()).ready);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await third.stop(), 0);
 });

@@ -11,8 +11,8 @@ import { isAlive, processFacts } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { assertUnhurt } from "../scene.ts";
-import { unit } from "./unit.ts";
+import { assertNoFailures } from "../scene.ts";
+import { createHostFixture } from "./unit.ts";
 
 for (
   const fact of [
@@ -25,51 +25,51 @@ for (
   ]
 ) {
   Deno.test(`killing epochd at ${fact} of a handoff fails no request, and the next epochd takes over`, async () => {
-    await using here = await unit();
-    const epochd = await here.serving();
-    const traffic = here.node.traffic();
+    await using host = await createHostFixture();
+    const epochd = await host.startServing();
+    const traffic = host.node.startTraffic();
     const since = epochd.log.mark();
     epochd.signal("SIGHUP");
     await epochd.log.waitFor(fact, { since });
     await epochd.kill();
-    const next = await here.serving();
+    const next = await host.startServing();
     await next.event("ready_changed", ({ ready }) => ready === true);
-    assertUnhurt(await traffic.stop());
-    assert.equal(segmentFlags(here.node.baseId), 0n);
+    assertNoFailures(await traffic.stop());
+    assert.equal(segmentFlags(host.node.baseId), 0n);
     assert.equal(await next.stop(), 0);
-    assert.deepEqual([...here.envoys()], []);
+    assert.deepEqual([...host.findEnvoys()], []);
   });
 }
 
 for (const fact of ["supervisor_started", "start_began", "epoch_spawned", "epoch_live"]) {
   Deno.test(`after epochd is killed at ${fact} of its first start, the next one serves with a single Envoy`, async () => {
-    await using here = await unit();
-    const first = await here.start();
+    await using host = await createHostFixture();
+    const first = await host.start();
     await first.event(fact);
     await first.kill();
-    const second = await here.serving();
+    const second = await host.startServing();
     await second.event("ready_changed", ({ ready }) => ready === true);
-    await until("exactly one Envoy is running", () => here.envoys().size === 1);
+    await until("exactly one Envoy is running", () => host.findEnvoys().size === 1);
     assert.equal(await second.stop(), 0);
-    assert.deepEqual([...here.envoys()], []);
+    assert.deepEqual([...host.findEnvoys()], []);
   });
 }
 
 Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_timeout, without failing requests", async () => {
-  await using here = await unit();
+  await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = blackHole(xdsPort);
-  const stuck = here.node.bootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
-  const first = await here.serving();
-  const traffic = here.node.traffic();
-  const serves = here.envoys().get(0)!;
+  const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
+  const first = await host.startServing();
+  const traffic = host.node.startTraffic();
+  const serves = host.findEnvoys().get(0)!;
   await first.kill();
-  const second = await here.start({ bootstrapPath: stuck });
+  const second = await host.start({ bootstrapPath: stuck });
   const { pid } = await second.event("epoch_spawned") as unknown as { pid: number };
   await second.event("epoch_progress");
   await second.kill();
   assert.ok(isAlive(pid), "the stuck Envoy must outlive its supervisor");
-  const third = await here.serving({ flags: ["--live-timeout", "2s"] });
+  const third = await host.startServing({ flags: ["--live-timeout", "2s"] });
   assert.deepEqual(third.said("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]).slice(0, 1), [
     [1, "SIGKILL", "not_live"],
   ]);
@@ -77,142 +77,142 @@ Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_
   // Epoch 0 must exit on its successor's Terminate request, without a signal from epochd.
   await until("epoch 0 has exited", () => !isAlive(serves));
   await third.event("ready_changed", ({ ready }) => ready === true);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await third.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("after epochd is killed during a shutdown, the next one serves again", async () => {
-  await using here = await unit();
-  const first = await here.serving({ flags: ["--drain-time", "20s", "--parent-shutdown-time", "25s"] });
-  const traffic = here.node.traffic({ newConnectionClients: 0 });
+  await using host = await createHostFixture();
+  const first = await host.startServing({ flags: ["--drain-time", "20s", "--parent-shutdown-time", "25s"] });
+  const traffic = host.node.startTraffic({ newConnectionClients: 0 });
   first.signal("SIGTERM");
   await first.event("drain_began");
   await first.kill();
-  await here.serving();
-  assertUnhurt(await traffic.stop());
+  await host.startServing();
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("the next epochd starts at epoch 0 if the orphaned Envoy has died", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   await first.kill();
-  Deno.kill(here.envoys().get(0)!, "SIGKILL");
-  await until("the orphaned Envoy has exited", () => here.envoys().size === 0);
-  const second = await here.serving();
+  Deno.kill(host.findEnvoys().get(0)!, "SIGKILL");
+  await until("the orphaned Envoy has exited", () => host.findEnvoys().size === 0);
+  const second = await host.startServing();
   assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [0]);
 });
 
 Deno.test("stopping epochd before it has taken over terminates the orphaned Envoys and exits with 0", async () => {
-  await using here = await unit();
-  const first = await here.serving({ flags: ["--parent-shutdown-time", "30s"] });
+  await using host = await createHostFixture();
+  const first = await host.startServing({ flags: ["--parent-shutdown-time", "30s"] });
   first.signal("SIGHUP");
   await first.event("handoff_live");
   await first.kill();
-  assert.equal(here.envoys().size, 2);
+  assert.equal(host.findEnvoys().size, 2);
   // The new supervisor cannot take over until the older of the two Envoys has exited.
-  const second = await here.start();
+  const second = await host.start();
   await second.event("predecessor_sought");
   assert.equal(await second.stop(), 0);
   assert.deepEqual(second.said("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
     [1, "SIGTERM", "stop"],
   ]);
-  await until("no Envoy is left", () => here.envoys().size === 0);
+  await until("no Envoy is left", () => host.findEnvoys().size === 0);
 });
 
 Deno.test("launch records from an earlier boot are ignored", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   assert.equal(await first.stop(), 0);
-  const path = `${here.node.stateDir}/launched-0`;
+  const path = `${host.node.stateDir}/launched-0`;
   const [, , at, ...rest] = Deno.readTextFileSync(path).trim().split(" ");
   // Write a record with another boot id that names a running process, namely this test.
   const start = Deno.readTextFileSync("/proc/self/stat").split(") ")[1]!.split(" ")[19];
   const words = [...rest.slice(0, 3), "another-boot/1"];
   Deno.writeTextFileSync(path, `${Deno.pid} ${start} ${at} ${words.join(" ")}\n`);
-  const second = await here.serving();
+  const second = await host.startServing();
   assert.deepEqual(second.said("orphan_awaited", "orphan_ending"), []);
   assert.equal(await second.stop(), 0);
 });
 
 Deno.test("a supervisor takes the service back when the supervisor that replaced it is killed", async () => {
-  await using here = await unit();
-  const first = await here.serving();
-  const traffic = here.node.traffic();
-  const second = await here.start({ flags: ["--ready-marker", here.node.directory.at("run/other")] });
+  await using host = await createHostFixture();
+  const first = await host.startServing();
+  const traffic = host.node.startTraffic();
+  const second = await host.start({ flags: ["--ready-marker", host.node.directory.at("run/other")] });
   await second.event("epoch_live");
   await second.kill();
   await first.event("successor_attached");
   await first.event("epoch_live", ({ epoch }) => epoch === 2);
   await first.event("ready_changed", ({ ready, epoch }) => ready === true && epoch === 2);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("a supervisor kills the stuck Envoy left by a killed second supervisor and keeps serving", async () => {
-  await using here = await unit();
+  await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = blackHole(xdsPort);
-  const stuck = here.node.bootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
-  const first = await here.serving({ flags: ["--live-timeout", "3s"] });
-  const traffic = here.node.traffic();
-  const flags = ["--ready-marker", here.node.directory.at("run/other")];
-  const second = await here.start({ bootstrapPath: stuck, flags });
+  const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
+  const first = await host.startServing({ flags: ["--live-timeout", "3s"] });
+  const traffic = host.node.startTraffic();
+  const flags = ["--ready-marker", host.node.directory.at("run/other")];
+  const second = await host.start({ bootstrapPath: stuck, flags });
   await second.event("epoch_progress");
   await second.kill();
   await first.event("orphan_ending", ({ epoch, why }) => epoch === 1 && why === "not_live");
   // The stuck Envoy took the admin address, so a recovery handoff follows.
   await first.event("handoff_done");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("epochd resumes a paused orphaned predecessor so that it does not block its successor", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   await first.kill();
-  const orphan = here.envoys().get(0)!;
-  const second = await here.serving({ flags: ["--parent-shutdown-time", "20s"] });
-  const traffic = here.node.traffic();
+  const orphan = host.findEnvoys().get(0)!;
+  const second = await host.startServing({ flags: ["--parent-shutdown-time", "20s"] });
+  const traffic = host.node.startTraffic();
   Deno.kill(orphan, "SIGSTOP");
   await until("the orphan is paused", () => processFacts(orphan)?.state === "T");
   await until("the orphan is resumed", () => processFacts(orphan)?.state !== "T");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(second.said("epoch_hung", "newest_died"), []);
 });
 
 Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orphan that holds its base id", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   await first.kill();
-  const traffic = here.node.traffic();
-  const second = await here.start({ flags: ["--on-supervisor-death", "end"] });
+  const traffic = host.node.startTraffic();
+  const second = await host.start({ flags: ["--on-supervisor-death", "end"] });
   assert.equal((await within("the second epochd's exit", second.exit)).code, 3);
   const [refused] = second.said("preflight_refused");
   assert.equal(refused?.refusal, "base_id_held");
-  assert.ok(String(refused?.detail).includes(String(here.envoys().get(0))), String(refused?.detail));
-  assertUnhurt(await traffic.stop());
-  const third = await here.serving();
+  assert.ok(String(refused?.detail).includes(String(host.findEnvoys().get(0))), String(refused?.detail));
+  assertNoFailures(await traffic.stop());
+  const third = await host.startServing();
   assert.equal(await third.stop(), 0);
-  assert.deepEqual([...here.envoys()], []);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("an Envoy started by restart --drained also outlives epochd", async () => {
-  await using here = await unit();
-  const first = await here.serving();
+  await using host = await createHostFixture();
+  const first = await host.startServing();
   await until(
     "the API responds",
     async () => (await runEpochd(["status", "--api-socket", first.apiSocket])).code === 0,
   );
   const { code, stderr } = await runEpochd(["restart", "--drained", "--wait", "--api-socket", first.apiSocket]);
   assert.equal(code, 0, stderr);
-  assert.deepEqual([...here.envoys().keys()], [0]);
+  assert.deepEqual([...host.findEnvoys().keys()], [0]);
   await first.kill();
-  const traffic = here.node.traffic();
-  const second = await here.serving();
-  assertUnhurt(await traffic.stop());
+  const traffic = host.node.startTraffic();
+  const second = await host.startServing();
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [1]);
   assert.equal(await second.stop(), 0);
 });

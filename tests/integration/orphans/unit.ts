@@ -13,7 +13,7 @@ import { LoggedProcess } from "../../support/logged_process.ts";
 import { argvOf, childrenOf, isAlive, processesWithArgument } from "../../support/system/procfs.ts";
 import { until, within } from "../../support/until.ts";
 import type { BootstrapOptions } from "../../support/envoy/bootstrap.ts";
-import { type Node, node } from "../pods/support/node.ts";
+import { type NodeFixture, createNodeFixture } from "../pods/support/node.ts";
 
 export interface StartOptions {
   readonly version?: EnvoyVersion;
@@ -22,23 +22,23 @@ export interface StartOptions {
   /** Extra flags. Each one replaces the fixture's default for that flag. */
   readonly flags?: readonly string[];
   /** A wrapper command for epochd, such as `unshare --pid --fork`. */
-  readonly under?: readonly string[];
+  readonly wrapper?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
 }
 
-export interface Unit extends AsyncDisposable {
-  readonly node: Node;
-  start(options?: StartOptions): Promise<Generation>;
+export interface HostFixture extends AsyncDisposable {
+  readonly node: NodeFixture;
+  start(options?: StartOptions): Promise<SupervisorProcess>;
   /** Starts a supervisor and waits until its Envoy is LIVE. */
-  serving(options?: StartOptions): Promise<Generation>;
+  startServing(options?: StartOptions): Promise<SupervisorProcess>;
   /** Returns a map from epoch to pid for the running Envoys of all supervisors. */
-  envoys(): Map<number, number>;
+  findEnvoys(): Map<number, number>;
   /** Returns the pids of the epochd-launch processes that belong to this fixture. */
-  launchers(): number[];
+  findLaunchers(): number[];
 }
 
 /** One epochd process. */
-export class Generation extends LoggedProcess {
+export class SupervisorProcess extends LoggedProcess {
   constructor(
     command: readonly string[],
     environment: Readonly<Record<string, string>>,
@@ -67,7 +67,7 @@ export class Generation extends LoggedProcess {
     return (await this.kill("SIGTERM")).code;
   }
 
-  watchers(): number[] {
+  findWatchers(): number[] {
     return childrenOf(this.pid).filter(({ pid }) => argvOf(pid)[1] === "watch").map(({ pid }) => pid);
   }
 
@@ -77,16 +77,16 @@ export class Generation extends LoggedProcess {
   }
 }
 
-export async function unit(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): Promise<Unit> {
+export async function createHostFixture(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): Promise<HostFixture> {
   const launcher = await cachedLauncher();
-  const here = node(base, baseId);
-  const bootstrapPath = here.bootstrap("service");
-  const generations: Generation[] = [];
+  const node = createNodeFixture(base, baseId);
+  const bootstrapPath = node.writeBootstrap("service");
+  const supervisors: SupervisorProcess[] = [];
   // Kill the Envoys if the test run is aborted, because they outlive their supervisor.
   globalThis.addEventListener("unload", () => {
-    for (const pid of processesWithArgument("--base-id", String(here.baseId))) Deno.kill(pid, "SIGKILL");
+    for (const pid of processesWithArgument("--base-id", String(node.baseId))) Deno.kill(pid, "SIGKILL");
   });
-  const runDir = here.directory.at("run");
+  const runDir = node.directory.at("run");
   Deno.mkdirSync(runDir, { mode: 0o700 });
   const start = (options: StartOptions = {}) => {
     const flags = options.flags ?? [];
@@ -94,33 +94,33 @@ export async function unit(base: Partial<BootstrapOptions> = {}, baseId = freeBa
     const own: [string, ...string[]][] = [
       ["--envoy-path", options.envoyPath ?? envoyPath(options.version)],
       ["--envoy-config", options.bootstrapPath ?? bootstrapPath],
-      ["--base-id", String(here.baseId)],
+      ["--base-id", String(node.baseId)],
       ["--concurrency", "1"],
       ["--drain-time", "1s"],
       ["--parent-shutdown-time", "2s"],
-      ["--state-dir", here.stateDir],
+      ["--state-dir", node.stateDir],
       ["--api-socket", apiSocket],
       ["--ready-marker", marker],
       ["--log-format", "json"],
       ["--on-supervisor-death", "serve"],
     ];
     const given = own.filter(([flag]) => !flags.includes(flag)).flat();
-    const line = [...(options.under ?? []), ...epochdCommand(), "run", ...given, ...flags];
+    const line = [...(options.wrapper ?? []), ...epochdCommand(), "run", ...given, ...flags];
     const environment = { EPOCHD_LAUNCHER: launcher, ...options.environment };
-    const generation = new Generation(line, environment, apiSocket, marker);
-    generations.push(generation);
-    return generation;
+    const supervisor = new SupervisorProcess(line, environment, apiSocket, marker);
+    supervisors.push(supervisor);
+    return supervisor;
   };
   const launchers = () => {
-    const mine = new Set(generations.map(({ pid }) => pid));
+    const mine = new Set(supervisors.map(({ pid }) => pid));
     return [
-      ...processesWithArgument("start", `${here.stateDir}/launched-0`),
+      ...processesWithArgument("start", `${node.stateDir}/launched-0`),
       ...[...mine].flatMap((pid) => childrenOf(pid).map((child) => child.pid)),
     ].filter((pid) => isAlive(pid) && argvOf(pid)[0] === launcher);
   };
   const envoys = () => {
     const found = new Map<number, number>();
-    for (const pid of processesWithArgument("--base-id", String(here.baseId))) {
+    for (const pid of processesWithArgument("--base-id", String(node.baseId))) {
       const argv = argvOf(pid);
       const at = argv.indexOf("--restart-epoch");
       if (at >= 0 && !argv.includes("--mode") && argv[1] !== "start") found.set(Number(argv[at + 1]), pid);
@@ -128,25 +128,25 @@ export async function unit(base: Partial<BootstrapOptions> = {}, baseId = freeBa
     return found;
   };
   return {
-    node: here,
+    node,
     start: (options) => Promise.resolve(start(options)),
-    async serving(options) {
-      const generation = start(options);
-      await generation.event("epoch_live");
-      return generation;
+    async startServing(options) {
+      const supervisor = start(options);
+      await supervisor.event("epoch_live");
+      return supervisor;
     },
-    envoys,
-    launchers,
+    findEnvoys: envoys,
+    findLaunchers: launchers,
     async [Symbol.asyncDispose]() {
-      for (const generation of generations) await generation.kill();
-      await here[Symbol.asyncDispose]();
+      for (const supervisor of supervisors) await supervisor.kill();
+      await node[Symbol.asyncDispose]();
       await until("no launcher is left", () => launchers().length === 0);
-      for (const { read } of generations) await within("the end of epochd's output", read);
+      for (const { read } of supervisors) await within("the end of epochd's output", read);
       const logs = Deno.env.get("EPOCHD_TEST_LOGS");
       if (logs === undefined) return;
       Deno.mkdirSync(logs, { recursive: true });
-      const text = generations.map(({ log }, index) => `# ${index}\n${log.lines.map((line) => `${line}\n`).join("")}`);
-      Deno.writeTextFileSync(`${logs}/${here.baseId}.log`, text.join(""));
+      const text = supervisors.map(({ log }, index) => `# ${index}\n${log.lines.map((line) => `${line}\n`).join("")}`);
+      Deno.writeTextFileSync(`${logs}/${node.baseId}.log`, text.join(""));
     },
   };
 }

@@ -9,12 +9,12 @@ const hasTry = "tryLock" in Deno.FsFile.prototype;
 for (const canTry of hasTry ? [true, false] : [false]) {
   const how = canTry ? "using tryLock" : "using a blocking lock";
   // Without tryLock the lock is taken on a worker thread, so even a free lock needs a nonzero timeout.
-  const atOnceMs = canTry ? 0 : 20_000;
+  const freeLockTimeoutMs = canTry ? 0 : 20_000;
 
   Deno.test(`FileLock ${how}: a free lock can be taken, taken again and released`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTry });
-    assert.equal(await lock.take(atOnceMs), true);
+    assert.equal(await lock.take(freeLockTimeoutMs), true);
     assert.equal(await lock.take(0), true);
     assert.equal(lock.held, true);
     lock.release();
@@ -60,7 +60,7 @@ for (const canTry of hasTry ? [true, false] : [false]) {
   Deno.test(`FileLock ${how}: shared locks coexist, and an exclusive lock blocks them`, async () => {
     await using dir = tempDir();
     const [one, two] = [1, 2].map(() => new FileLock(dir.at("lock"), { canTry, shared: true })) as [FileLock, FileLock];
-    assert.equal(await one.take(atOnceMs), true);
+    assert.equal(await one.take(freeLockTimeoutMs), true);
     assert.equal(await two.take(20_000), true);
     one.release();
     two.release();

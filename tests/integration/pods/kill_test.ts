@@ -9,67 +9,67 @@ import { segmentFlags } from "../../support/envoy/base_ids.ts";
 import { freePorts } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { NO_TIMEOUT_MS } from "../faults/support/scenario.ts";
-import { assertUnhurt, assertWhole } from "../scene.ts";
-import { node } from "./support/node.ts";
+import { MAX_RECOVERY_MS } from "../faults/support/scenario.ts";
+import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { createNodeFixture } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
-const MOMENTS = 20;
+const KILL_POINTS = 20;
 
 Deno.test("the old pod stays ready and serving when a joining pod or its Envoy is killed at 20 different moments", async () => {
-  await using here = node();
+  await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
   // The unresponsive control plane keeps the joining Envoy from becoming LIVE before the kill.
-  await using hole = blackHole(xdsPort);
-  const gated = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
-  const old = here.pod("old", { version: "1.39.3", watchdog: "30s" });
-  await old.ready();
-  const traffic = here.traffic();
+  await using unresponsiveXds = blackHole(xdsPort);
+  const stuckOnXds = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
+  const old = node.startPod("old", { version: "1.39.3", watchdog: "30s" });
+  await old.waitForReady();
+  const traffic = node.startTraffic();
   await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
-  const readiness = watchReadiness([old], here.listenPort);
+  const readiness = watchReadiness([old], node.listenPort);
   let poisoned = 0;
-  for (let moment = 0; moment < MOMENTS; moment++) {
-    const joining = here.pod(`joining-${moment}`, { bootstrap: gated });
-    if (moment % 2 === 0) await spread(joining, moment / MOMENTS);
-    else await killChild(joining, moment / MOMENTS);
+  for (let moment = 0; moment < KILL_POINTS; moment++) {
+    const joining = node.startPod(`joining-${moment}`, { bootstrap: stuckOnXds });
+    if (moment % 2 === 0) await waitPartOfStartup(joining, moment / KILL_POINTS);
+    else await killChild(joining, moment / KILL_POINTS);
     // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
-    if (moment === MOMENTS - 2) await joining.event("epoch_progress");
+    if (moment === KILL_POINTS - 2) await joining.event("epoch_progress");
     await joining.kill();
-    if (segmentFlags(here.baseId) % 2n === 1n) poisoned++;
+    if (segmentFlags(node.baseId) % 2n === 1n) poisoned++;
     assert.equal(old.ended, undefined);
   }
   assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
-  assert.ok(hole.connections > 0, "at least one Envoy must have reached its control plane");
-  const epoch = Number((await newestOf(old))?.[0]);
+  assert.ok(unresponsiveXds.connections > 0, "at least one Envoy must have reached its control plane");
+  const epoch = Number((await findLatestEnvoy(old))?.[0]);
   // Stop watching readiness now, because only the old pod is watched and it is about to be replaced.
   await readiness.stop();
-  const next = here.pod("next");
+  const next = node.startPod("next");
   await next.event("epoch_live");
-  await next.ready();
-  assertUnhurt(await traffic.stop());
-  assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
+  await next.waitForReady();
+  assertNoFailures(await traffic.stop());
+  assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   assert.ok(Number(next.said("epoch_live")[0]?.epoch) > epoch);
-  assert.equal(segmentFlags(here.baseId), 0n);
+  assert.equal(segmentFlags(node.baseId), 0n);
   assert.equal(await old.stop(), 0);
 });
 
 Deno.test("the new pod restarts its Envoy if that is killed while the old pod drains", async () => {
-  await using here = node();
-  const old = here.pod("old", { parentShutdownTime: "5s" });
-  await old.ready();
-  const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  await using node = createNodeFixture();
+  const old = node.startPod("old", { parentShutdownTime: "5s" });
+  await old.waitForReady();
+  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
   const held = traffic.hold();
   await held.opened;
-  const next = here.pod("next", { parentShutdownTime: "5s" });
-  await next.live(1);
+  const next = node.startPod("next", { parentShutdownTime: "5s" });
+  await next.waitForLive(1);
   const since = next.log.mark();
-  Deno.kill((await until("the new pod's Envoy is running", () => next.envoys().get(1)))!, "SIGKILL");
-  await next.live(1, since);
-  await assertWhole(held);
-  await next.ready(since);
+  Deno.kill((await until("the new pod's Envoy is running", () => next.findEnvoys().get(1)))!, "SIGKILL");
+  await next.waitForLive(1, since);
+  await assertStreamCompletes(held);
+  await next.waitForReady(since);
   const [gap] = next.said("service_gap");
-  assert.ok(Number(gap?.refusedMs) < NO_TIMEOUT_MS, JSON.stringify(gap));
+  assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await old.event("epoch_exited");
   assert.deepEqual(old.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.equal(await old.stop(), 0);
@@ -77,68 +77,68 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
 });
 
 Deno.test("the old pod starts a new epoch itself if the new pod is killed during the drain", async () => {
-  await using here = node();
-  const old = here.pod("old", { parentShutdownTime: "6s" });
-  await old.ready();
-  const traffic = here.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  await using node = createNodeFixture();
+  const old = node.startPod("old", { parentShutdownTime: "6s" });
+  await old.waitForReady();
+  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
   const held = traffic.hold();
   await held.opened;
-  const next = here.pod("next", { parentShutdownTime: "6s" });
-  await next.live(1);
+  const next = node.startPod("next", { parentShutdownTime: "6s" });
+  await next.waitForLive(1);
   await old.event("successor_attached");
   await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
-  const readiness = watchReadiness([old], here.listenPort);
+  const readiness = watchReadiness([old], node.listenPort);
   await next.kill();
   await old.event("successor_vanished", ({ wasLive }) => wasLive === true);
-  await old.live(1);
-  await assertWhole(held);
+  await old.waitForLive(1);
+  await assertStreamCompletes(held);
   await readiness.stop();
   const [gap] = old.said("service_gap");
-  assert.ok(Number(gap?.refusedMs) < NO_TIMEOUT_MS, JSON.stringify(gap));
+  assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await until("the old pod is ready again", () => old.said("ready_changed").at(-1)?.ready === true);
   // A later pod can still take over.
   await old.event("handoff_done");
-  const third = here.pod("third");
-  await third.live(2);
-  await third.ready();
+  const third = node.startPod("third");
+  await third.waitForLive(2);
+  await third.waitForReady();
   assert.equal(await old.stop(), 0);
 });
 
 Deno.test("killing a joining supervisor outside a container leaves the old Envoy serving", async () => {
-  await using here = node();
+  await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
-  await using hole = blackHole(xdsPort);
-  const gated = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
-  const old = here.pod("old");
-  await old.ready();
-  const traffic = here.traffic();
-  const joining = here.pod("joining", { bootstrap: gated, isolated: false });
-  await until("the successor has connected to its control plane", () => hole.connections > 0);
+  await using unresponsiveXds = blackHole(xdsPort);
+  const stuckOnXds = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
+  const old = node.startPod("old");
+  await old.waitForReady();
+  const traffic = node.startTraffic();
+  const joining = node.startPod("joining", { bootstrap: stuckOnXds, isolated: false });
+  await until("the successor has connected to its control plane", () => unresponsiveXds.connections > 0);
   await old.event("successor_attached");
   // The child must not get SIGTERM when its supervisor dies, because it would then terminate its parent too.
   await joining.kill();
   await old.event("successor_vanished", ({ wasLive }) => wasLive === false);
-  await old.live(1);
+  await old.waitForLive(1);
   await old.event("handoff_done");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.equal(await old.stop(), 0);
 });
 
 /** Waits for a `fraction` (0 to 1) of a pod's startup. The pod needs under 1.5 s to reach its control plane. */
-async function spread(joining: Pod, part: number): Promise<void> {
-  if (part > 0.4) await joining.event("supervisor_started");
-  await pause(part * 1_000);
+async function waitPartOfStartup(joining: Pod, fraction: number): Promise<void> {
+  if (fraction > 0.4) await joining.event("supervisor_started");
+  await pause(fraction * 1_000);
 }
 
-async function killChild(joining: Pod, part: number): Promise<void> {
+async function killChild(joining: Pod, fraction: number): Promise<void> {
   await joining.event("epoch_spawned");
-  await pause(part * 400);
-  const pid = await until("the joining pod's Envoy is running", () => [...joining.envoys().values()][0]);
+  await pause(fraction * 400);
+  const pid = await until("the joining pod's Envoy is running", () => [...joining.findEnvoys().values()][0]);
   const since = joining.log.mark();
   Deno.kill(pid, "SIGKILL");
   await joining.event("segment_repaired", undefined, 10_000, since).catch(() => {});
 }
 
-function newestOf(pod: Pod): Promise<[number, number] | undefined> {
-  return until("the old pod has an Envoy", () => [...pod.envoys()].sort(([a], [b]) => b - a)[0]);
+function findLatestEnvoy(pod: Pod): Promise<[number, number] | undefined> {
+  return until("the old pod has an Envoy", () => [...pod.findEnvoys()].sort(([a], [b]) => b - a)[0]);
 }

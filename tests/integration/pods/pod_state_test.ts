@@ -12,29 +12,29 @@ const ADMIN: AdminAddress = { kind: "tcp", host: "127.0.0.1", port: 9901 };
 const ELSEWHERE: AdminAddress = { kind: "tcp", host: "127.0.0.1", port: 9902 };
 const NOW = 1_700_000_000_000;
 
-interface World {
+interface FakeHost {
   slots: Record<number, readonly number[]>;
   /** Socket indexes occupied by stand-ins, which bind only the parent socket. */
   standIns?: readonly number[];
-  answers: Map<number, number>;
-  asked: number[];
+  epochsByAdminPort: Map<number, number>;
+  queriedPorts: number[];
   nowMs: number;
 }
 
-function envoySockets(slot: number): HotRestartSocket[] {
+function buildEnvoySockets(slot: number): HotRestartSocket[] {
   return (["parent", "child"] as const).flatMap((role) => [false, true].map((udp) => ({ role, udp, slot, inode: 1 })));
 }
 
-function supervisor(dir: TempDir, instance = "a", world: Partial<World> = {}, bootId = "boot", baseId = 7) {
-  const is: World = { slots: {}, answers: new Map(), asked: [], nowMs: NOW, ...world };
+function createPodState(dir: TempDir, instance = "a", world: Partial<FakeHost> = {}, bootId = "boot", baseId = 7) {
+  const host: FakeHost = { slots: {}, epochsByAdminPort: new Map(), queriedPorts: [], nowMs: NOW, ...world };
   const state = new SharedPodState({
     stateDir: dir.path,
     baseId,
     admin: {
       identity(address): Promise<IdentityAnswer> {
         const port = address.kind === "tcp" ? address.port : 0;
-        is.asked.push(port);
-        const epoch = is.answers.get(port);
+        host.queriedPorts.push(port);
+        const epoch = host.epochsByAdminPort.get(port);
         if (epoch === undefined) return Promise.resolve({ kind: "silent", why: "refused", detail: "" });
         const identity = { epoch, state: "LIVE", version: "x", hotRestartVersion: "11.104", concurrency: 2 } as const;
         return Promise.resolve({ kind: "answered", identity });
@@ -42,8 +42,8 @@ function supervisor(dir: TempDir, instance = "a", world: Partial<World> = {}, bo
     },
     sockets: (of) =>
       Promise.resolve([
-        ...(is.slots[of] ?? []).flatMap(envoySockets),
-        ...(is.standIns ?? []).map((slot): HotRestartSocket => ({ role: "parent", udp: false, slot, inode: 1 })),
+        ...(host.slots[of] ?? []).flatMap(buildEnvoySockets),
+        ...(host.standIns ?? []).map((slot): HotRestartSocket => ({ role: "parent", udp: false, slot, inode: 1 })),
       ]),
     self: () => ({
       instance,
@@ -57,17 +57,17 @@ function supervisor(dir: TempDir, instance = "a", world: Partial<World> = {}, bo
       uid: 0,
       version: "1",
     }),
-    wallMs: () => is.nowMs,
+    wallMs: () => host.nowMs,
   });
-  return { state, is };
+  return { state, host };
 }
 
-const told = (epoch: number, ready = true, admin = ADMIN) => ({ epoch, ready, admin, envoyVersion: "1.40.0" });
+const buildPublication = (epoch: number, ready = true, admin = ADMIN) => ({ epoch, ready, admin, envoyVersion: "1.40.0" });
 
 Deno.test("SharedPodState: a peer reads the published state, in the format shared with the Go supervisor", async () => {
   await using dir = tempDir();
-  const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b", { nowMs: NOW + 700 })];
-  assert.equal(await a.state.publish(told(4)), undefined);
+  const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b", { nowMs: NOW + 700 })];
+  assert.equal(await a.state.publish(buildPublication(4)), undefined);
   assert.equal(Deno.readTextFileSync(dir.at("epoch")), `4 ${NOW}\n`);
   const seen = await b.state.look({ probeLock: false });
   assert.deepEqual(seen.heartbeat, { kind: "beat", epoch: 4, ageMs: 700 });
@@ -82,7 +82,7 @@ Deno.test("SharedPodState: a peer reads the published state, in the format share
 
 Deno.test("SharedPodState: empty, truncated and malformed files are treated as missing", async () => {
   await using dir = tempDir();
-  const { state } = supervisor(dir);
+  const { state } = createPodState(dir);
   for (const text of ["", "4", "4 ", "4 17000x\n", "-1 17\n", "4 17\n5 18\n", "\0\0\0"]) {
     dir.write("epoch", text);
     dir.write("owner.json", text);
@@ -97,42 +97,42 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
 
 Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only an epoch that has sockets", async () => {
   await using dir = tempDir();
-  await supervisor(dir, "a").state.publish(told(4, true, ELSEWHERE));
-  const there = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4]]) });
+  await createPodState(dir, "a").state.publish(buildPublication(4, true, ELSEWHERE));
+  const there = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await there.state.look({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
-  assert.deepEqual(there.is.asked, [9902]);
-  const moved = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 3], [9901, 4]]) });
+  assert.deepEqual(there.host.queriedPorts, [9902]);
+  const moved = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 3], [9901, 4]]) });
   assert.equal((await moved.state.look({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
-  assert.deepEqual(moved.is.asked, [9902, 9901]);
-  const alone = supervisor(dir, "b", { slots: { 7: [] }, answers: new Map([[9902, 4]]) });
+  assert.deepEqual(moved.host.queriedPorts, [9902, 9901]);
+  const alone = createPodState(dir, "b", { slots: { 7: [] }, epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await alone.state.look({ admin: ADMIN, probeLock: false })).identity, undefined);
-  assert.deepEqual(alone.is.asked, [], "no admin may be queried if no Envoy is running");
-  const unasked = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4]]) });
+  assert.deepEqual(alone.host.queriedPorts, [], "no admin may be queried if no Envoy is running");
+  const unasked = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await unasked.state.look({ probeLock: false })).identity, undefined);
-  assert.deepEqual(unasked.is.asked, []);
+  assert.deepEqual(unasked.host.queriedPorts, []);
 });
 
 Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", async () => {
   await using dir = tempDir();
-  const { state } = supervisor(dir, "a", { slots: { 7: [2] }, standIns: [1], answers: new Map([[9901, 5]]) });
+  const { state } = createPodState(dir, "a", { slots: { 7: [2] }, standIns: [1], epochsByAdminPort: new Map([[9901, 5]]) });
   const { slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
   assert.deepEqual([slots, identity?.epoch], [[2], 5]);
 });
 
 Deno.test("SharedPodState: an admin address recorded before a reboot is not queried", async () => {
   await using dir = tempDir();
-  await supervisor(dir, "a", {}, "an older boot").state.publish(told(4, true, ELSEWHERE));
-  const b = supervisor(dir, "b", { slots: { 7: [1] }, answers: new Map([[9902, 4], [9901, 1]]) });
+  await createPodState(dir, "a", {}, "an older boot").state.publish(buildPublication(4, true, ELSEWHERE));
+  const b = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
   const seen = await b.state.look({ admin: ADMIN, askOwner: true, probeLock: false });
   assert.deepEqual([seen.sameBoot, seen.identity?.epoch], [false, 1]);
-  assert.deepEqual(b.is.asked, [9901]);
+  assert.deepEqual(b.host.queriedPorts, [9901]);
 });
 
 Deno.test("SharedPodState: state of another base id is ignored, except to report that its Envoy is running", async () => {
   await using dir = tempDir();
-  await supervisor(dir, "a", {}, "boot", 8).state.publish(told(4));
+  await createPodState(dir, "a", {}, "boot", 8).state.publish(buildPublication(4));
   for (const lives of [true, false]) {
-    const b = supervisor(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
+    const b = createPodState(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
     const seen = await b.state.look({ probeLock: false });
     assert.deepEqual([seen.heartbeat, seen.owner, seen.mine], [{ kind: "none" }, undefined, false]);
     assert.deepEqual(seen.otherBase, lives ? { baseId: 8, pod: "pod-a" } : undefined);
@@ -141,41 +141,41 @@ Deno.test("SharedPodState: state of another base id is ignored, except to report
 
 Deno.test("SharedPodState: a predecessor does not overwrite its successor's fresh state", async () => {
   await using dir = tempDir();
-  const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b")];
-  await a.state.publish(told(4));
-  b.is.nowMs += 100;
-  await b.state.publish(told(5, false));
-  a.is.nowMs += 300;
-  assert.equal(await a.state.publish(told(4)), undefined);
+  const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
+  await a.state.publish(buildPublication(4));
+  b.host.nowMs += 100;
+  await b.state.publish(buildPublication(5, false));
+  a.host.nowMs += 300;
+  assert.equal(await a.state.publish(buildPublication(4)), undefined);
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 5);
   // After 10 s the successor's heartbeat is stale, so the predecessor publishes again.
-  a.is.nowMs += 10_000;
-  await a.state.publish(told(4));
+  a.host.nowMs += 10_000;
+  await a.state.publish(buildPublication(4));
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 4);
   // A supervisor may lower the epoch that it published itself, as after a restart in place.
-  await a.state.publish(told(0));
+  await a.state.publish(buildPublication(0));
   assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 0);
 });
 
 Deno.test("SharedPodState: the heartbeat is skipped with a reason while another process holds epoch.lock", async () => {
   await using dir = tempDir();
-  const { state } = supervisor(dir);
+  const { state } = createPodState(dir);
   const holder = await holdLock(dir.at("epoch.lock"));
-  assert.match((await state.publish(told(4))) ?? "", /epoch\.lock is held by another/);
+  assert.match((await state.publish(buildPublication(4))) ?? "", /epoch\.lock is held by another/);
   await holder[Symbol.asyncDispose]();
-  assert.equal(await state.publish(told(4)), undefined);
+  assert.equal(await state.publish(buildPublication(4)), undefined);
 });
 
 Deno.test("SharedPodState: an unwritable directory is returned as a problem instead of thrown", async () => {
-  const state = supervisor({ path: "/proc/self/nowhere" } as TempDir).state;
-  assert.match((await state.publish(told(4))) ?? "", /^write heartbeat \/proc\/self\/nowhere\/epoch: /);
+  const state = createPodState({ path: "/proc/self/nowhere" } as TempDir).state;
+  assert.match((await state.publish(buildPublication(4))) ?? "", /^write heartbeat \/proc\/self\/nowhere\/epoch: /);
   assert.match((await state.takeHandoffLock(0)).problem ?? "", /^take \/proc\/self\/nowhere\/handoff\.lock: /);
   assert.equal((await state.look({ probeLock: true })).handoffUnderWay, false);
 });
 
 Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and released only after pending writes", async () => {
   await using dir = tempDir();
-  const [a, b] = [supervisor(dir, "a").state, supervisor(dir, "b").state];
+  const [a, b] = [createPodState(dir, "a").state, createPodState(dir, "b").state];
   assert.deepEqual(await a.takeHandoffLock(0), { taken: true });
   assert.deepEqual(await b.takeHandoffLock(30), { taken: false });
   const [first, second] = await Promise.all([b.look({ probeLock: true }), b.look({ probeLock: true })]);
@@ -186,7 +186,7 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
     "a supervisor's own lock must not count as a peer's handoff",
   );
   assert.equal((await b.look({ probeLock: false })).handoffUnderWay, undefined);
-  const published = a.publish(told(4));
+  const published = a.publish(buildPublication(4));
   a.releaseHandoffLock();
   assert.deepEqual(await b.takeHandoffLock(5_000), { taken: true });
   assert.equal((await b.look({ probeLock: false })).owner?.epoch, 4);
@@ -204,7 +204,7 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
 
 Deno.test("SharedPodState: a request to terminate the other slot's Envoy is visible only while it is active", async () => {
   await using dir = tempDir();
-  const [a, b] = [supervisor(dir, "a"), supervisor(dir, "b")];
+  const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
   const isToEnd = async () => (await a.state.look({ probeLock: true, probeTakeover: true })).isToEnd === true;
   assert.equal(await isToEnd(), false);
   await b.state.askForEnd(true);
@@ -224,7 +224,7 @@ Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request
     await lock.call(this, exclusive);
   };
   try {
-    const { state } = supervisor(dir, "a");
+    const { state } = createPodState(dir, "a");
     for (let look = 0; look < 3; look++) {
       assert.equal((await state.look({ probeLock: true, probeTakeover: true })).isToEnd, undefined);
     }

@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { serverInfo, stats } from "../../support/envoy/admin.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt, assertWhole } from "../scene.ts";
-import { node } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { createNodeFixture } from "./support/node.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
-import { counted, scrape } from "./support/scrape.ts";
+import { computeCountedRatios, startCounterScraper } from "./support/scrape.ts";
 
 const ROLLS = 5;
 const REQUESTS = 1_500;
@@ -18,29 +18,29 @@ const PER_SECOND = 600;
 const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
 
 Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, readiness and stats intact", async () => {
-  await using here = node({ statsFlushIntervalMs: 200 });
-  const first = here.pod("p0", { version: "1.39.3", ...SHUTDOWN });
+  await using node = createNodeFixture({ statsFlushIntervalMs: 200 });
+  const first = node.startPod("p0", { version: "1.39.3", ...SHUTDOWN });
   await until("the first pod's ready marker is fresh", () => isMarkerFresh(first.marker));
-  const traffic = here.traffic({ requestsPerSecond: PER_SECOND });
-  const readiness = watchReadiness(here.pods, here.listenPort);
+  const traffic = node.startTraffic({ requestsPerSecond: PER_SECOND });
+  const readiness = watchReadiness(node.pods, node.listenPort);
   const sent = () => traffic.snapshot().requests + readiness.samples.length;
-  const scraper = scrape(here.adminPort, "http.main.downstream_rq_total", sent);
+  const scraper = startCounterScraper(node.adminPort, "http.main.downstream_rq_total", sent);
   let old = first;
   for (let roll = 1; roll <= ROLLS; roll++) {
     const before = traffic.snapshot().requests;
-    const next = here.pod(`p${roll}`, { version: roll % 2 === 1 ? "1.40.0" : "1.39.3", ...SHUTDOWN });
+    const next = node.startPod(`p${roll}`, { version: roll % 2 === 1 ? "1.40.0" : "1.39.3", ...SHUTDOWN });
     const held = traffic.hold();
     await held.opened;
-    await next.live(roll);
-    await assertWhole(held);
+    await next.waitForLive(roll);
+    await assertStreamCompletes(held);
     await until("the new pod's ready marker is fresh", () => isMarkerFresh(next.marker));
     // Like a DaemonSet with maxSurge, stop the old pod once the new one is ready.
     assert.equal(await old.stop(), 0);
     assert.deepEqual(old.said("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
-    const { epoch, state, concurrency } = await serverInfo({ port: here.adminPort });
+    const { epoch, state, concurrency } = await serverInfo({ port: node.adminPort });
     assert.deepEqual({ epoch, state, concurrency }, { epoch: roll, state: "LIVE", concurrency: 1 });
     const seen = await stats(
-      { port: here.adminPort },
+      { port: node.adminPort },
       "^(server|listener_manager|cluster_manager|cluster.upstream)\\.",
     );
     const gauges = {
@@ -59,11 +59,11 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
   await readiness.stop();
   const scraped = await scraper.stop();
   const report = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4, 5]);
-  assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
+  assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   // Losing the parent's last counts would make a window's ratio dip, and counting them twice would make it spike.
-  const windows = counted(scraped, 2_000);
+  const windows = computeCountedRatios(scraped, 2_000);
   assert.ok(windows.length >= ROLLS, `only ${scraped.length} samples`);
   const [least, most] = [Math.min(...windows), Math.max(...windows)];
   assert.ok(least > 0.8 && most < 1.25, `ratios of counted to sent requests in 2 s windows: ${windows.join(", ")}`);

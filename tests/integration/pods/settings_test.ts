@@ -10,97 +10,97 @@ import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { freePorts } from "../../support/ports.ts";
 import { argvOf } from "../../support/system/procfs.ts";
 import { until, within } from "../../support/until.ts";
-import { assertUnhurt } from "../scene.ts";
+import { assertNoFailures } from "../scene.ts";
 import { holdLock } from "./support/lock_holder.ts";
-import { node } from "./support/node.ts";
+import { createNodeFixture } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 
 Deno.test("a new pod with a different --concurrency adopts the running Envoy's value", async () => {
-  await using here = node();
-  const a = here.pod("a", { concurrency: 1 });
-  await a.ready();
-  const b = here.pod("b", { concurrency: 3 });
-  await b.ready();
-  assert.equal((await serverInfo({ port: here.adminPort })).concurrency, 1);
+  await using node = createNodeFixture();
+  const a = node.startPod("a", { concurrency: 1 });
+  await a.waitForReady();
+  const b = node.startPod("b", { concurrency: 3 });
+  await b.waitForReady();
+  assert.equal((await serverInfo({ port: node.adminPort })).concurrency, 1);
   assert.deepEqual(b.said("settings_adopted").map(({ concurrency, pod }) => [concurrency, pod]), [[1, "a"]]);
   assert.match(String(b.said("concurrency_chosen")[0]?.msg), /--concurrency 1, .* not 3/);
   // Without owner.json, the pod must get the concurrency from Envoy's admin.
-  await using _ = await holdLock(`${here.stateDir}/epoch.lock`);
-  Deno.removeSync(`${here.stateDir}/owner.json`);
-  const c = here.pod("c", { concurrency: 4 });
-  await c.ready();
-  assert.equal((await serverInfo({ port: here.adminPort })).concurrency, 1);
+  await using _ = await holdLock(`${node.stateDir}/epoch.lock`);
+  Deno.removeSync(`${node.stateDir}/owner.json`);
+  const c = node.startPod("c", { concurrency: 4 });
+  await c.waitForReady();
+  assert.equal((await serverInfo({ port: node.adminPort })).concurrency, 1);
 });
 
 Deno.test("a new pod with a different admin address finds the running Envoy through owner.json", async () => {
-  await using here = node();
+  await using node = createNodeFixture();
   const [firstPort, secondPort] = freePorts(2) as [number, number];
-  const a = here.pod("a", { bootstrap: { adminPort: firstPort } });
-  await a.ready();
-  const traffic = here.traffic();
-  const b = here.pod("b", { bootstrap: { adminPort: secondPort } });
-  await b.ready();
-  assertUnhurt(await traffic.stop());
+  const a = node.startPod("a", { bootstrap: { adminPort: firstPort } });
+  await a.waitForReady();
+  const traffic = node.startTraffic();
+  const b = node.startPod("b", { bootstrap: { adminPort: secondPort } });
+  await b.waitForReady();
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(b.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
   assert.equal((await serverInfo({ port: secondPort })).epoch, 1);
   // owner.json only says that the pod is ready after its next heartbeat.
   const owner = await until("owner.json says that pod b is ready", () => {
-    const said = JSON.parse(Deno.readTextFileSync(`${here.stateDir}/owner.json`));
-    return said.pod === "b" && said.ready && said;
+    const record = JSON.parse(Deno.readTextFileSync(`${node.stateDir}/owner.json`));
+    return record.pod === "b" && record.ready && record;
   });
   assert.deepEqual([owner.epoch, owner.admin.port], [1, secondPort]);
 });
 
 Deno.test("a new pod shortens its parent shutdown time to fit the old pod's grace period", async () => {
-  await using here = node();
-  const a = here.pod("a", { gracePeriod: "9s", parentShutdownTime: "2s" });
-  await a.ready();
-  const b = here.pod("b", { gracePeriod: "60s", parentShutdownTime: "20s" });
-  await b.live(1);
-  const pid = await until("the new pod's Envoy is running", () => b.envoys().get(1));
+  await using node = createNodeFixture();
+  const a = node.startPod("a", { gracePeriod: "9s", parentShutdownTime: "2s" });
+  await a.waitForReady();
+  const b = node.startPod("b", { gracePeriod: "60s", parentShutdownTime: "20s" });
+  await b.waitForLive(1);
+  const pid = await until("the new pod's Envoy is running", () => b.findEnvoys().get(1));
   const argv = argvOf(pid);
   assert.equal(argv[argv.indexOf("--parent-shutdown-time-s") + 1], "4");
-  assert.deepEqual(b.said("settings_adopted").map((said) => said.parentShutdownTimeMs), [4_000]);
-  await b.ready();
+  assert.deepEqual(b.said("settings_adopted").map((record) => record.parentShutdownTimeMs), [4_000]);
+  await b.waitForReady();
   assert.equal(await a.stop(), 0);
 });
 
 Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection is not mistaken for the serving epoch", async () => {
-  await using here = node();
-  const a = here.pod("a", { parentShutdownTime: "4s" });
-  await a.ready();
-  using pooled = await HttpConnection.open({ port: here.adminPort });
-  const ask = async () => JSON.parse((await pooled.request({ path: "/server_info" })).body);
-  assert.equal((await ask()).state, "LIVE");
-  const b = here.pod("b", { parentShutdownTime: "4s" });
-  await b.live(1);
-  const { state, command_line_options: { restart_epoch: epoch = 0 } } = await ask();
+  await using node = createNodeFixture();
+  const a = node.startPod("a", { parentShutdownTime: "4s" });
+  await a.waitForReady();
+  using pooled = await HttpConnection.open({ port: node.adminPort });
+  const fetchServerInfo = async () => JSON.parse((await pooled.request({ path: "/server_info" })).body);
+  assert.equal((await fetchServerInfo()).state, "LIVE");
+  const b = node.startPod("b", { parentShutdownTime: "4s" });
+  await b.waitForLive(1);
+  const { state, command_line_options: { restart_epoch: epoch = 0 } } = await fetchServerInfo();
   assert.deepEqual(
     { state, epoch },
     { state: "LIVE", epoch: 0 },
     "the old Envoy must still respond on the existing connection",
   );
   // A third pod must nevertheless find epoch 1 as its predecessor.
-  const c = here.pod("c", { parentShutdownTime: "4s" });
-  await c.live(2);
-  await c.ready();
+  const c = node.startPod("c", { parentShutdownTime: "4s" });
+  await c.waitForLive(2);
+  await c.waitForReady();
   assert.deepEqual(c.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
 });
 
 Deno.test("a pod whose user does not own the shared memory segment exits with 3 while the old pod keeps serving", async () => {
-  await using here = node();
-  const a = here.pod("a");
-  await a.ready();
+  await using node = createNodeFixture();
+  const a = node.startPod("a");
+  await a.waitForReady();
   // Give the other user its own state directory, so that the segment is the only reason for the refusal.
-  Deno.chmodSync(here.directory.path, 0o755);
-  const own = here.directory.at("nobody");
+  Deno.chmodSync(node.directory.path, 0o755);
+  const own = node.directory.at("nobody");
   for (const path of [own, `${own}/pod`]) {
     Deno.mkdirSync(path);
     Deno.chownSync(path, 65534, 65534);
   }
-  const path = here.bootstrap("b");
+  const path = node.writeBootstrap("b");
   Deno.chmodSync(path, 0o644);
-  const b = here.pod("b", { isolated: false, ...asNobody(own), bootstrapPath: path });
+  const b = node.startPod("b", { isolated: false, ...buildNobodyOptions(own), bootstrapPath: path });
   assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
@@ -110,84 +110,84 @@ Deno.test("a pod whose user does not own the shared memory segment exits with 3 
 });
 
 Deno.test("a state directory cannot be used with another base id while its Envoy is running", async () => {
-  await using here = node();
-  await using there = node();
-  const a = here.pod("a");
-  await a.ready();
-  const b = there.pod("b", { stateDir: here.stateDir });
+  await using node = createNodeFixture();
+  await using otherNode = createNodeFixture();
+  const a = node.startPod("a");
+  await a.waitForReady();
+  const b = otherNode.startPod("b", { stateDir: node.stateDir });
   assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
-    new RegExp(`state directory is that of base id ${here.baseId}, where an Envoy of a lives`),
+    new RegExp(`state directory is that of base id ${node.baseId}, where an Envoy of a lives`),
   );
   assert.equal(await a.stop(), 0);
-  const c = there.pod("c", { stateDir: here.stateDir });
-  await c.ready();
+  const c = otherNode.startPod("c", { stateDir: node.stateDir });
+  await c.waitForReady();
   assert.deepEqual(c.said("start_began").map(({ epoch, cause }) => [epoch, cause]), [[0, "first"]]);
 });
 
 Deno.test("a new pod finds the running Envoy by its sockets and admin when the state files are corrupt or stale", async () => {
-  await using here = node();
-  let old: Pod = here.pod("p0");
-  await old.ready();
-  const spoils: (() => void)[] = [
-    () => Deno.writeTextFileSync(`${here.stateDir}/epoch`, "7 17"),
-    () => Deno.writeTextFileSync(`${here.stateDir}/owner.json`, '{"epoch": 12, "ready'),
-    () => Deno.writeTextFileSync(`${here.stateDir}/epoch`, `41 ${Date.now() + 3_600_000}\n`),
+  await using node = createNodeFixture();
+  let old: Pod = node.startPod("p0");
+  await old.waitForReady();
+  const corruptions: (() => void)[] = [
+    () => Deno.writeTextFileSync(`${node.stateDir}/epoch`, "7 17"),
+    () => Deno.writeTextFileSync(`${node.stateDir}/owner.json`, '{"epoch": 12, "ready'),
+    () => Deno.writeTextFileSync(`${node.stateDir}/epoch`, `41 ${Date.now() + 3_600_000}\n`),
     () => {
-      const path = `${here.stateDir}/owner.json`;
+      const path = `${node.stateDir}/owner.json`;
       const owner = JSON.parse(Deno.readTextFileSync(path));
       const admin = { kind: "tcp", host: "127.0.0.1", port: 1 };
       Deno.writeTextFileSync(path, JSON.stringify({ ...owner, bootId: "of another boot", admin, epoch: 99 }));
     },
   ];
-  for (const [index, spoil] of spoils.entries()) {
-    const traffic = here.traffic();
+  for (const [index, corrupt] of corruptions.entries()) {
+    const traffic = node.startTraffic();
     // Hold the lock so that no supervisor can repair the corrupted files.
-    const lock = await holdLock(`${here.stateDir}/epoch.lock`);
-    spoil();
-    const next = here.pod(`p${index + 1}`);
-    await next.live(index + 1);
+    const lock = await holdLock(`${node.stateDir}/epoch.lock`);
+    corrupt();
+    const next = node.startPod(`p${index + 1}`);
+    await next.waitForLive(index + 1);
     await lock[Symbol.asyncDispose]();
-    await next.ready();
-    assertUnhurt(await traffic.stop());
+    await next.waitForReady();
+    assertNoFailures(await traffic.stop());
     assert.equal(await old.stop(), 0);
     old = next;
   }
 });
 
 Deno.test("with a read-only state directory the service keeps serving and reports failed heartbeats", async () => {
-  await using here = node();
+  await using node = createNodeFixture();
   const mount = (...args: string[]) => new Deno.Command("mount", { args }).outputSync();
-  Deno.mkdirSync(here.stateDir, { mode: 0o700 });
-  assert.ok(mount("-t", "tmpfs", "-o", "mode=700", "none", here.stateDir).success, "mounting a tmpfs needs root");
+  Deno.mkdirSync(node.stateDir, { mode: 0o700 });
+  assert.ok(mount("-t", "tmpfs", "-o", "mode=700", "none", node.stateDir).success, "mounting a tmpfs needs root");
   try {
-    const a = here.pod("a", { isolated: false });
-    await a.ready();
-    const traffic = here.traffic();
+    const a = node.startPod("a", { isolated: false });
+    await a.waitForReady();
+    const traffic = node.startTraffic();
     // The remount fails while a file is open for writing, so retry it.
-    await until("the state directory is remounted read-only", () => mount("-o", "remount,ro", here.stateDir).success);
+    await until("the state directory is remounted read-only", () => mount("-o", "remount,ro", node.stateDir).success);
     await a.event("publish_failed");
     a.signal("SIGHUP");
     await a.event("handoff_failed");
     assert.equal((await a.status()).ready, true);
-    const b = here.pod("b", { isolated: false });
+    const b = node.startPod("b", { isolated: false });
     assert.equal((await within("the new pod's exit", b.exit)).code, 2);
-    assert.ok(mount("-o", "remount,rw", here.stateDir).success);
+    assert.ok(mount("-o", "remount,rw", node.stateDir).success);
     await a.event("publish_back");
     await a.event("handoff_done");
-    assertUnhurt(await traffic.stop());
+    assertNoFailures(await traffic.stop());
     assert.equal(await a.stop(), 0);
   } finally {
     // Unmount lazily, so that a pod which still uses the directory cannot mask the test's real failure.
-    await new Deno.Command("umount", { args: ["--lazy", here.stateDir] }).output();
+    await new Deno.Command("umount", { args: ["--lazy", node.stateDir] }).output();
   }
 });
 
-function asNobody(directory: string) {
+function buildNobodyOptions(directory: string) {
   return {
     directory: `${directory}/pod`,
     stateDir: `${directory}/state`,
-    under: ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"],
+    wrapper: ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"],
   };
 }

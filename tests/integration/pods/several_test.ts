@@ -9,7 +9,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { startTraffic } from "../../support/traffic/traffic.ts";
 import { until, within } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { assertUnhurt } from "../scene.ts";
+import { assertNoFailures } from "../scene.ts";
 import { holdLock } from "./support/lock_holder.ts";
 
 Deno.test("when two services are taken over one at a time, the old supervisor exits only after the second", async () => {
@@ -36,16 +36,16 @@ Deno.test("when two services are taken over one at a time, the old supervisor ex
   const configPath = directory.at("epochd.yaml");
   Deno.writeTextFileSync(configPath, JSON.stringify({ services }));
   const start = () => startEpochd({ envoyPath: "", bootstrapPath: "", configPath });
-  const live = (epochd: ReturnType<typeof start>, service: string, epoch: number) =>
+  const waitForLive = (epochd: ReturnType<typeof start>, service: string, epoch: number) =>
     epochd.waitForEvent("epoch_live", (event) => event.service === service && event.epoch === epoch);
   try {
     await using old = start();
-    for (const name of names) await live(old, name, 0);
+    for (const name of names) await waitForLive(old, name, 0);
     await using edge = startTraffic({ port: ports[0]! });
     await using core = startTraffic({ port: ports[2]! });
     const lock = await holdLock(directory.at("state-core/handoff.lock"));
     await using next = start();
-    await live(next, "edge", 1);
+    await waitForLive(next, "edge", 1);
     await old.waitForEvent("ended", ({ service }) => service === "edge");
     await next.waitForEvent("ready_changed", ({ service, ready }) => service === "edge" && ready === true);
     const { services: left, stopping } = await old.status() as {
@@ -54,10 +54,10 @@ Deno.test("when two services are taken over one at a time, the old supervisor ex
     };
     assert.deepEqual([left.core?.phase, left.core?.ready, stopping], ["serving", true, false]);
     await lock[Symbol.asyncDispose]();
-    await live(next, "core", 1);
+    await waitForLive(next, "core", 1);
     assert.equal((await within("the old supervisor's exit", old.exit)).code, 0);
-    assertUnhurt(await edge.stop());
-    assertUnhurt(await core.stop());
+    assertNoFailures(await edge.stop());
+    assertNoFailures(await core.stop());
   } finally {
     for (const baseId of baseIds) {
       await until(`no process of base id ${baseId} is left`, () => {

@@ -11,62 +11,62 @@ import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import type { TrafficReport } from "../../support/traffic/traffic.ts";
 import { until } from "../../support/until.ts";
-import { assertUnhurt, assertWhole } from "../scene.ts";
-import { type Node, node } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { type NodeFixture, createNodeFixture } from "./support/node.ts";
 import type { Pod, PodOptions } from "./support/pod.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
 
 /** Starts one container of the pod. The first letter of `name` is its slot, a or b. */
-function container(here: Node, name: string, options: Partial<PodOptions> = {}): Pod {
+function startContainer(node: NodeFixture, name: string, options: Partial<PodOptions> = {}): Pod {
   const slot = name.slice(0, 1);
   const { flags = [], ...rest } = options;
-  const bootstrapPath = here.directory.at("envoy.yaml");
-  return here.pod(name, { ...SHUTDOWN, bootstrapPath, flags: ["--slot", slot, ...flags], ...rest });
+  const bootstrapPath = node.directory.at("envoy.yaml");
+  return node.startPod(name, { ...SHUTDOWN, bootstrapPath, flags: ["--slot", slot, ...flags], ...rest });
 }
 
 /** Writes the desired slot to a file, as kubelet does for a pod annotation, and returns the file's path. */
-function annotate(here: Node, slot: string): string {
-  const path = here.directory.at("active-slot");
+function writeSlotAnnotation(node: NodeFixture, slot: string): string {
+  const path = node.directory.at("active-slot");
   Deno.writeTextFileSync(`${path}.new`, slot);
   Deno.renameSync(`${path}.new`, path);
   return path;
 }
 
-function pod(): Node {
-  const here = node();
-  here.bootstrap("envoy");
-  return here;
+function createNodeWithBootstrap(): NodeFixture {
+  const node = createNodeFixture();
+  node.writeBootstrap("envoy");
+  return node;
 }
 
-async function able(slot: Pod): Promise<void> {
+async function waitUntilAbleToTakeOver(slot: Pod): Promise<void> {
   await slot.event("standby_checked", ({ refusal }) => refusal === undefined);
 }
 
 Deno.test("slots take over from each other by annotation and by command, and one is always ready", async () => {
-  await using here = pod();
-  const file = ["--slot-file", annotate(here, "")];
-  const a = container(here, "a", { version: "1.39.3", flags: file });
-  const b = container(here, "b", { version: "1.40.0", flags: file });
-  await a.live(0);
-  await able(b);
+  await using node = createNodeWithBootstrap();
+  const file = ["--slot-file", writeSlotAnnotation(node, "")];
+  const a = startContainer(node, "a", { version: "1.39.3", flags: file });
+  const b = startContainer(node, "b", { version: "1.40.0", flags: file });
+  await a.waitForLive(0);
+  await waitUntilAbleToTakeOver(b);
   assert.deepEqual([(await b.status()).phase, b.said("epoch_spawned")], ["standing_by", []]);
   await until("slot a's ready marker is fresh", () => isMarkerFresh(a.marker));
-  const traffic = here.traffic({ requestsPerSecond: 500 });
-  const readiness = watchReadiness([a, b], here.listenPort);
+  const traffic = node.startTraffic({ requestsPerSecond: 500 });
+  const readiness = watchReadiness([a, b], node.listenPort);
   const first = traffic.hold();
   await first.opened;
-  annotate(here, "b");
-  await b.live(1);
-  await assertWhole(first);
+  writeSlotAnnotation(node, "b");
+  await b.waitForLive(1);
+  await assertStreamCompletes(first);
   await a.event("stands_by");
   const second = traffic.hold();
   await second.opened;
-  const asked = a.command("takeover", "--wait");
-  await a.live(2);
-  await assertWhole(second);
-  const { code, stdout } = await asked;
+  const request = a.command("takeover", "--wait");
+  await a.waitForLive(2);
+  await assertStreamCompletes(second);
+  const { code, stdout } = await request;
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 serves, epoch 1 has ended/);
   // The annotation still names b, but it was already acted on, so b must stay on standby.
@@ -75,24 +75,24 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assert.deepEqual([again.code, again.stdout], [0, "slot a serves already, or is about to\n"]);
   await readiness.stop();
   const report: TrafficReport = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2]);
-  assert.deepEqual(readiness.gaps(), { noneReady: [], hollow: [] });
+  assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   assert.deepEqual([...a.said("epoch_ending"), ...b.said("epoch_ending")], [], "no Envoy may get a signal from epochd");
   assert.equal(await b.stop(), 0);
   assert.equal(await a.stop(), 0);
 });
 
 Deno.test("the standby slot takes over when the serving slot's container or Envoy is killed", async () => {
-  await using here = pod();
-  const a = container(here, "a", { version: "1.39.3" });
-  const b = container(here, "b");
-  await a.live(0);
-  await able(b);
+  await using node = createNodeWithBootstrap();
+  const a = startContainer(node, "a", { version: "1.39.3" });
+  const b = startContainer(node, "b");
+  await a.waitForLive(0);
+  await waitUntilAbleToTakeOver(b);
   // "second" is the last accepted bootstrap. The failover must use it and not the invalid edit that follows.
-  here.bootstrap("envoy", { generation: "second" });
-  await a.live(1);
-  here.bootstrap("envoy", { generation: "third", change: (bootstrap) => bootstrap.no_such_field = 1 });
+  node.writeBootstrap("envoy", { generation: "second" });
+  await a.waitForLive(1);
+  node.writeBootstrap("envoy", { generation: "third", change: (bootstrap) => bootstrap.no_such_field = 1 });
   // Poll the status, because the log event for the refusal depends on whether the edit was still queued.
   await until("the edit is refused", async () => {
     const { refused } = await a.status() as unknown as { refused: readonly { refusal: { name: string } }[] };
@@ -101,40 +101,40 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
   await a.kill();
   const gone = await b.event("fails_over");
   assert.equal(gone.epoch, 1);
-  await b.live(0);
-  await b.ready();
-  const answer = await fetchOnce({ port: here.listenPort }, { path: "/direct" });
-  assert.equal(answer.headers.get("x-generation"), "second");
-  const a2 = container(here, "a2", { version: "1.39.3" });
+  await b.waitForLive(0);
+  await b.waitForReady();
+  const response = await fetchOnce({ port: node.listenPort }, { path: "/direct" });
+  assert.equal(response.headers.get("x-generation"), "second");
+  const a2 = startContainer(node, "a2", { version: "1.39.3" });
   await a2.event("stands_by");
   // Kill only the Envoy: its supervisor keeps running and lets the other slot take over.
   const before = b.log.events.length;
-  const newest = [...b.envoys()].sort(([x], [y]) => y - x)[0];
+  const newest = [...b.findEnvoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
   Deno.kill(newest[1], "SIGKILL");
   await a2.event("fails_over");
-  await a2.live(0);
+  await a2.waitForLive(0);
   await b.event("stands_by", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
   // Kill both containers: the slot that served last starts first.
   await Promise.all([a2.kill(), b.kill()]);
-  const b3 = container(here, "b3");
-  const a3 = container(here, "a3", { version: "1.39.3" });
-  await a3.live(0);
+  const b3 = startContainer(node, "b3");
+  const a3 = startContainer(node, "a3", { version: "1.39.3" });
+  await a3.waitForLive(0);
   await b3.event("stands_by");
   assert.deepEqual(b3.said("epoch_spawned"), []);
 });
 
 Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not affect the serving slot", async () => {
-  await using here = pod();
-  const file = ["--slot-file", annotate(here, "a")];
-  const a = container(here, "a", { flags: file });
-  await a.live(0);
-  const b = container(here, "b", { envoyPath: "/bin/false", flags: file });
+  await using node = createNodeWithBootstrap();
+  const file = ["--slot-file", writeSlotAnnotation(node, "a")];
+  const a = startContainer(node, "a", { flags: file });
+  await a.waitForLive(0);
+  const b = startContainer(node, "b", { envoyPath: "/bin/false", flags: file });
   const refused = await b.event("standby_checked");
   assert.ok(typeof refused.refusal === "string" && refused.refusal !== "", JSON.stringify(refused));
-  const traffic = here.traffic();
-  annotate(here, "b");
+  const traffic = node.startTraffic();
+  writeSlotAnnotation(node, "b");
   const failed = await b.event("handoff_failed");
   assert.deepEqual([failed.refusal, failed.from], [refused.refusal, 0]);
   const { code, stderr } = await b.command("takeover", "--wait");
@@ -143,76 +143,76 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   const { phase, refused: list } = await b.status();
   assert.equal(phase, "standing_by");
   assert.equal((list as { refusal: { name: string } }[])[0]?.refusal.name, refused.refusal);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.deepEqual([a.said("successor_attached"), b.said("epoch_spawned")], [[], []]);
   // An invalid slot name is logged, and the previously requested slot stays in effect.
-  annotate(here, "c");
+  writeSlotAnnotation(node, "c");
   await b.event("slot_file_unusable");
   // A replacement container with a working Envoy carries out the pending takeover.
   await b.kill();
-  annotate(here, "b");
-  await container(here, "b2", { flags: file }).live(1);
+  writeSlotAnnotation(node, "b");
+  await startContainer(node, "b2", { flags: file }).waitForLive(1);
 });
 
 Deno.test("the standby slot takes over when the serving container stops, unless --slot-failover is off", async () => {
-  await using here = pod();
-  const a = container(here, "a");
-  const b = container(here, "b");
-  await a.live(0);
-  await able(b);
-  const traffic = here.traffic();
+  await using node = createNodeWithBootstrap();
+  const a = startContainer(node, "a");
+  const b = startContainer(node, "b");
+  await a.waitForLive(0);
+  await waitUntilAbleToTakeOver(b);
+  const traffic = node.startTraffic();
   assert.equal(await a.stop(), 0);
-  await b.ready();
-  assertUnhurt(await traffic.stop());
+  await b.waitForReady();
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(b.said("fails_over"), []);
-  await using there = pod();
+  await using otherNode = createNodeWithBootstrap();
   const off = ["--slot-failover", "off"];
-  const first = container(there, "a", { flags: off });
-  const second = container(there, "b", { flags: off });
-  await first.live(0);
-  await able(second);
+  const first = startContainer(otherNode, "a", { flags: off });
+  const second = startContainer(otherNode, "b", { flags: off });
+  await first.waitForLive(0);
+  await waitUntilAbleToTakeOver(second);
   await first.kill();
-  const third = container(there, "a3", { flags: off });
-  await third.live(0);
-  await third.ready();
+  const third = startContainer(otherNode, "a3", { flags: off });
+  await third.waitForLive(0);
+  await third.waitForReady();
   assert.deepEqual([second.said("epoch_spawned"), (await second.status()).phase], [[], "standing_by"]);
 });
 
 Deno.test("the old slot serves again if the new slot's Envoy dies soon after a takeover", async () => {
-  await using here = pod();
+  await using node = createNodeWithBootstrap();
   // Keep the old epoch running until the new one is killed, even on a busy machine.
   const long = { parentShutdownTime: "40s", gracePeriod: "60s" };
-  const a = container(here, "a", { version: "1.39.3", ...long });
-  const b = container(here, "b", { version: "1.40.0", ...long });
-  await a.live(0);
-  await able(b);
-  const held = here.traffic().hold();
+  const a = startContainer(node, "a", { version: "1.39.3", ...long });
+  const b = startContainer(node, "b", { version: "1.40.0", ...long });
+  await a.waitForLive(0);
+  await waitUntilAbleToTakeOver(b);
+  const held = node.startTraffic().hold();
   await held.opened;
-  const asked = b.command("takeover", "--wait");
-  await b.live(1);
-  const newest = b.envoys().get(1);
+  const request = b.command("takeover", "--wait");
+  await b.waitForLive(1);
+  const newest = b.findEnvoys().get(1);
   assert.ok(newest !== undefined);
   Deno.kill(newest, "SIGKILL");
-  const { code, stderr } = await asked;
+  const { code, stderr } = await request;
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\): epoch 1 died soon after LIVE/);
-  await a.live(1);
+  await a.waitForLive(1);
   await until("slot a is ready", async () => (await a.status()).ready);
-  const { epoch, version } = await serverInfo({ port: here.adminPort });
+  const { epoch, version } = await serverInfo({ port: node.adminPort });
   assert.deepEqual([epoch, version], [1, "1.39.3"]);
-  assert.equal((await fetchOnce({ port: here.listenPort }, { path: "/direct" })).status, 200);
-  await assertWhole(held);
+  assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
+  await assertStreamCompletes(held);
   // The failed takeover must not be retried automatically.
   const { phase, step } = await b.status();
   assert.deepEqual([phase, step, b.said("epoch_spawned").length], ["standing_by", "unable", 1]);
 });
 
 Deno.test("takeover --drained switches between slots with incompatible hot restart versions, and reverts on failure", async () => {
-  await using here = pod();
-  const a = container(here, "a");
-  await a.live(0);
-  const later = here.directory.at("later");
-  const b = container(here, "b", { envoyPath: installIncompatible(later) });
+  await using node = createNodeWithBootstrap();
+  const a = startContainer(node, "a");
+  await a.waitForLive(0);
+  const later = node.directory.at("later");
+  const b = startContainer(node, "b", { envoyPath: installIncompatible(later) });
   const { refusal } = await b.event("standby_checked");
   assert.equal(refusal, "hot_restart_version_differs");
   for (const [to, from] of [[b, a], [a, b]] as const) {
@@ -228,7 +228,7 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\)/);
   await until("slot a serves again", async () => (await a.status()).ready);
-  assert.equal((await fetchOnce({ port: here.listenPort }, { path: "/direct" })).status, 200);
+  assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
   // Both slots write to the same handoff history.
   const { stdout } = await a.command("history", "--kind", "handoff");
   assert.match(stdout, /\(slot b\) +failed .*child_died/);
@@ -236,26 +236,26 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
 });
 
 Deno.test("a standby with an incompatible hot restart version stays unable to take over after a bootstrap edit", async () => {
-  await using here = pod();
-  await container(here, "a").live(0);
-  const b = container(here, "b", { envoyPath: installIncompatible(here.directory.at("later")) });
+  await using node = createNodeWithBootstrap();
+  await startContainer(node, "a").waitForLive(0);
+  const b = startContainer(node, "b", { envoyPath: installIncompatible(node.directory.at("later")) });
   await b.event("standby_checked");
-  here.bootstrap("envoy", { generation: "edited" });
+  node.writeBootstrap("envoy", { generation: "edited" });
   await until("slot b has checked the edit", () => b.said("standby_checked").length > 1);
   assert.equal(b.said("standby_checked").at(-1)?.refusal, "hot_restart_version_differs");
 });
 
 Deno.test("a standby whose bootstrap references a missing file can take over once the file exists", async () => {
-  await using here = pod();
-  await container(here, "a").live(0);
-  const bootstrapPath = here.bootstrap("own");
-  const source = { path_config_source: { path: here.directory.at("late.yaml") } };
+  await using node = createNodeWithBootstrap();
+  await startContainer(node, "a").waitForLive(0);
+  const bootstrapPath = node.writeBootstrap("own");
+  const source = { path_config_source: { path: node.directory.at("late.yaml") } };
   Deno.writeTextFileSync(bootstrapPath, `\ndynamic_resources: ${JSON.stringify({ cds_config: source })}\n`, {
     append: true,
   });
-  const b = container(here, "b", { bootstrapPath });
+  const b = startContainer(node, "b", { bootstrapPath });
   assert.equal((await b.event("standby_checked")).refusal, "bootstrap_invalid");
-  here.directory.write("late.yaml", "resources: []\n");
-  await able(b);
+  node.directory.write("late.yaml", "resources: []\n");
+  await waitUntilAbleToTakeOver(b);
   assert.equal((await b.status()).step, "able");
 });

@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { holdStream } from "../../support/traffic/held_stream.ts";
 import { until } from "../../support/until.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
-import { assertUnhurt, assertWhole } from "../scene.ts";
-import { node } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { createNodeFixture } from "./support/node.ts";
 import type { Pod } from "./support/pod.ts";
 
 await provideStandIn();
@@ -25,82 +25,82 @@ async function heldByOne(pod: Pod): Promise<void> {
 }
 
 Deno.test("until_empty between pods: the old pod's Envoy ends with its last connection, the next pod follows, nothing fails", async () => {
-  await using here = node({ statsFlushIntervalMs: 500 });
+  await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
   const options = { ...UPPER_BOUND, flags: ["--drain", "until_empty"] };
-  let old = here.pod("p0", options);
-  await old.live(0);
-  const traffic = here.traffic();
+  let old = node.startPod("p0", options);
+  await old.waitForLive(0);
+  const traffic = node.startTraffic();
   for (const epoch of [1, 2]) {
     const held = traffic.hold();
     await held.opened;
-    const next = here.pod(`p${epoch}`, options);
-    await next.live(epoch);
+    const next = node.startPod(`p${epoch}`, options);
+    await next.waitForLive(epoch);
     await heldByOne(old);
-    await assertWhole(held);
+    await assertStreamCompletes(held);
     await old.event("predecessor_empty");
-    await next.ready();
+    await next.waitForReady();
     assert.deepEqual([next.said("peer_ended").length, next.said("peer_lost")], [1, []]);
     assert.equal(await old.stop(), 0);
     old = next;
   }
-  assertUnhurt(await traffic.stop());
-  assert.deepEqual(here.pods.flatMap((pod) => pod.said("newest_died", "stand_in_failed")), []);
+  assertNoFailures(await traffic.stop());
+  assert.deepEqual(node.pods.flatMap((pod) => pod.said("newest_died", "stand_in_failed")), []);
   assert.equal(await old.stop(), 0);
 });
 
 Deno.test("until_empty between pods: kill -9 of the old pod, which a connection holds + what serves lives on and hands over", async () => {
-  await using here = node({ statsFlushIntervalMs: 500 });
+  await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
   const options = { ...UPPER_BOUND, flags: ["--drain", "until_empty"] };
-  const old = here.pod("p0", options);
-  await old.live(0);
-  const held = holdStream({ target: { port: here.listenPort } });
+  const old = node.startPod("p0", options);
+  await old.waitForLive(0);
+  const held = holdStream({ target: { port: node.listenPort } });
   await held.opened;
-  const next = here.pod("p1", options);
-  await next.live(1);
-  const traffic = here.traffic({ keepAliveClients: 0, newConnectionClients: 2 });
+  const next = node.startPod("p1", options);
+  await next.waitForLive(1);
+  const traffic = node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2 });
   await heldByOne(old);
   await old.kill();
   assert.equal((await held.outcome).kind, "broken");
-  await next.ready();
+  await next.waitForReady();
   // A successor that can't tell its own parent to terminate is never LIVE.
   next.signal("SIGHUP");
   await next.event("handoff_done");
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(next.said("newest_died", "stand_in_failed"), []);
 });
 
 Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ended with what it holds, and hands over itself", async () => {
-  await using here = node({ statsFlushIntervalMs: 500 });
-  const old = here.pod("p0", UPPER_BOUND);
-  await old.live(0);
-  const held = holdStream({ target: { port: here.listenPort } });
+  await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
+  const old = node.startPod("p0", UPPER_BOUND);
+  await old.waitForLive(0);
+  const held = holdStream({ target: { port: node.listenPort } });
   await held.opened;
-  const next = here.pod("p1", UPPER_BOUND);
-  await Promise.all([next.live(1), old.event("successor_attached")]);
-  const traffic = here.traffic({ keepAliveClients: 0, newConnectionClients: 2 });
+  const next = node.startPod("p1", UPPER_BOUND);
+  await Promise.all([next.waitForLive(1), old.event("successor_attached")]);
+  const traffic = node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2 });
   const elsewhere = await old.command("drain", "--finish");
   assert.equal(elsewhere.code, 1);
   assert.match(elsewhere.stderr, /run `epochd drain --finish` there, in the new pod/);
-  const asked = await next.command("drain", "--finish");
-  assert.equal(asked.code, 0, asked.stderr);
+  const result = await next.command("drain", "--finish");
+  assert.equal(result.code, 0, result.stderr);
   await old.event("drain_finished");
   assert.equal((await held.outcome).kind, "broken");
-  await next.ready();
+  await next.waitForReady();
   // A successor that can't tell its own parent to terminate is never LIVE.
   next.signal("SIGHUP");
-  await next.live(2);
-  assertUnhurt(await traffic.stop());
+  await next.waitForLive(2);
+  assertNoFailures(await traffic.stop());
   assert.deepEqual(next.said("newest_died", "stand_in_failed", "peer_lost"), []);
 });
 
 Deno.test("until_empty between slots: a takeover there and back ends with the last connection, nothing fails", async () => {
-  await using here = node({ statsFlushIntervalMs: 500 });
-  const bootstrapPath = here.bootstrap("envoy");
+  await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
+  const bootstrapPath = node.writeBootstrap("envoy");
   const slot = (name: string) =>
-    here.pod(name, { ...UPPER_BOUND, bootstrapPath, flags: ["--slot", name, "--drain", "until_empty"] });
+    node.startPod(name, { ...UPPER_BOUND, bootstrapPath, flags: ["--slot", name, "--drain", "until_empty"] });
   const [a, b] = [slot("a"), slot("b")];
-  await a.live(0);
-  const traffic = here.traffic();
+  await a.waitForLive(0);
+  const traffic = node.startTraffic();
   for (const [from, to] of [[a, b], [b, a]] as const) {
     const since = from.log.mark();
     await until("it stands by and could take over", async () => {
@@ -112,6 +112,6 @@ Deno.test("until_empty between slots: a takeover there and back ends with the la
     await from.event("predecessor_empty", undefined, undefined, since);
     await from.event("stands_by", undefined, undefined, since);
   }
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
   assert.deepEqual([a, b].flatMap((one) => one.said("newest_died", "stand_in_failed", "peer_lost")), []);
 });

@@ -7,16 +7,16 @@ import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
-import { eventsOf, handoff, installByRename, scene } from "../scene.ts";
+import { findEvents, waitForHandoff, installByRename, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 Deno.test("restart --drained switches to an Envoy with an incompatible hot restart version", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.0"), envoy);
-  const epochd = await here.start({ ...SHORT, envoyPath: envoy });
-  const traffic = here.traffic();
+  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
+  const traffic = fixture.startTraffic();
   const held = traffic.hold({ chunks: 2_000, everyMs: 50 });
   await held.opened;
   installIncompatible(envoy);
@@ -26,47 +26,47 @@ Deno.test("restart --drained switches to an Envoy with an incompatible hot resta
   assert.match(String(refused.detail), /epochd restart --drained/);
   const plan = await epochd.command("restart", "--drained", "--dry-run", "--json");
   const { connections, outcome, drainTimeMs } = JSON.parse(plan.stdout);
-  assert.deepEqual([plan.code, outcome, drainTimeMs], [0, "planned", SHORT.drainTimeMs]);
+  assert.deepEqual([plan.code, outcome, drainTimeMs], [0, "planned", SHORT_DRAIN.drainTimeMs]);
   assert.ok(connections >= 1, plan.stdout);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0", "a dry run must not restart Envoy");
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0", "a dry run must not restart Envoy");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
   assert.match(stdout, /^a drained restart of envoy ends \d+ connections?, given 1 s to leave/);
-  const info = await serverInfo(here.admin);
+  const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version, info.state], [0, "1.39.3", "LIVE"]);
   assert.equal((await held.outcome).kind, "broken", "a stream that outlasts the drain must be cut");
-  const [restart] = eventsOf(epochd, "drained_restart");
+  const [restart] = findEvents(epochd, "drained_restart");
   assert.ok(Number(restart?.connections) >= 1);
   await epochd.waitForEvent("service_gap");
   const before = (await traffic.stop()).requests;
   assert.ok(before > 0);
   // After the cold restart, hot restarts work again.
-  const after = here.traffic();
+  const after = fixture.startTraffic();
   installByRename(envoyPath("1.40.0"), envoy);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 3);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
+  await waitForHandoff(epochd, 3);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
   assert.deepEqual((await after.stop()).failures, []);
 });
 
 Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails to start", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.0"), envoy);
-  const epochd = await here.start({ ...SHORT, envoyPath: envoy });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
   installIncompatible(envoy, "exit 41");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.equal(code, 1, stdout);
   assert.match(stderr, /^refused \(child_died\): epoch 0 ended before LIVE: exit code 41$/m);
   await epochd.waitForEvent("service_gap");
-  assert.deepEqual((await serverInfo(here.admin)).version, "1.40.0");
-  assert.deepEqual(eventsOf(epochd, "newest_died").map(({ answer }) => answer), ["rollback"]);
+  assert.deepEqual((await serverInfo(fixture.admin)).version, "1.40.0");
+  assert.deepEqual(findEvents(epochd, "newest_died").map(({ answer }) => answer), ["rollback"]);
 });
 
 Deno.test("SIGTERM during restart --drained stops epochd normally and fails the command", async () => {
-  await using here = scene();
-  const epochd = await here.start({ drainTimeMs: 60_000, parentShutdownTimeMs: 61_000 });
-  const traffic = here.traffic();
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ drainTimeMs: 60_000, parentShutdownTimeMs: 61_000 });
+  const traffic = fixture.startTraffic();
   const held = traffic.hold({ chunks: 2_000, everyMs: 50 });
   await held.opened;
   const command = epochd.command("restart", "--drained", "--wait");
@@ -79,20 +79,20 @@ Deno.test("SIGTERM during restart --drained stops epochd normally and fails the 
   assert.equal(code, 1);
   assert.match(stderr, /refused \(stopping\)/);
   assert.equal((await epochd.exit).code, 0);
-  assert.equal(eventsOf(epochd, "epoch_spawned").length, 1);
+  assert.equal(findEvents(epochd, "epoch_spawned").length, 1);
 });
 
 Deno.test("restart --drained with --cross-pod starts epoch 0, and the next handoff works", async () => {
-  await using here = scene();
-  const epochd = await here.start({ ...SHORT, extraArguments: ["--cross-pod"] });
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--cross-pod"] });
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1, "done");
+  await waitForHandoff(epochd, 1, "done");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
-  assert.deepEqual([(await serverInfo(here.admin)).epoch, epochd.envoyPids().length], [0, 1]);
-  const traffic = here.traffic();
+  assert.deepEqual([(await serverInfo(fixture.admin)).epoch, epochd.envoyPids().length], [0, 1]);
+  const traffic = fixture.startTraffic();
   epochd.signal("SIGHUP");
-  await handoff(epochd, 3, "done");
-  assert.equal((await serverInfo(here.admin)).epoch, 1);
+  await waitForHandoff(epochd, 3, "done");
+  assert.equal((await serverInfo(fixture.admin)).epoch, 1);
   assert.deepEqual((await traffic.stop()).failures, []);
 });

@@ -10,20 +10,20 @@ import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
 import { signer } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
-import { smallFileSystem } from "../faults/support/small_file_system.ts";
-import { linkOf, slotNames, slotsOf, startWithSlots } from "./push_scene.ts";
-import { assertUnhurt, eventsOf, handoff, type Scene, scene } from "../scene.ts";
+import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
+import { readStoreLink, listStoreEntries, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
+import { assertNoFailures, findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** Writes a script that runs the shell code `body` and then execs Envoy, and returns its path. */
-function wrapper(here: Scene, name: string, body: string): string {
-  const path = here.directory.write(name, `#!/bin/sh\nreal=${envoyPath("1.40.0")}\n${body}\nexec "$real" "$@"\n`);
+function writeEnvoyWrapper(fixture: Fixture, name: string, body: string): string {
+  const path = fixture.directory.write(name, `#!/bin/sh\nreal=${envoyPath("1.40.0")}\n${body}\nexec "$real" "$@"\n`);
   Deno.chmodSync(path, 0o755);
   return path;
 }
 
-async function refusedPush(epochd: Epochd, args: readonly string[], why: RegExp): Promise<void> {
+async function assertPushRefused(epochd: Epochd, args: readonly string[], why: RegExp): Promise<void> {
   const { code, stdout, stderr } = await epochd.command("push", ...args);
   assert.equal(code, 1, `${stdout}${stderr}`);
   assert.match(stderr, why);
@@ -44,13 +44,13 @@ async function pushStdin(epochd: Epochd, file: string, bytes: number, ...args: s
 const sha256 = (path: string) => createHash("sha256").update(Deno.readFileSync(path)).digest("hex");
 
 Deno.test("push refuses each kind of invalid binary with its reason and leaves no files behind", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
-  const traffic = here.traffic({ requestsPerSecond: 200 });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const real = Deno.readFileSync(envoyPath("1.40.0"));
   const write = (name: string, bytes: Uint8Array) => {
-    Deno.writeFileSync(here.directory.at(name), bytes);
-    return here.directory.at(name);
+    Deno.writeFileSync(fixture.directory.at(name), bytes);
+    return fixture.directory.at(name);
   };
   const foreign = real.slice();
   // e_machine 183: aarch64.
@@ -63,59 +63,59 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
     [[write("foreign", foreign)], /binary.wrong.architecture.*aarch64/],
     [[write("short", real.subarray(0, 50_000_000))], /binary.not.executable.*cut short/],
     [
-      [here.directory.write("text", "hello, I am no executable at all")],
+      [fixture.directory.write("text", "hello, I am no executable at all")],
       /^error: push .*\/text: refused \(binary.not.elf\): run the pushed executable: not an ELF executable\n$/,
     ],
-    [[wrapper(here, "other", other)], /hot.restart.version.differs.*99\.1/],
-    [[wrapper(here, "invalid", invalid)], /bootstrap.invalid.*no/],
-    [[wrapper(here, "hangs", hangs)], /binary.hangs/],
+    [[writeEnvoyWrapper(fixture, "other", other)], /hot.restart.version.differs.*99\.1/],
+    [[writeEnvoyWrapper(fixture, "invalid", invalid)], /bootstrap.invalid.*no/],
+    [[writeEnvoyWrapper(fixture, "hangs", hangs)], /binary.hangs/],
     [["/bin/true"], /spawn.failed.*named no version/],
   ];
-  for (const [args, why] of cases) await refusedPush(epochd, args, why);
-  assert.deepEqual(slotNames(here), []);
-  assert.deepEqual(eventsOf(epochd, "handoff_began", "binary_switched"), []);
+  for (const [args, why] of cases) await assertPushRefused(epochd, args, why);
+  assert.deepEqual(listStoreEntries(fixture), []);
+  assert.deepEqual(findEvents(epochd, "handoff_began", "binary_switched"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=drained");
   assert.equal(code, 0, stderr);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("push and rollback --binary exit with 2 on invalid arguments without contacting the supervisor", async () => {
-  await using here = scene();
-  here.directory.write("empty", "");
-  here.directory.write("big.minisig", "x".repeat(5_000));
+  await using fixture = createFixture();
+  fixture.directory.write("empty", "");
+  fixture.directory.write("big.minisig", "x".repeat(5_000));
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [["push"], /missing required argument/],
-    [["push", here.directory.at("nowhere")], /nowhere: no such file or directory\n$/],
-    [["push", here.directory.path], /not a regular file/],
-    [["push", here.directory.at("empty")], /is empty/],
+    [["push", fixture.directory.at("nowhere")], /nowhere: no such file or directory\n$/],
+    [["push", fixture.directory.path], /not a regular file/],
+    [["push", fixture.directory.at("empty")], /is empty/],
     [["push", "/bin/true", "--sha256", "abc"], /--sha256 abc: expected 64/],
-    [["push", "/bin/true", "--signature", here.directory.at("nowhere")], /read the signature/],
-    [["push", here.directory.at("big")], /expected a minisign signature file/],
+    [["push", "/bin/true", "--signature", fixture.directory.at("nowhere")], /read the signature/],
+    [["push", fixture.directory.at("big")], /expected a minisign signature file/],
     [["rollback", "--to", "abcd"], /--to: expected --binary/],
     [["rollback", "--binary", "abcd"], /expected --to abcd/],
     [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 digits/],
     [["rollback", "--binary", "--list"], /--list/],
   ];
   for (const [args, why] of cases) {
-    const { code, stderr } = await runEpochd([...args, "--api-socket", here.directory.at("no.sock")]);
+    const { code, stderr } = await runEpochd([...args, "--api-socket", fixture.directory.at("no.sock")]);
     assert.deepEqual([code, why.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
   }
 });
 
 Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", async () => {
-  await using here = scene();
-  Deno.mkdirSync(here.directory.at("open"));
-  Deno.chmodSync(here.directory.at("open"), 0o777);
-  Deno.symlinkSync(here.directory.at("open"), here.directory.at("link"));
-  here.directory.write("file", "");
-  here.directory.write("key", "hello");
+  await using fixture = createFixture();
+  Deno.mkdirSync(fixture.directory.at("open"));
+  Deno.chmodSync(fixture.directory.at("open"), 0o777);
+  Deno.symlinkSync(fixture.directory.at("open"), fixture.directory.at("link"));
+  fixture.directory.write("file", "");
+  fixture.directory.write("key", "hello");
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
-    [["--binary-dir", here.directory.at("open")], /open has mode 0777, others may write to it/],
-    [["--binary-dir", here.directory.at("link")], /open has mode 0777/],
-    [["--binary-dir", here.directory.at("file")], /file/],
+    [["--binary-dir", fixture.directory.at("open")], /open has mode 0777, others may write to it/],
+    [["--binary-dir", fixture.directory.at("link")], /open has mode 0777/],
+    [["--binary-dir", fixture.directory.at("file")], /file/],
     [["--binary-dir", ""], /binary-dir.*expected a path/],
     [["--binary-public-key", "RWnonsense"], /binary-public-key.*expected a minisign public key/],
-    [["--binary-public-key", here.directory.at("key")], /holds no minisign public key/],
+    [["--binary-public-key", fixture.directory.at("key")], /holds no minisign public key/],
     [["--binary-trial", "soon"], /binary-trial.*expected a duration/],
   ];
   for (const [args, why] of cases) {
@@ -124,11 +124,11 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
       "--envoy-path",
       envoyPath(),
       "--envoy-config",
-      here.bootstrapPath,
+      fixture.bootstrapPath,
       "--state-dir",
-      here.directory.at("state"),
+      fixture.directory.at("state"),
       "--api-socket",
-      here.directory.at("api.sock"),
+      fixture.directory.at("api.sock"),
       ...args,
     ]);
     assert.deepEqual([code, why.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
@@ -136,24 +136,24 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
 });
 
 Deno.test("push from stdin detects a truncated upload by its digest or by the ELF length", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
   const file = envoyPath("1.40.0");
   const digest = sha256(file);
   const cut = await pushStdin(epochd, file, 90_000_000, "--sha256", digest);
   assert.deepEqual([cut.code, /digest.differs/.test(cut.stderr)], [1, true], cut.stderr);
   const blind = await pushStdin(epochd, file, 90_000_000);
   assert.deepEqual([blind.code, /cut short/.test(blind.stderr)], [1, true], blind.stderr);
-  assert.deepEqual(slotNames(here), []);
+  assert.deepEqual(listStoreEntries(fixture), []);
   const whole = await pushStdin(epochd, file, 1_000_000_000, "--sha256", digest.toUpperCase(), "--wait=live", "--json");
   assert.equal(whole.code, 0, whole.stderr);
   assert.equal(JSON.parse(whole.stdout).digest, digest);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
 });
 
 Deno.test("an aborted upload leaves no files behind, and the next push succeeds", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
   const bytes = Deno.readFileSync(envoyPath("1.40.0"));
   for (const framing of [`content-length: ${bytes.length}`, "transfer-encoding: chunked"]) {
     const connection = await Deno.connect({ transport: "unix", path: epochd.apiSocket });
@@ -161,168 +161,168 @@ Deno.test("an aborted upload leaves no files behind, and the next push succeeds"
     const size = framing.startsWith("transfer") ? `${bytes.length.toString(16)}\r\n` : "";
     await connection.write(new TextEncoder().encode(head + size));
     for (let sent = 0; sent < 20_000_000;) sent += await connection.write(bytes.subarray(sent, sent + 1_000_000));
-    await until("the upload is being written", () => slotNames(here).some((name) => name.startsWith(".incoming-")));
+    await until("the upload is being written", () => listStoreEntries(fixture).some((name) => name.startsWith(".incoming-")));
     connection.close();
-    await until("the partial upload is deleted", () => slotNames(here).length === 0);
+    await until("the partial upload is deleted", () => listStoreEntries(fixture).length === 0);
   }
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);
 });
 
 Deno.test("of two concurrent pushes, one succeeds and the other is refused as busy", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   const both = await Promise.all(["1.39.3", "1.40.0"].map((version) => {
     return epochd.command("push", envoyPath(version as "1.40.0"));
   }));
   assert.deepEqual(both.map(({ code }) => code).sort(), [0, 1]);
   assert.match(both.find(({ code }) => code === 1)!.stderr, /push.busy/);
-  await handoff(epochd, 1);
-  assert.equal(eventsOf(epochd, "binary_switched").length, 1);
+  await waitForHandoff(epochd, 1);
+  assert.equal(findEvents(epochd, "binary_switched").length, 1);
 });
 
 Deno.test("push reports a full disk and leaves no partial upload", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   await using stack = new AsyncDisposableStack();
-  const disk = smallFileSystem(stack, "150m");
+  const disk = mountSmallFileSystem(stack, "150m");
   if (disk === undefined) return;
   const directory = `${disk.path}/slots`;
-  const epochd = await here.start({
-    ...SHORT,
+  const epochd = await fixture.start({
+    ...SHORT_DRAIN,
     envoyPath: envoyPath("1.38.3"),
     extraArguments: ["--binary-dir", directory],
   });
-  const traffic = here.traffic({ requestsPerSecond: 100 });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const left = () => [...Deno.readDirSync(`${directory}/envoy`)].map(({ name }) => name).filter((n) => n !== ".lock");
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  await refusedPush(epochd, [envoyPath("1.40.0")], /disk.full.*free/);
+  await assertPushRefused(epochd, [envoyPath("1.40.0")], /disk.full.*free/);
   const streamed = await pushStdin(epochd, envoyPath("1.40.0"), 1_000_000_000);
   assert.deepEqual([streamed.code, /disk.full/.test(streamed.stderr)], [1, true], streamed.stderr);
   assert.deepEqual(left().filter((name) => name.startsWith(".")), []);
-  assert.equal((await slotsOf(epochd)).length, 1);
+  assert.equal((await listStoredBinaries(epochd)).length, 1);
   // Also try a rollback when there is no space even for a symlink.
   disk.fill();
   const links = await epochd.command("rollback", "--binary", "--to", "installed");
   disk.empty();
   if (links.code !== 0) assert.match(links.stderr, /disk.full|slots.unwritable/);
-  assert.ok(["1.38.3", "1.39.3"].includes((await serverInfo(here.admin)).version));
-  assertUnhurt(await traffic.stop());
+  assert.ok(["1.38.3", "1.39.3"].includes((await serverInfo(fixture.admin)).version));
+  assertNoFailures(await traffic.stop());
   await epochd[Symbol.asyncDispose]();
 });
 
 Deno.test("a push refused in preflight frees its disk space for the next one", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   await using stack = new AsyncDisposableStack();
-  const disk = smallFileSystem(stack, "150m");
+  const disk = mountSmallFileSystem(stack, "150m");
   if (disk === undefined) return;
-  const epochd = await here.start({
-    ...SHORT,
+  const epochd = await fixture.start({
+    ...SHORT_DRAIN,
     envoyPath: envoyPath("1.38.3"),
     extraArguments: ["--binary-dir", `${disk.path}/slots`],
   });
-  const good = Deno.readTextFileSync(here.bootstrapPath);
-  Deno.writeTextFileSync(here.bootstrapPath, "admin: 5\n");
-  for (const _ of [1, 2]) await refusedPush(epochd, [envoyPath("1.40.0")], /admin.address.missing/);
-  Deno.writeTextFileSync(here.bootstrapPath, good);
+  const good = Deno.readTextFileSync(fixture.bootstrapPath);
+  Deno.writeTextFileSync(fixture.bootstrapPath, "admin: 5\n");
+  for (const _ of [1, 2]) await assertPushRefused(epochd, [envoyPath("1.40.0")], /admin.address.missing/);
+  Deno.writeTextFileSync(fixture.bootstrapPath, good);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);
   await epochd[Symbol.asyncDispose]();
 });
 
 Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled back to or started", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const [mine, other] = [signer(), signer()];
-  const copy = here.directory.at("envoy-1.40.0");
+  const copy = fixture.directory.at("envoy-1.40.0");
   Deno.copyFileSync(envoyPath("1.40.0"), copy);
   const bytes = Deno.readFileSync(copy);
   const key = ["--binary-public-key", mine.publicKey];
-  const unsigned = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
+  const unsigned = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   assert.equal((await unsigned.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   unsigned.signal("SIGTERM");
   await unsigned.exit;
   // The current stored binary is unsigned, so epochd falls back to the installed one and logs why.
-  const options = { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId: unsigned.baseId, extraArguments: key };
-  const epochd = await startWithSlots(here, options);
-  assert.equal((await serverInfo(here.admin)).version, "1.38.3");
-  assert.match(String(eventsOf(epochd, "binary_store_repaired")[0]?.what), /has no signature/);
-  const digest = (await slotsOf(epochd))[0]!.digest;
+  const options = { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId: unsigned.baseId, extraArguments: key };
+  const epochd = await startWithBinaryStore(fixture, options);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.38.3");
+  assert.match(String(findEvents(epochd, "binary_store_repaired")[0]?.what), /has no signature/);
+  const digest = (await listStoredBinaries(epochd))[0]!.digest;
   const back = await epochd.command("rollback", "--binary", "--to", digest.slice(0, 8));
   assert.deepEqual([back.code, /signature.missing/.test(back.stderr)], [1, true], back.stderr);
-  await refusedPush(epochd, [copy], /signature.missing/);
+  await assertPushRefused(epochd, [copy], /signature.missing/);
   Deno.writeTextFileSync(`${copy}.minisig`, other.sign(bytes));
-  await refusedPush(epochd, [copy], /signature.invalid.*is by key/);
+  await assertPushRefused(epochd, [copy], /signature.invalid.*is by key/);
   Deno.writeTextFileSync(`${copy}.minisig`, mine.sign(bytes.subarray(1)));
-  await refusedPush(epochd, [copy], /signature.invalid.*does not belong/);
-  Deno.writeTextFileSync(here.directory.at("legacy.minisig"), mine.sign(bytes, { legacy: true }));
-  const good = await epochd.command("push", copy, "--signature", here.directory.at("legacy.minisig"), "--wait=live");
+  await assertPushRefused(epochd, [copy], /signature.invalid.*does not belong/);
+  Deno.writeTextFileSync(fixture.directory.at("legacy.minisig"), mine.sign(bytes, { legacy: true }));
+  const good = await epochd.command("push", copy, "--signature", fixture.directory.at("legacy.minisig"), "--wait=live");
   assert.equal(good.code, 0, good.stderr);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  assert.deepEqual((await slotsOf(epochd)).find(({ running }) => running)?.signed, true);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
+  assert.deepEqual((await listStoredBinaries(epochd)).find(({ running }) => running)?.signed, true);
 });
 
 Deno.test("a pushed binary that exits before LIVE is rolled back and not retried", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
-  const traffic = here.traffic({ requestsPerSecond: 200 });
-  const dies = wrapper(here, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
-  await refusedPush(epochd, [dies, "--wait"], /refused.*child_died.*exit code 3/s);
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
+  const dies = writeEnvoyWrapper(fixture, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
+  await assertPushRefused(epochd, [dies, "--wait"], /refused.*child_died.*exit code 3/s);
   const undone = await epochd.waitForEvent("binary_undone");
   assert.match(String(undone.why), /exit code 3/);
-  assert.deepEqual([linkOf(here, "current"), linkOf(here, "previous")], [undefined, undefined]);
-  assert.deepEqual(eventsOf(epochd, "retry_planned"), []);
+  assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], [undefined, undefined]);
+  assert.deepEqual(findEvents(epochd, "retry_planned"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("a pushed binary that crashes on probation is rolled back, during and after the drain", async () => {
-  await using here = scene();
-  const crash = here.directory.at("crash");
+  await using fixture = createFixture();
+  const crash = fixture.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`;
-  const epochd = await startWithSlots(here, { ...SHORT, parentShutdownTimeMs: 5_000, envoyPath: envoyPath("1.38.3") });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, parentShutdownTimeMs: 5_000, envoyPath: envoyPath("1.38.3") });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  const before = [linkOf(here, "current"), linkOf(here, "previous")];
+  const before = [readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")];
   for (const moment of ["live", "drained"] as const) {
-    const crashes = wrapper(here, `crashes-${moment}`, `# ${moment}\n${body}`);
+    const crashes = writeEnvoyWrapper(fixture, `crashes-${moment}`, `# ${moment}\n${body}`);
     const { code, stderr } = await epochd.command("push", crashes, `--wait=${moment}`);
     assert.equal(code, 0, stderr);
-    assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-    assert.notEqual(linkOf(here, "current"), before[0]);
-    const undone = eventsOf(epochd, "binary_undone").length;
-    const lives = eventsOf(epochd, "epoch_live").length;
+    assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
+    assert.notEqual(readStoreLink(fixture, "current"), before[0]);
+    const undone = findEvents(epochd, "binary_undone").length;
+    const lives = findEvents(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
-    await until("the push is rolled back", () => eventsOf(epochd, "binary_undone").length > undone);
-    await until("the previous binary is LIVE again", () => eventsOf(epochd, "epoch_live").length > lives);
-    assert.deepEqual([linkOf(here, "current"), linkOf(here, "previous")], before, moment);
-    assert.equal((await serverInfo(here.admin)).version, "1.39.3", moment);
+    await until("the push is rolled back", () => findEvents(epochd, "binary_undone").length > undone);
+    await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > lives);
+    assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], before, moment);
+    assert.equal((await serverInfo(fixture.admin)).version, "1.39.3", moment);
     Deno.removeSync(crash);
     await until("only one Envoy is running", () => epochd.envoyPids().length === 1);
   }
-  assert.deepEqual(eventsOf(epochd, "newest_died").map(({ answer }) => answer), ["rollback", "rollback"]);
+  assert.deepEqual(findEvents(epochd, "newest_died").map(({ answer }) => answer), ["rollback", "rollback"]);
 });
 
 Deno.test("push --drained installs an incompatible Envoy and rolls it back if it crashes on probation", async () => {
-  await using here = scene();
-  const crash = here.directory.at("crash");
-  const incompatible = wrapper(
-    here,
+  await using fixture = createFixture();
+  const crash = fixture.directory.at("crash");
+  const incompatible = writeEnvoyWrapper(
+    fixture,
     "incompatible",
     `case "$*" in *--hot-restart-version*) echo 99.104; exit 0;; *--restart-epoch*) pid=$$; ` +
       `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`,
   );
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
-  await refusedPush(epochd, [incompatible], /hot.restart.version.differs/);
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  await assertPushRefused(epochd, [incompatible], /hot.restart.version.differs/);
   const { code, stdout, stderr } = await epochd.command("push", incompatible, "--drained", "--wait");
   assert.equal(code, 0, stderr);
   assert.match(stdout, /^a drained restart of envoy ends \d+ connections?/);
-  const info = await serverInfo(here.admin);
+  const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version], [0, "1.40.0"]);
-  assert.notEqual(linkOf(here, "current"), undefined);
+  assert.notEqual(readStoreLink(fixture, "current"), undefined);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("binary_undone");
-  await until("the previous binary is serving", async () => (await serverInfo(here.admin)).version === "1.39.3");
-  assert.equal(linkOf(here, "current"), undefined);
+  await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
+  assert.equal(readStoreLink(fixture, "current"), undefined);
   const alone = await epochd.command("rollback", "--drained");
   assert.deepEqual([alone.code, /--drained: expected --binary/.test(alone.stderr)], [2, true], alone.stderr);
 });

@@ -10,46 +10,46 @@ import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { linkOf, slotNames, slotsOf, startWithSlots } from "./push_scene.ts";
-import { eventsOf, type Scene, scene } from "../scene.ts";
+import { readStoreLink, listStoreEntries, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
+import { findEvents, type Fixture, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 interface Step {
   readonly name: string;
-  readonly reached: (here: Scene, epochd: Epochd, before: string | undefined) => boolean;
+  readonly isReached: (fixture: Fixture, epochd: Epochd, before: string | undefined) => boolean;
   /** Set if the pushed binary has passed probation at this step, so that the next epochd must keep it. */
-  readonly proven?: true;
+  readonly hasPassedProbation?: true;
 }
 
-const incomingBytes = (here: Scene): number => {
-  const name = slotNames(here).find((one) => one.startsWith(".incoming-"));
-  return name === undefined ? -1 : Deno.statSync(here.directory.at("slots/envoy", name, "envoy")).size;
+const getUploadedBytes = (fixture: Fixture): number => {
+  const name = listStoreEntries(fixture).find((one) => one.startsWith(".incoming-"));
+  return name === undefined ? -1 : Deno.statSync(fixture.directory.at("slots/envoy", name, "envoy")).size;
 };
-const has = (here: Scene, name: string) => slotNames(here).includes(name);
-const told = (epochd: Epochd, kind: string, count = 1) => eventsOf(epochd, kind).length >= count;
+const hasStoreEntry = (fixture: Fixture, name: string) => listStoreEntries(fixture).includes(name);
+const hasLogged = (epochd: Epochd, kind: string, count = 1) => findEvents(epochd, kind).length >= count;
 
 const STEPS: readonly Step[] = [
-  { name: "the upload has started", reached: (here) => incomingBytes(here) >= 0 },
-  { name: "the upload is half done", reached: (here) => incomingBytes(here) > 50_000_000 },
-  { name: "the upload is complete", reached: (here) => incomingBytes(here) > 100_000_000 },
-  { name: "the binary is stored", reached: (here) => slotNames(here).some((name) => name.length === 64) },
-  { name: "trial.json is written", reached: (here) => has(here, "trial.json") },
-  { name: "the current link is switched", reached: (here, _, before) => linkOf(here, "current") !== before },
-  { name: "the handoff has started", reached: (_, epochd) => told(epochd, "handoff_began") },
-  { name: "the epoch is spawned", reached: (_, epochd) => told(epochd, "epoch_spawned", 2) },
-  { name: "the epoch is LIVE", reached: (_, epochd) => told(epochd, "epoch_live", 2) },
-  { name: "the binary has passed probation", reached: (_, epochd) => told(epochd, "binary_proven"), proven: true },
+  { name: "the upload has started", isReached: (fixture) => getUploadedBytes(fixture) >= 0 },
+  { name: "the upload is half done", isReached: (fixture) => getUploadedBytes(fixture) > 50_000_000 },
+  { name: "the upload is complete", isReached: (fixture) => getUploadedBytes(fixture) > 100_000_000 },
+  { name: "the binary is stored", isReached: (fixture) => listStoreEntries(fixture).some((name) => name.length === 64) },
+  { name: "trial.json is written", isReached: (fixture) => hasStoreEntry(fixture, "trial.json") },
+  { name: "the current link is switched", isReached: (fixture, _, before) => readStoreLink(fixture, "current") !== before },
+  { name: "the handoff has started", isReached: (_, epochd) => hasLogged(epochd, "handoff_began") },
+  { name: "the epoch is spawned", isReached: (_, epochd) => hasLogged(epochd, "epoch_spawned", 2) },
+  { name: "the epoch is LIVE", isReached: (_, epochd) => hasLogged(epochd, "epoch_live", 2) },
+  { name: "the binary has passed probation", isReached: (_, epochd) => hasLogged(epochd, "binary_proven"), hasPassedProbation: true },
 ];
 
 /**
  * Kills epochd and its Envoys and removes their segment. The parent-death signal would miss an Envoy that has not
  * called prctl yet, and such leftovers are not the subject of these tests.
  */
-async function kill(epochd: Epochd): Promise<void> {
+async function killEpochdAndEnvoys(epochd: Epochd): Promise<void> {
   epochd.signal("SIGKILL");
   await epochd.exit;
-  for (const { pid } of eventsOf(epochd, "epoch_spawned")) {
+  for (const { pid } of findEvents(epochd, "epoch_spawned")) {
     try {
       Deno.kill(Number(pid), "SIGKILL");
     } catch { /* It has already exited. */ }
@@ -58,15 +58,15 @@ async function kill(epochd: Epochd): Promise<void> {
   removeSegment(epochd.baseId);
 }
 
-async function startsAnew(here: Scene, baseId: number, expected: readonly string[], step: string): Promise<void> {
-  const later = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId });
-  const { version } = await serverInfo(here.admin);
+async function assertRecoversAfterRestart(fixture: Fixture, baseId: number, expected: readonly string[], step: string): Promise<void> {
+  const later = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId });
+  const { version } = await serverInfo(fixture.admin);
   assert.ok(expected.includes(version), `${step}: Envoy ${version} is serving, expected ${expected.join(" or ")}`);
-  const strange = slotNames(here).filter((name) => !/^([0-9a-f]{64}|current|previous)$/.test(name));
-  assert.deepEqual(strange, [], step);
+  const unexpected = listStoreEntries(fixture).filter((name) => !/^([0-9a-f]{64}|current|previous)$/.test(name));
+  assert.deepEqual(unexpected, [], step);
   // The `current` link must point to the running binary.
-  const running = (await slotsOf(later)).find((slot) => slot.running);
-  assert.equal(linkOf(here, "current"), running?.digest, step);
+  const running = (await listStoredBinaries(later)).find((slot) => slot.running);
+  assert.equal(readStoreLink(fixture, "current"), running?.digest, step);
   const after: EnvoyVersion = version === "1.40.0" ? "1.39.3" : "1.40.0";
   const { code, stderr } = await later.command("push", envoyPath(after), "--wait=live");
   assert.equal(code, 0, `${step}: ${stderr}`);
@@ -75,29 +75,29 @@ async function startsAnew(here: Scene, baseId: number, expected: readonly string
 
 for (const step of STEPS) {
   Deno.test(`epochd recovers from SIGKILL during a push when ${step.name}`, async () => {
-    await using here = scene();
-    const trial = step.proven === true ? ["--binary-trial", "0s"] : [];
-    const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: trial });
-    const before = linkOf(here, "current");
+    await using fixture = createFixture();
+    const trial = step.hasPassedProbation === true ? ["--binary-trial", "0s"] : [];
+    const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments: trial });
+    const before = readStoreLink(fixture, "current");
     const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait");
-    await until(step.name, () => step.reached(here, epochd, before), { everyMs: 1 });
-    await kill(epochd);
+    await until(step.name, () => step.isReached(fixture, epochd, before), { everyMs: 1 });
+    await killEpochdAndEnvoys(epochd);
     assert.equal((await pushed).code, 1, "the push command must fail");
-    await startsAnew(here, epochd.baseId, step.proven === true ? ["1.39.3"] : ["1.38.3"], step.name);
+    await assertRecoversAfterRestart(fixture, epochd.baseId, step.hasPassedProbation === true ? ["1.39.3"] : ["1.38.3"], step.name);
   });
 }
 
 Deno.test("epochd recovers from SIGKILL during rollback --binary when the current link is switched", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const more = { extraArguments: ["--binary-trial", "0s"] };
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), ...more });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), ...more });
   for (const version of ["1.39.3", "1.40.0"] as const) {
     assert.equal((await epochd.command("push", envoyPath(version), "--wait=drained")).code, 0);
   }
-  const before = linkOf(here, "current");
+  const before = readStoreLink(fixture, "current");
   const back = epochd.command("rollback", "--binary", "--wait");
-  await until("the current link is switched", () => linkOf(here, "current") !== before, { everyMs: 1 });
-  await kill(epochd);
+  await until("the current link is switched", () => readStoreLink(fixture, "current") !== before, { everyMs: 1 });
+  await killEpochdAndEnvoys(epochd);
   await back;
-  await startsAnew(here, epochd.baseId, ["1.40.0", "1.39.3"], "rollback");
+  await assertRecoversAfterRestart(fixture, epochd.baseId, ["1.40.0", "1.39.3"], "rollback");
 });

@@ -5,9 +5,9 @@
  */
 import assert from "node:assert/strict";
 import type { Epochd, EpochdOptions } from "../../support/epochd.ts";
-import type { Scene } from "../scene.ts";
+import type { Fixture } from "../scene.ts";
 
-export interface Slot {
+export interface StoredBinary {
   readonly digest: string;
   readonly version: string;
   readonly running: boolean;
@@ -17,29 +17,29 @@ export interface Slot {
 }
 
 /** Starts epochd with --binary-dir set to `slots` in the fixture's directory. */
-export async function startWithSlots(here: Scene, options: Partial<EpochdOptions> = {}): Promise<Epochd> {
+export async function startWithBinaryStore(fixture: Fixture, options: Partial<EpochdOptions> = {}): Promise<Epochd> {
   const { extraArguments = [] } = options;
-  return await here.start({
+  return await fixture.start({
     ...options,
-    extraArguments: ["--binary-dir", here.directory.at("slots"), ...extraArguments],
+    extraArguments: ["--binary-dir", fixture.directory.at("slots"), ...extraArguments],
   });
 }
 
-export async function slotsOf(epochd: Epochd): Promise<readonly Slot[]> {
+export async function listStoredBinaries(epochd: Epochd): Promise<readonly StoredBinary[]> {
   const { code, stdout, stderr } = await epochd.command("binaries", "--json");
   assert.equal(code, 0, stderr);
   return JSON.parse(stdout).slots;
 }
 
 /** Lists the entries of the service's binary store, excluding its lock file. */
-export function slotNames(here: Scene): readonly string[] {
-  const names = [...Deno.readDirSync(here.directory.at("slots/envoy"))].map(({ name }) => name);
+export function listStoreEntries(fixture: Fixture): readonly string[] {
+  const names = [...Deno.readDirSync(fixture.directory.at("slots/envoy"))].map(({ name }) => name);
   return names.filter((name) => name !== ".lock").sort();
 }
 
-export function linkOf(here: Scene, name: "current" | "previous"): string | undefined {
+export function readStoreLink(fixture: Fixture, name: "current" | "previous"): string | undefined {
   try {
-    return Deno.readLinkSync(here.directory.at("slots/envoy", name));
+    return Deno.readLinkSync(fixture.directory.at("slots/envoy", name));
   } catch {
     return undefined;
   }

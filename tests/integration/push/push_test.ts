@@ -8,23 +8,23 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertEndedByProtocol, assertUnhurt, assertWhole, eventsOf, handoff, type Scene, scene } from "../scene.ts";
-import { type Slot, slotsOf, startWithSlots } from "./push_scene.ts";
+import { assertTerminatedBySuccessors, assertNoFailures, assertStreamCompletes, findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import { type StoredBinary, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** Opens a WebSocket through Envoy to the echo upstream. It stays open until its epoch exits. */
-async function openWebSocket(here: Scene) {
-  const socket = new WebSocket(`ws://127.0.0.1:${here.listener.port}/ws`);
+async function openWebSocket(fixture: Fixture) {
+  const socket = new WebSocket(`ws://127.0.0.1:${fixture.listener.port}/ws`);
   await new Promise((resolve, reject) => {
     socket.onopen = resolve;
     socket.onerror = () => reject(new Error("the WebSocket did not open"));
   });
   return {
-    async echoes(text: string) {
-      const answer = new Promise((resolve) => socket.onmessage = ({ data }) => resolve(data));
+    async assertEchoes(text: string) {
+      const response = new Promise((resolve) => socket.onmessage = ({ data }) => resolve(data));
       socket.send(text);
-      assert.equal(await answer, text);
+      assert.equal(await response, text);
     },
     async close() {
       if (socket.readyState === WebSocket.CLOSED) return;
@@ -41,38 +41,38 @@ async function push(epochd: Epochd, file: string, ...more: string[]): Promise<Re
   return JSON.parse(stdout.trim());
 }
 
-const roles = (slots: readonly Slot[]) =>
+const mapRolesByVersion = (slots: readonly StoredBinary[]) =>
   Object.fromEntries(slots.map(({ version, running, current, previous }) => [version, { running, current, previous }]));
 
 Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or WebSocket", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
-  const traffic = here.traffic({ requestsPerSecond: 200 });
-  const way: readonly EnvoyVersion[] = ["1.39.3", "1.40.0", "1.39.3", "1.38.3"];
-  for (const [at, version] of way.entries()) {
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
+  const versions: readonly EnvoyVersion[] = ["1.39.3", "1.40.0", "1.39.3", "1.38.3"];
+  for (const [at, version] of versions.entries()) {
     const held = traffic.hold();
     await held.opened;
-    const socket = await openWebSocket(here);
-    await socket.echoes("before");
+    const socket = await openWebSocket(fixture);
+    await socket.assertEchoes("before");
     const pushing = push(epochd, envoyPath(version), "--wait=live");
-    await handoff(epochd, at + 1);
-    await socket.echoes("after LIVE");
-    await assertWhole(held);
+    await waitForHandoff(epochd, at + 1);
+    await socket.assertEchoes("after LIVE");
+    await assertStreamCompletes(held);
     await socket.close();
     const pushed = await pushing;
     assert.deepEqual([pushed.outcome, pushed.version, pushed.to], ["live", version, at + 1]);
-    const info = await serverInfo(here.admin);
+    const info = await serverInfo(fixture.admin);
     assert.deepEqual([info.epoch, info.version, info.state], [at + 1, version, "LIVE"]);
-    assert.equal(Deno.readLinkSync(here.directory.at("slots/envoy/current")), pushed.digest);
-    await handoff(epochd, at + 1, "done");
+    assert.equal(Deno.readLinkSync(fixture.directory.at("slots/envoy/current")), pushed.digest);
+    await waitForHandoff(epochd, at + 1, "done");
   }
   const report = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4]);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("push"));
-  assertEndedByProtocol(epochd, [0, 1, 2, 3]);
-  const slots = await slotsOf(epochd);
-  assert.deepEqual(roles(slots), {
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("push"));
+  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
+  const slots = await listStoredBinaries(epochd);
+  assert.deepEqual(mapRolesByVersion(slots), {
     "1.38.3": { running: true, current: true, previous: false },
     "1.39.3": { running: false, current: false, previous: true },
     "1.40.0": { running: false, current: false, previous: false },
@@ -80,53 +80,53 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or 
 });
 
 Deno.test("pushing the current binary again starts no handoff without --force", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.39.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
   const again = await epochd.command("push", envoyPath("1.40.0"), "--wait");
   assert.equal(again.code, 0, again.stderr);
   assert.match(again.stdout, /^already current: service envoy runs [0-9a-f]{12}\n$/);
-  assert.equal(eventsOf(epochd, "handoff_began").length, 1);
+  assert.equal(findEvents(epochd, "handoff_began").length, 1);
   const forced = await push(epochd, envoyPath("1.40.0"), "--force", "--wait=live");
   assert.deepEqual([forced.outcome, forced.to], ["live", 2]);
 });
 
 Deno.test("rollback --binary returns to the previous binary, the installed one or a given digest", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   const none = await epochd.command("rollback", "--binary");
   assert.deepEqual([none.code, /slot.unknown.*there is none before/.test(none.stderr)], [1, true], none.stderr);
-  const traffic = here.traffic({ requestsPerSecond: 100 });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const first = await push(epochd, envoyPath("1.39.3"), "--wait=drained");
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
   const seen: string[] = [];
   for (const more of [[], ["--to", "installed"], ["--to", String(first.digest).slice(0, 12)], []]) {
     const { code, stderr } = await epochd.command("rollback", "--binary", "--wait=drained", ...more);
     assert.equal(code, 0, stderr);
-    seen.push((await serverInfo(here.admin)).version);
+    seen.push((await serverInfo(fixture.admin)).version);
   }
   assert.deepEqual(seen, ["1.39.3", "1.38.3", "1.39.3", "1.38.3"]);
   const unknown = await epochd.command("rollback", "--binary", "--to", "0123456789");
   assert.deepEqual([unknown.code, /no slot has it/.test(unknown.stderr)], [1, true], unknown.stderr);
-  assertUnhurt(await traffic.stop());
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("a restarted supervisor runs the last pushed binary", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3") });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  const later = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), baseId: epochd.baseId });
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  assert.deepEqual(eventsOf(later, "binary_store_repaired"), []);
+  const later = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId: epochd.baseId });
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
+  assert.deepEqual(findEvents(later, "binary_store_repaired"), []);
 });
 
 Deno.test("push is refused without --binary-dir", async () => {
-  await using here = scene();
-  const epochd = await here.start();
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
   const { code, stderr } = await epochd.command("push", envoyPath("1.39.3"));
   assert.equal(code, 1);
   assert.match(stderr, /slots_off.*--binary-dir/);
-  await until("Envoy is LIVE", async () => (await serverInfo(here.admin)).state === "LIVE");
+  await until("Envoy is LIVE", async () => (await serverInfo(fixture.admin)).state === "LIVE");
 });

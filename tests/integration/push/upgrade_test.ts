@@ -8,25 +8,25 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { until } from "../../support/until.ts";
 import {
-  assertEndedByProtocol,
-  assertUnhurt,
-  assertWhole,
-  eventsOf,
-  handoff,
+  assertTerminatedBySuccessors,
+  assertNoFailures,
+  assertStreamCompletes,
+  findEvents,
+  waitForHandoff,
   installByRename,
   installByUnlink,
-  scene,
+  createFixture,
 } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 type Install = typeof installByRename;
 
 Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failing a request", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.38.3"), envoy);
-  const epochd = await here.start({ ...SHORT, envoyPath: envoy, extraArguments: ["--watch-binary"] });
-  const traffic = here.traffic({ requestsPerSecond: 200 });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy, extraArguments: ["--watch-binary"] });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const upgrades: readonly (readonly [EnvoyVersion, Install])[] = [
     ["1.39.3", installByRename],
     ["1.40.0", installByUnlink],
@@ -37,52 +37,52 @@ Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failin
     const held = traffic.hold();
     await held.opened;
     install(envoyPath(version), envoy);
-    await handoff(epochd, at + 1);
-    await assertWhole(held);
-    const info = await serverInfo(here.admin);
+    await waitForHandoff(epochd, at + 1);
+    await assertStreamCompletes(held);
+    const info = await serverInfo(fixture.admin);
     assert.deepEqual([info.epoch, info.version, info.state], [at + 1, version, "LIVE"]);
-    await handoff(epochd, at + 1, "done");
+    await waitForHandoff(epochd, at + 1, "done");
   }
   const report = await traffic.stop();
-  assertUnhurt(report);
+  assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4]);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("binary"));
-  assertEndedByProtocol(epochd, [0, 1, 2, 3]);
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("binary"));
+  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
 });
 
 Deno.test("--watch-binary ignores a touch and a reinstall with the same content", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const epochd = await here.start({ ...SHORT, envoyPath: envoy, extraArguments: ["--watch-binary"] });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy, extraArguments: ["--watch-binary"] });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   Deno.utimeSync(envoy, new Date(), new Date());
   installByRename(envoyPath("1.39.3"), envoy);
   // SIGHUP rereads the binary. By then the watch has seen the changes above, and a cached preflight shows an equal
   // digest.
   epochd.signal("SIGHUP");
-  await handoff(epochd, 1);
-  const passed = eventsOf(epochd, "preflight_passed");
+  await waitForHandoff(epochd, 1);
+  const passed = findEvents(epochd, "preflight_passed");
   assert.deepEqual(passed.map(({ cached }) => cached), [true]);
   installByRename(envoyPath("1.40.0"), envoy);
-  await handoff(epochd, 2);
-  assert.deepEqual(eventsOf(epochd, "handoff_began").map(({ source }) => source), ["signal", "binary"]);
-  assert.deepEqual(eventsOf(epochd, "content_changed").map(({ subject }) => subject), ["binary"]);
+  await waitForHandoff(epochd, 2);
+  assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), ["signal", "binary"]);
+  assert.deepEqual(findEvents(epochd, "content_changed").map(({ subject }) => subject), ["binary"]);
 });
 
 Deno.test("without --watch-binary a new binary is applied on SIGHUP, and a missing one is refused", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const epochd = await here.start({ ...SHORT, envoyPath: envoy });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
   Deno.removeSync(envoy);
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "binary_missing");
-  assert.equal((await serverInfo(here.admin)).state, "LIVE");
+  assert.equal((await serverInfo(fixture.admin)).state, "LIVE");
   installByRename(envoyPath("1.40.0"), envoy);
   epochd.signal("SIGHUP");
-  await handoff(epochd, 2);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  await until("exactly two Envoys were started", () => eventsOf(epochd, "epoch_spawned").length === 2);
+  await waitForHandoff(epochd, 2);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
+  await until("exactly two Envoys were started", () => findEvents(epochd, "epoch_spawned").length === 2);
 });

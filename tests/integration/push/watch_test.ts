@@ -9,122 +9,122 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { signer } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
-import { linkOf, startWithSlots } from "./push_scene.ts";
-import { assertUnhurt, eventsOf, handoff, installByRename, type Scene, scene } from "../scene.ts";
+import { readStoreLink, startWithBinaryStore } from "./push_scene.ts";
+import { assertNoFailures, findEvents, waitForHandoff, installByRename, type Fixture, createFixture } from "../scene.ts";
 
-const SHORT = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 const WATCH = ["--watch-binary"];
 
-function digestOf(version: EnvoyVersion): string {
+function hashEnvoyBinary(version: EnvoyVersion): string {
   return createHash("sha256").update(Deno.readFileSync(envoyPath(version))).digest("hex");
 }
 
 /** Atomically points the binary store's `current` link at a digest. */
-function point(here: Scene, digest: string): void {
-  const path = here.directory.at("slots/envoy/current");
+function switchCurrentLink(fixture: Fixture, digest: string): void {
+  const path = fixture.directory.at("slots/envoy/current");
   Deno.symlinkSync(digest, `${path}.new`);
   Deno.renameSync(`${path}.new`, path);
 }
 
-function slot(here: Scene, digest: string): string {
-  const path = here.directory.at("slots/envoy", digest);
+function prepareStorePath(fixture: Fixture, digest: string): string {
+  const path = fixture.directory.at("slots/envoy", digest);
   Deno.mkdirSync(path, { recursive: true });
   Deno.chmodSync(path, 0o755);
   return `${path}/envoy`;
 }
 
 Deno.test("--watch-binary applies a stored binary once it is linked as current and completely written", async () => {
-  await using here = scene();
-  const options = { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH };
-  const epochd = await startWithSlots(here, options);
+  await using fixture = createFixture();
+  const options = { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH };
+  const epochd = await startWithBinaryStore(fixture, options);
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
-  const traffic = here.traffic({ requestsPerSecond: 200 });
-  const first = digestOf("1.39.3");
-  Deno.copyFileSync(envoyPath("1.39.3"), slot(here, first));
-  point(here, first);
-  await handoff(epochd, 1);
-  assert.equal((await serverInfo(here.admin)).version, "1.39.3");
-  await handoff(epochd, 1, "done");
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
+  const first = hashEnvoyBinary("1.39.3");
+  Deno.copyFileSync(envoyPath("1.39.3"), prepareStorePath(fixture, first));
+  switchCurrentLink(fixture, first);
+  await waitForHandoff(epochd, 1);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
+  await waitForHandoff(epochd, 1, "done");
   // Like `rsync --inplace`, switch the link first and then write the file in pieces.
-  const second = digestOf("1.40.0");
+  const second = hashEnvoyBinary("1.40.0");
   const bytes = Deno.readFileSync(envoyPath("1.40.0"));
   {
-    using file = Deno.openSync(slot(here, second), { write: true, create: true, mode: 0o755 });
-    point(here, second);
+    using file = Deno.openSync(prepareStorePath(fixture, second), { write: true, create: true, mode: 0o755 });
+    switchCurrentLink(fixture, second);
     for (let sent = 0; sent < bytes.length;) {
       sent += file.writeSync(bytes.subarray(sent, sent + 20_000_000));
       await new Promise((resolve) => setTimeout(resolve, 150));
-      assert.equal(eventsOf(epochd, "epoch_spawned").length, 2, "a partially written binary was started");
+      assert.equal(findEvents(epochd, "epoch_spawned").length, 2, "a partially written binary was started");
     }
   }
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
-  assertUnhurt(await traffic.stop());
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("--watch-binary follows the installed binary only until the store has a current one", async () => {
-  await using here = scene();
-  const envoy = here.directory.at("envoy");
+  await using fixture = createFixture();
+  const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.38.3"), envoy);
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoy, extraArguments: WATCH });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoy, extraArguments: WATCH });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   installByRename(envoyPath("1.39.3"), envoy);
-  await handoff(epochd, 1);
-  assert.equal((await serverInfo(here.admin)).version, "1.39.3");
+  await waitForHandoff(epochd, 1);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assert.equal((await epochd.command("push", envoyPath("1.40.0"), "--wait=drained")).code, 0);
   installByRename(envoyPath("1.38.3"), envoy);
   epochd.signal("SIGHUP");
-  await until("the handoff for SIGHUP is LIVE", () => eventsOf(epochd, "handoff_live").length === 3);
-  assert.equal((await serverInfo(here.admin)).version, "1.40.0");
+  await until("the handoff for SIGHUP is LIVE", () => findEvents(epochd, "handoff_live").length === 3);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
 });
 
 Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe permissions or no signature", async () => {
-  await using here = scene();
+  await using fixture = createFixture();
   const mine = signer();
   const extraArguments = [...WATCH, "--binary-public-key", mine.publicKey];
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
-  const traffic = here.traffic({ requestsPerSecond: 200 });
+  const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   // Use `restart --wait`, which returns after the check, so that no check overlaps the test's next change.
-  const restartIsRefused = async (refusal: string) => {
+  const assertRestartRefused = async (refusal: string) => {
     const { code, stdout } = await epochd.command("restart", "--wait", "--json");
     assert.deepEqual([code, JSON.parse(stdout).refusal], [1, refusal]);
   };
   const wrong = "0".repeat(64);
-  Deno.copyFileSync(envoyPath("1.39.3"), slot(here, wrong));
-  point(here, wrong);
+  Deno.copyFileSync(envoyPath("1.39.3"), prepareStorePath(fixture, wrong));
+  switchCurrentLink(fixture, wrong);
   await epochd.waitForEvent("handoff_failed", ({ refusal }) => refusal === "digest_differs");
-  const digest = digestOf("1.39.3");
-  const path = slot(here, digest);
+  const digest = hashEnvoyBinary("1.39.3");
+  const path = prepareStorePath(fixture, digest);
   Deno.copyFileSync(envoyPath("1.39.3"), path);
-  point(here, digest);
-  await restartIsRefused("signature_missing");
+  switchCurrentLink(fixture, digest);
+  await assertRestartRefused("signature_missing");
   Deno.chmodSync(path, 0o777);
   Deno.writeTextFileSync(`${path}.minisig`, mine.sign(Deno.readFileSync(path)));
-  await restartIsRefused("slot_unsafe");
-  assert.equal(eventsOf(epochd, "epoch_spawned").length, 1);
+  await assertRestartRefused("slot_unsafe");
+  assert.equal(findEvents(epochd, "epoch_spawned").length, 1);
   Deno.chmodSync(path, 0o755);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live");
-  assert.equal((await serverInfo(here.admin)).version, "1.39.3");
-  assertUnhurt(await traffic.stop());
+  assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
+  assertNoFailures(await traffic.stop());
 });
 
 Deno.test("--watch-binary rolls back a stored binary that crashes on probation and resets the current link", async () => {
-  await using here = scene();
-  const epochd = await startWithSlots(here, { ...SHORT, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH });
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  const good = linkOf(here, "current")!;
-  const crash = here.directory.at("crash");
+  const good = readStoreLink(fixture, "current")!;
+  const crash = fixture.directory.at("crash");
   const script = `#!/bin/sh\ncase "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac\n` +
     `exec ${envoyPath("1.40.0")} "$@"\n`;
   const digest = createHash("sha256").update(script).digest("hex");
-  Deno.writeTextFileSync(slot(here, digest), script, { mode: 0o755 });
-  point(here, digest);
+  Deno.writeTextFileSync(prepareStorePath(fixture, digest), script, { mode: 0o755 });
+  switchCurrentLink(fixture, digest);
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("newest_died", ({ answer }) => answer === "rollback");
-  await until("the current link is reset", () => linkOf(here, "current") === good);
-  await until("the previous binary is serving", async () => (await serverInfo(here.admin)).version === "1.39.3");
+  await until("the current link is reset", () => readStoreLink(fixture, "current") === good);
+  await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
 });

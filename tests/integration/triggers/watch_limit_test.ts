@@ -1,4 +1,4 @@
-import { register } from "../faults/support/scenario.ts";
+import { registerScenarios } from "../faults/support/scenario.ts";
 import { scenarios } from "./scenarios/watch_limit.ts";
 
-register(scenarios);
+registerScenarios(scenarios);

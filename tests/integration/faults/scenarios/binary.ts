@@ -9,228 +9,228 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { fakeEnvoy } from "../../../support/fake_envoy/fake_envoy.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import type { Scene } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/scene.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { Stage } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/stage.ts";
 
 const WATCH = ["--watch-binary"];
 
 /** Starts epochd with a copy of Envoy 1.39.3, and returns the copy's path so that the scenario can replace it. */
-async function serveCopy(
-  stage: Stage,
+async function startWithEnvoyCopy(
+  context: ScenarioContext,
   extraArguments: readonly string[] = WATCH,
-): Promise<{ scene: Scene; path: string }> {
-  const directory = stage.use(tempDir());
+): Promise<{ fixture: ScenarioFixture; path: string }> {
+  const directory = context.use(tempDir());
   const path = directory.at("envoy");
-  place(path, (draft) => Deno.copyFileSync(envoyPath("1.39.3"), draft));
-  return { scene: await stage.serve({ envoyPath: path, directory, extraArguments }), path };
+  replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.39.3"), draft));
+  return { fixture: await context.startServing({ envoyPath: path, directory, extraArguments }), path };
 }
 
 /** Replaces a file atomically: `make` writes a temporary file, which is then renamed onto `path`. */
-function place(path: string, make: (draft: string) => void): void {
+function replaceAtomically(path: string, make: (draft: string) => void): void {
   make(`${path}.new`);
   Deno.renameSync(`${path}.new`, path);
 }
 
-function placeText(path: string, text: string, mode = 0o755): void {
-  place(path, (draft) => {
+function replaceWithText(path: string, text: string, mode = 0o755): void {
+  replaceAtomically(path, (draft) => {
     Deno.writeTextFileSync(draft, text);
     Deno.chmodSync(draft, mode);
   });
 }
 
 /** Returns the real Envoy binary with its ELF header patched to another CPU architecture. */
-function foreignBinary(): Uint8Array {
+function buildWrongArchitectureBinary(): Uint8Array {
   const bytes = Deno.readFileSync(envoyPath());
   // e_machine 183: aarch64.
   bytes.set([183, 0], 18);
   return bytes;
 }
 
-interface Bad {
-  readonly what: string;
-  readonly place: (path: string, scene: Scene) => void;
+interface InvalidBinaryCase {
+  readonly description: string;
+  readonly install: (path: string, fixture: ScenarioFixture) => void;
   readonly refusal: string;
-  readonly says: RegExp;
+  readonly detailPattern: RegExp;
   /** Set if the file watch treats this state as temporary and starts no handoff, so the scenario must request one. */
-  readonly asked?: true;
+  readonly needsManualRestart?: true;
 }
 
-const BAD: readonly Bad[] = [
+const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
   {
-    what: "that is missing",
-    place: (path) => Deno.removeSync(path),
+    description: "that is missing",
+    install: (path) => Deno.removeSync(path),
     refusal: "binary_missing",
-    says: /no such file/,
-    asked: true,
+    detailPattern: /no such file/,
+    needsManualRestart: true,
   },
   {
-    what: "that is not executable",
-    place: (path) => Deno.chmodSync(path, 0o644),
+    description: "that is not executable",
+    install: (path) => Deno.chmodSync(path, 0o644),
     refusal: "binary_not_executable",
-    says: /not executable \(mode 0644\)/,
-    asked: true,
+    detailPattern: /not executable \(mode 0644\)/,
+    needsManualRestart: true,
   },
   {
-    what: "that is a directory",
-    place: (path) => {
+    description: "that is a directory",
+    install: (path) => {
       Deno.removeSync(path);
       Deno.mkdirSync(path);
     },
     refusal: "binary_not_executable",
-    says: /is a directory/,
-    asked: true,
+    detailPattern: /is a directory/,
+    needsManualRestart: true,
   },
   {
-    what: "that is empty",
-    place: (path) => placeText(path, ""),
+    description: "that is empty",
+    install: (path) => replaceWithText(path, ""),
     refusal: "binary_not_executable",
-    says: /empty/,
-    asked: true,
+    detailPattern: /empty/,
+    needsManualRestart: true,
   },
   {
-    what: "that is truncated",
-    place: (path) =>
-      place(path, (draft) => {
+    description: "that is truncated",
+    install: (path) =>
+      replaceAtomically(path, (draft) => {
         Deno.copyFileSync(envoyPath(), draft);
         Deno.truncateSync(draft, 50_000_000);
       }),
     refusal: "binary_not_executable",
-    says: /cut short/,
-    asked: true,
+    detailPattern: /cut short/,
+    needsManualRestart: true,
   },
   {
-    what: "for another architecture",
-    place: (path) =>
-      place(path, (draft) => {
-        Deno.writeFileSync(draft, foreignBinary(), { mode: 0o755 });
+    description: "for another architecture",
+    install: (path) =>
+      replaceAtomically(path, (draft) => {
+        Deno.writeFileSync(draft, buildWrongArchitectureBinary(), { mode: 0o755 });
       }),
     refusal: "binary_wrong_architecture",
-    says: /built for aarch64/,
+    detailPattern: /built for aarch64/,
   },
   {
-    what: "that is a text file",
-    place: (path) => placeText(path, "no program\n"),
+    description: "that is a text file",
+    install: (path) => replaceWithText(path, "no program\n"),
     refusal: "binary_not_elf",
-    says: /not an ELF executable/,
+    detailPattern: /not an ELF executable/,
   },
   {
-    what: "that is an unrelated script",
-    place: (path) => placeText(path, "#!/bin/sh\necho usage: not Envoy >&2\nexit 64\n"),
+    description: "that is an unrelated script",
+    install: (path) => replaceWithText(path, "#!/bin/sh\necho usage: not Envoy >&2\nexit 64\n"),
     refusal: "spawn_failed",
-    says: /ended with 64 and said usage: not Envoy/,
+    detailPattern: /ended with 64 and said usage: not Envoy/,
   },
   {
-    what: "whose interpreter is missing",
-    place: (path) => placeText(path, "#!/no/such/interpreter\n"),
+    description: "whose interpreter is missing",
+    install: (path) => replaceWithText(path, "#!/no/such/interpreter\n"),
     refusal: "spawn_failed",
-    says: /interpreter/,
+    detailPattern: /interpreter/,
   },
   {
-    what: "that exits without output",
-    place: (path) => placeText(path, "#!/bin/sh\nexit 0\n"),
+    description: "that exits without output",
+    install: (path) => replaceWithText(path, "#!/bin/sh\nexit 0\n"),
     refusal: "spawn_failed",
-    says: /said nothing/,
+    detailPattern: /said nothing/,
   },
   {
-    what: "that is killed during preflight (as by the OOM killer)",
-    place: (path) => placeText(path, "#!/bin/sh\nkill -9 $$\n"),
+    description: "that is killed during preflight (as by the OOM killer)",
+    install: (path) => replaceWithText(path, "#!/bin/sh\nkill -9 $$\n"),
     refusal: "spawn_failed",
-    says: /ended with 137/,
+    detailPattern: /ended with 137/,
   },
   {
-    what: "with another hot restart version",
-    place: (path, scene) => {
-      const { path: fake } = fakeEnvoy(scene.directory.path, { hotRestartVersion: "12.104" }, "fake");
-      placeText(path, `#!/bin/sh\nexec '${fake}' "$@"\n`);
+    description: "with another hot restart version",
+    install: (path, fixture) => {
+      const { path: fake } = fakeEnvoy(fixture.directory.path, { hotRestartVersion: "12.104" }, "fake");
+      replaceWithText(path, `#!/bin/sh\nexec '${fake}' "$@"\n`);
     },
     refusal: "hot_restart_version_differs",
-    says: /12\.104.*11\.104/,
+    detailPattern: /12\.104.*11\.104/,
   },
   {
-    what: "that hangs during preflight",
-    place: (path) => placeText(path, "#!/bin/sh\nexec sleep 600\n"),
+    description: "that hangs during preflight",
+    install: (path) => replaceWithText(path, "#!/bin/sh\nexec sleep 600\n"),
     refusal: "binary_hangs",
-    says: /did not end within 5000 ms/,
+    detailPattern: /did not end within 5000 ms/,
   },
 ];
 
-const refusals: readonly Scenario[] = BAD.map(({ what, place: placeBad, refusal, says, asked }) => ({
-  name: `a binary ${what} is refused as ${refusal}, and the next valid one is applied`,
-  async run(stage) {
-    const { scene, path } = await serveCopy(stage);
-    const since = scene.mark();
-    placeBad(path, scene);
-    if (asked === true) {
-      await scene.event("content_unusable", undefined, since);
-      const { code, stderr } = await scene.epochd.command("restart", "--wait");
+const refusals: readonly Scenario[] = INVALID_BINARIES.map(({ description, install: installInvalid, refusal, detailPattern, needsManualRestart }) => ({
+  name: `a binary ${description} is refused as ${refusal}, and the next valid one is applied`,
+  async run(context) {
+    const { fixture, path } = await startWithEnvoyCopy(context);
+    const since = fixture.markLog();
+    installInvalid(path, fixture);
+    if (needsManualRestart === true) {
+      await fixture.waitForEvent("content_unusable", undefined, since);
+      const { code, stderr } = await fixture.epochd.command("restart", "--wait");
       assert.equal(code, 1);
-      assert.match(stderr, says);
+      assert.match(stderr, detailPattern);
     }
-    const failed = await scene.event("handoff_failed", undefined, since);
+    const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
     assert.equal(failed.refusal, refusal);
-    assert.match(String(failed.detail), says);
-    await scene.unharmed(0);
-    assert.equal(scene.count("epoch_spawned"), 1);
-    const good = scene.mark();
+    assert.match(String(failed.detail), detailPattern);
+    await fixture.assertHealthy(0);
+    assert.equal(fixture.countEvents("epoch_spawned"), 1);
+    const good = fixture.markLog();
     await Deno.remove(path).catch(() => {});
-    place(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
-    const live = await scene.event("epoch_live", undefined, good);
+    replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
+    const live = await fixture.waitForEvent("epoch_live", undefined, good);
     assert.match(String(live.version), /1\.40\.0/);
-    await scene.unharmed(1);
+    await fixture.assertHealthy(1);
     return "refused in preflight; epoch 0 served until the valid binary became epoch 1";
   },
 }));
 
 export const scenarios: readonly Scenario[] = [...refusals, {
   name: "a binary that is replaced again during a handoff is applied by the next handoff",
-  async run(stage) {
-    const { scene, path } = await serveCopy(stage);
-    const since = scene.mark();
-    const replaced = scene.event("preflight_passed", undefined, since).then(() => {
-      place(path, (draft) => Deno.copyFileSync(envoyPath("1.38.3"), draft));
+  async run(context) {
+    const { fixture, path } = await startWithEnvoyCopy(context);
+    const since = fixture.markLog();
+    const replaced = fixture.waitForEvent("preflight_passed", undefined, since).then(() => {
+      replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.38.3"), draft));
     });
-    place(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
+    replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
     await replaced;
-    await scene.event("epoch_live", ({ version }) => /1\.38\.3/.test(String(version)), since);
+    await fixture.waitForEvent("epoch_live", ({ version }) => /1\.38\.3/.test(String(version)), since);
     const { epochs } = await until("only the last binary is running", async () => {
-      const shown = await scene.shown();
-      return shown.phase === "serving" && shown.epochs.length === 1 && shown;
+      const reported = await fixture.fetchStatus();
+      return reported.phase === "serving" && reported.epochs.length === 1 && reported;
     });
     assert.equal(epochs[0]?.version, "1.38.3");
-    await scene.unharmed(epochs[0]?.epoch ?? 0);
+    await fixture.assertHealthy(epochs[0]?.epoch ?? 0);
     return `epoch ${epochs[0]?.epoch} runs the last installed binary`;
   },
 }, {
   name: "while an unwatched binary is corrupt, every handoff is refused until it is replaced",
-  async run(stage) {
-    const { scene, path } = await serveCopy(stage, []);
-    placeText(path, "no program\n");
-    const since = scene.mark();
-    assert.equal((await scene.hup("handoff_failed")).refusal, "binary_not_elf");
-    scene.write({ generation: "waits" });
-    const failed = await scene.event("handoff_failed", ({ handoff }) => handoff === 2, since);
+  async run(context) {
+    const { fixture, path } = await startWithEnvoyCopy(context, []);
+    replaceWithText(path, "no program\n");
+    const since = fixture.markLog();
+    assert.equal((await fixture.sighupAndWait("handoff_failed")).refusal, "binary_not_elf");
+    fixture.writeBootstrap({ generation: "waits" });
+    const failed = await fixture.waitForEvent("handoff_failed", ({ handoff }) => handoff === 2, since);
     assert.equal(failed.refusal, "binary_not_elf");
-    await scene.unharmed(0);
-    place(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
-    const live = await scene.hup();
-    await scene.event("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waits"));
-    await scene.unharmed(1);
+    await fixture.assertHealthy(0);
+    replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
+    const live = await fixture.sighupAndWait();
+    await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
+    await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waits"));
+    await fixture.assertHealthy(1);
     return "both handoffs refused; epoch 0 kept serving";
   },
 }, {
   name: "a crashed epoch restarts from its predecessor's /proc/PID/exe if the binary on disk is corrupt",
   mayFail: ["refused", "reset", "closed_early"],
-  async run(stage) {
-    const { scene, path } = await serveCopy(stage, []);
-    await scene.hup();
-    placeText(path, "no program\n");
-    const since = scene.mark();
-    Deno.kill(scene.pidOf(1), "SIGKILL");
-    const { version } = await scene.event("epoch_live", undefined, since);
+  async run(context) {
+    const { fixture, path } = await startWithEnvoyCopy(context, []);
+    await fixture.sighupAndWait();
+    replaceWithText(path, "no program\n");
+    const since = fixture.markLog();
+    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
-    await scene.unharmed(1);
+    await fixture.assertHealthy(1);
     return "epoch 1 restarted from /proc/PID/exe of epoch 0";
   },
 }];

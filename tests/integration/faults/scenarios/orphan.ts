@@ -12,145 +12,145 @@ import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../../support/e
 import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
-import type { Scene } from "../support/scene.ts";
-import type { SceneOptions, Stage } from "../support/stage.ts";
+import type { ScenarioFixture } from "../support/scene.ts";
+import type { FixtureOptions, ScenarioContext } from "../support/stage.ts";
 
 /** A parent shutdown time longer than the ten seconds after which Envoy aborts without its parent. */
-const PAST_THE_ABORT = { parentShutdownTimeMs: 13_000, drainTimeMs: 1_000 };
+const OUTLASTS_ABORT = { parentShutdownTimeMs: 13_000, drainTimeMs: 1_000 };
 /** Traffic without keep-alive clients, whose connections would die with the predecessor. */
 const NEW_CONNECTIONS = { keepAliveClients: 0, newConnectionClients: 4 };
 
 type Serve = Pick<
-  SceneOptions,
+  FixtureOptions,
   "bootstrap" | "extraArguments" | "parentShutdownTimeMs" | "drainTimeMs" | "environment"
 >;
 
 /** Starts epochd and performs one handoff, so that epoch 1 serves and epoch 0 drains. */
-async function draining(stage: Stage, version: EnvoyVersion, options: Serve = PAST_THE_ABORT): Promise<Scene> {
-  const scene = await stage.serve({ envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, ...options });
-  await scene.hup();
-  await scene.goesOn();
-  return scene;
+async function startWithDrainingPredecessor(context: ScenarioContext, version: EnvoyVersion, options: Serve = OUTLASTS_ABORT): Promise<ScenarioFixture> {
+  const fixture = await context.startServing({ envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, ...options });
+  await fixture.sighupAndWait();
+  await fixture.waitForMoreRequests();
+  return fixture;
 }
 
 /** Sends `signal` to the predecessor, waits for its stand-in to start and returns the stand-in's pid. */
-async function killPredecessor(scene: Scene, epoch: number, signal: Deno.Signal = "SIGKILL"): Promise<number> {
-  const since = scene.mark();
-  Deno.kill(scene.pidOf(epoch), signal);
-  const { pid } = await scene.event("stand_in_began", (event) => event.epoch === epoch, since);
+async function killPredecessor(fixture: ScenarioFixture, epoch: number, signal: Deno.Signal = "SIGKILL"): Promise<number> {
+  const since = fixture.markLog();
+  Deno.kill(fixture.getEpochPid(epoch), signal);
+  const { pid } = await fixture.waitForEvent("stand_in_began", (event) => event.epoch === epoch, since);
   return Number(pid);
 }
 
 /** Waits until the stand-in of `epoch` has exited on its successor's normal Terminate request. */
-function terminated(scene: Scene, epoch: number, since = 0): Promise<unknown> {
+function waitForStandInTermination(fixture: ScenarioFixture, epoch: number, since = 0): Promise<unknown> {
   const where = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
-  return scene.event("stand_in_ended", where, since);
+  return fixture.waitForEvent("stand_in_ended", where, since);
 }
 
-interface Ending {
-  readonly scene: Scene;
+interface TerminatingPredecessor {
+  readonly fixture: ScenarioFixture;
   /** Pid of the stand-in, which is waiting for the predecessor's socket name to become free. */
   readonly standIn: number;
   /** Resumes the paused predecessor, so that it exits before epochd has to kill it. */
-  readonly letEnd: () => void;
+  readonly resumePredecessor: () => void;
 }
 
 /** Pauses the predecessor and runs `epochd drain --finish`, so that the predecessor has a pending SIGTERM. */
-async function ending(stage: Stage): Promise<Ending> {
-  const scene = await draining(stage, "1.40.0", {
+async function startWithTerminatingPredecessor(context: ScenarioContext): Promise<TerminatingPredecessor> {
+  const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
     parentShutdownTimeMs: 60_000,
     // Avoid stats flushes, which would block the successor on its paused parent.
     bootstrap: { statsFlushIntervalMs: 200_000 },
     extraArguments: ["--on-crash", "restart"],
   });
-  const predecessor = scene.pidOf(0);
+  const predecessor = fixture.getEpochPid(0);
   Deno.kill(predecessor, "SIGSTOP");
-  const { code, stderr } = await scene.epochd.command("drain", "--finish");
+  const { code, stderr } = await fixture.epochd.command("drain", "--finish");
   assert.equal(code, 0, stderr);
-  await scene.event("drain_finished", undefined, 0);
-  const [standIn] = processesWithArgument(String(scene.epochd.baseId), "0");
+  await fixture.waitForEvent("drain_finished", undefined, 0);
+  const [standIn] = processesWithArgument(String(fixture.epochd.baseId), "0");
   assert.ok(standIn !== undefined, "no stand-in was started");
-  const letEnd = () => {
+  const resumePredecessor = () => {
     if (isAlive(predecessor)) Deno.kill(predecessor, "SIGCONT");
   };
-  return { scene, standIn, letEnd };
+  return { fixture, standIn, resumePredecessor };
 }
 
-async function eachVersion(run: (version: EnvoyVersion) => Promise<unknown>): Promise<void> {
+async function forEachEnvoyVersion(run: (version: EnvoyVersion) => Promise<unknown>): Promise<void> {
   await Promise.all(ENVOY_VERSIONS.map(run));
 }
 
 const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scenario => ({
   name: `the successor keeps serving when its draining predecessor dies of ${signal}, on every Envoy version`,
-  async run(stage) {
-    await eachVersion(async (version) => {
-      const scene = await draining(stage, version);
-      await killPredecessor(scene, 0, signal);
-      assert.match((await scene.shown()).note ?? "", /^epoch 0 died before its time, a stand-in answers epoch 1/);
-      await terminated(scene, 0);
-      await scene.unharmed(1);
-      assert.equal((await scene.hup()).to, 2);
-      assert.equal(scene.count("newest_died") + scene.count("epoch_hung"), 0);
+  async run(context) {
+    await forEachEnvoyVersion(async (version) => {
+      const fixture = await startWithDrainingPredecessor(context, version);
+      await killPredecessor(fixture, 0, signal);
+      assert.match((await fixture.fetchStatus()).note ?? "", /^epoch 0 died before its time, a stand-in answers epoch 1/);
+      await waitForStandInTermination(fixture, 0);
+      await fixture.assertHealthy(1);
+      assert.equal((await fixture.sighupAndWait()).to, 2);
+      assert.equal(fixture.countEvents("newest_died") + fixture.countEvents("epoch_hung"), 0);
     });
     return "epoch 1 outlived the ten seconds and terminated the stand-in; epoch 2 followed";
   },
 }));
 
 /** Only an epochd that runs from source looks for epochd-stand-in in TOOLS_DIR, so skip this for a compiled one. */
-const elsewhere: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== undefined ? [] : [{
+const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== undefined ? [] : [{
   name: "without epochd-stand-in, killing the predecessor logs the missing path and ends in a restart in place",
   mayFail: NO_EPOCH_SERVES,
-  async run(stage) {
+  async run(context) {
     const restart = { parentShutdownTimeMs: 60_000, extraArguments: ["--on-crash", "restart"] };
-    const scene = await draining(stage, "1.40.0", { ...restart, environment: { TOOLS_DIR: "/nowhere" } });
-    const since = scene.mark();
-    Deno.kill(scene.pidOf(0), "SIGKILL");
-    const last = await scene.event("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
+    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { ...restart, environment: { TOOLS_DIR: "/nowhere" } });
+    const since = fixture.markLog();
+    Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+    const last = await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
     assert.match(String(last.problem), /^run \/nowhere\/.*epochd-stand-in.*: no such file/);
-    const { exitSignal } = await scene.event("newest_died", undefined, since);
+    const { exitSignal } = await fixture.waitForEvent("newest_died", undefined, since);
     assert.equal(exitSignal, "SIGABRT");
-    await scene.unharmed(0);
+    await fixture.assertHealthy(0);
     return "epoch 1 aborted and was restarted as epoch 0";
   },
 }];
 
-export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
+export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "each stand-in exits normally when six predecessors in a row are killed",
-  async run(stage) {
-    await eachVersion(async (version) => {
-      const scene = await draining(stage, version, { ...PAST_THE_ABORT, extraArguments: ["--min-gap", "0"] });
+  async run(context) {
+    await forEachEnvoyVersion(async (version) => {
+      const fixture = await startWithDrainingPredecessor(context, version, { ...OUTLASTS_ABORT, extraArguments: ["--min-gap", "0"] });
       for (let epoch = 0; epoch < 6; epoch++) {
-        await killPredecessor(scene, epoch);
-        const since = scene.mark();
-        assert.equal((await scene.hup()).to, epoch + 2);
-        await terminated(scene, epoch, since);
+        await killPredecessor(fixture, epoch);
+        const since = fixture.markLog();
+        assert.equal((await fixture.sighupAndWait()).to, epoch + 2);
+        await waitForStandInTermination(fixture, epoch, since);
       }
-      await scene.goesOn();
-      assert.equal(scene.count("newest_died"), 0);
+      await fixture.waitForMoreRequests();
+      assert.equal(fixture.countEvents("newest_died"), 0);
     });
     return "six predecessors killed; epoch 7 serves";
   },
 }, {
   name: "a queued change is applied immediately when the draining predecessor is killed",
-  async run(stage) {
-    const scene = await draining(stage, "1.40.0", { parentShutdownTimeMs: 60_000 });
-    const since = scene.mark();
-    scene.write({ generation: "waiting" });
-    await scene.event("trigger_deferred", undefined, since);
-    await killPredecessor(scene, 0);
-    assert.equal((await scene.event("handoff_live", undefined, since)).to, 2);
-    await terminated(scene, 0, since);
-    await until("the changed bootstrap is served", () => scene.traffic.snapshot().generations.includes("waiting"));
+  async run(context) {
+    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
+    const since = fixture.markLog();
+    fixture.writeBootstrap({ generation: "waiting" });
+    await fixture.waitForEvent("trigger_deferred", undefined, since);
+    await killPredecessor(fixture, 0);
+    assert.equal((await fixture.waitForEvent("handoff_live", undefined, since)).to, 2);
+    await waitForStandInTermination(fixture, 0, since);
+    await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
     return "epoch 2 serves the change; the stand-in was terminated";
   },
 }, {
   name: "the stand-in replies to a request that the killed predecessor left unanswered, on every Envoy version",
-  async run(stage) {
-    await eachVersion(async (version) => {
-      const scene = await draining(stage, version, { parentShutdownTimeMs: 60_000 });
-      const admin = { port: scene.adminPort };
+  async run(context) {
+    await forEachEnvoyVersion(async (version) => {
+      const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
+      const admin = { port: fixture.adminPort };
       // epochd resumes a paused predecessor, so keep pausing it until a request is pending on its socket.
-      const hold = setInterval(() => Deno.kill(scene.pidOf(0), "SIGSTOP"), 5);
+      const hold = setInterval(() => Deno.kill(fixture.getEpochPid(0), "SIGSTOP"), 5);
       try {
         await until(
           "the successor is blocked on its parent",
@@ -159,68 +159,68 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
       } finally {
         clearInterval(hold);
       }
-      await killPredecessor(scene, 0);
+      await killPredecessor(fixture, 0);
       await until(
         "the successor's admin responds",
         () => serverInfo(admin).then(({ epoch }) => epoch === 1, () => false),
       );
-      await scene.goesOn();
-      assert.equal((await scene.hup()).to, 2);
+      await fixture.waitForMoreRequests();
+      assert.equal((await fixture.sighupAndWait()).to, 2);
     });
     return "the stand-in replied to the pending request; epoch 2 followed";
   },
 }, {
   name: "a killed stand-in is restarted",
-  async run(stage) {
-    const scene = await draining(stage, "1.39.3");
-    const first = await killPredecessor(scene, 0);
-    const since = scene.mark();
+  async run(context) {
+    const fixture = await startWithDrainingPredecessor(context, "1.39.3");
+    const first = await killPredecessor(fixture, 0);
+    const since = fixture.markLog();
     Deno.kill(first, "SIGKILL");
-    await scene.event("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
-    const { pid } = await scene.event("stand_in_began", undefined, since);
+    await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
+    const { pid } = await fixture.waitForEvent("stand_in_began", undefined, since);
     assert.notEqual(Number(pid), first);
-    await terminated(scene, 0, since);
-    await scene.unharmed(1);
+    await waitForStandInTermination(fixture, 0, since);
+    await fixture.assertHealthy(1);
     return "stand-in restarted; epoch 1 kept serving";
   },
 }, {
   name: "epochd gives up on a stand-in that is killed repeatedly, then restarts the aborted Envoy in place",
   mayFail: NO_EPOCH_SERVES,
-  async run(stage) {
-    const scene = await draining(stage, "1.40.0", {
+  async run(context) {
+    const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
       parentShutdownTimeMs: 60_000,
       extraArguments: ["--on-crash", "restart"],
     });
-    let pid = await killPredecessor(scene, 0);
+    let pid = await killPredecessor(fixture, 0);
     for (;;) {
-      const since = scene.mark();
+      const since = fixture.markLog();
       Deno.kill(pid, "SIGKILL");
-      const { waitMs } = await scene.event("stand_in_failed", undefined, since);
+      const { waitMs } = await fixture.waitForEvent("stand_in_failed", undefined, since);
       if (waitMs === undefined) break;
-      pid = Number((await scene.event("stand_in_began", undefined, since)).pid);
+      pid = Number((await fixture.waitForEvent("stand_in_began", undefined, since)).pid);
     }
-    const { exitSignal } = await scene.event("newest_died", undefined, 0);
+    const { exitSignal } = await fixture.waitForEvent("newest_died", undefined, 0);
     assert.equal(exitSignal, "SIGABRT");
-    await scene.unharmed(0);
-    assert.equal((await scene.hup()).to, 1);
+    await fixture.assertHealthy(0);
+    assert.equal((await fixture.sighupAndWait()).to, 1);
     return "five attempts, then epoch 1 aborted and was restarted as epoch 0";
   },
 }, {
   name: "stopping epochd while a stand-in runs exits with 0 and leaves no process behind",
-  async run(stage) {
-    await eachVersion(async (version) => {
-      const scene = await draining(stage, version, { parentShutdownTimeMs: 60_000 });
-      const pid = await killPredecessor(scene, 0);
-      await scene.traffic.stop();
-      scene.epochd.signal("SIGTERM");
-      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
-      const killed = scene.epochd.log.events.filter(({ event, signal }) =>
+  async run(context) {
+    await forEachEnvoyVersion(async (version) => {
+      const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
+      const pid = await killPredecessor(fixture, 0);
+      await fixture.traffic.stop();
+      fixture.epochd.signal("SIGTERM");
+      assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
+      const killed = fixture.epochd.log.events.filter(({ event, signal }) =>
         event === "epoch_ending" && signal === "SIGKILL"
       );
       assert.deepEqual(killed, []);
       await until(
         "the stand-in and the hot restart sockets are gone",
-        () => !isAlive(pid) && domainSockets(scene.epochd.baseId).length === 0,
+        () => !isAlive(pid) && domainSockets(fixture.epochd.baseId).length === 0,
       );
     });
     return "exit 0; the serving epoch terminated the stand-in and exited on SIGTERM";
@@ -228,66 +228,66 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...elsewhere, {
 }, {
   name: "killing epochd while a stand-in runs leaves no process behind",
   mayFail: NO_EPOCH_SERVES,
-  async run(stage) {
-    const scene = await draining(stage, "1.38.3", { parentShutdownTimeMs: 60_000 });
-    const pid = await killPredecessor(scene, 0);
-    Deno.kill(scene.epochd.pid, "SIGKILL");
+  async run(context) {
+    const fixture = await startWithDrainingPredecessor(context, "1.38.3", { parentShutdownTimeMs: 60_000 });
+    const pid = await killPredecessor(fixture, 0);
+    Deno.kill(fixture.epochd.pid, "SIGKILL");
     await until("the stand-in has exited", () => !isAlive(pid));
     // This is slow: before it exits, Envoy tries ten times to send Terminate to its missing parent.
-    await until("the hot restart sockets are gone", () => domainSockets(scene.epochd.baseId).length === 0);
+    await until("the hot restart sockets are gone", () => domainSockets(fixture.epochd.baseId).length === 0);
     return "the stand-in exited with epochd, and Envoy after its retries";
   },
 }, {
   name: "a stand-in that is killed while it waits for the predecessor to exit is restarted",
-  async run(stage) {
-    const { scene, standIn, letEnd } = await ending(stage);
-    const since = scene.mark();
+  async run(context) {
+    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
+    const since = fixture.markLog();
     Deno.kill(standIn, "SIGKILL");
-    await scene.event("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
-    letEnd();
-    await scene.event("stand_in_began", undefined, since);
-    await scene.unharmed(1);
-    assert.equal((await scene.hup()).to, 2);
-    await terminated(scene, 0, since);
-    assert.equal(scene.count("newest_died"), 0);
+    await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
+    resumePredecessor();
+    await fixture.waitForEvent("stand_in_began", undefined, since);
+    await fixture.assertHealthy(1);
+    assert.equal((await fixture.sighupAndWait()).to, 2);
+    await waitForStandInTermination(fixture, 0, since);
+    assert.equal(fixture.countEvents("newest_died"), 0);
     return "stand-in restarted; epoch 1 kept serving; epoch 2 followed";
   },
 }, {
   name: "a serving epoch killed while its predecessor is being terminated is restarted as epoch 0",
   mayFail: NO_EPOCH_SERVES,
-  async run(stage) {
-    const { scene, standIn, letEnd } = await ending(stage);
-    const since = scene.mark();
-    Deno.kill(scene.pidOf(1), "SIGKILL");
-    await scene.event("newest_died", undefined, since);
-    letEnd();
-    await scene.unharmed(0);
+  async run(context) {
+    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
+    const since = fixture.markLog();
+    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    await fixture.waitForEvent("newest_died", undefined, since);
+    resumePredecessor();
+    await fixture.assertHealthy(0);
     await until("the stand-in has exited", () => !isAlive(standIn));
-    assert.equal((await scene.hup()).to, 1);
+    assert.equal((await fixture.sighupAndWait()).to, 1);
     return "restarted as epoch 0, because the exiting predecessor cannot be a parent";
   },
 }, {
   name: "killing epochd while a predecessor is being terminated leaves no process behind",
   mayFail: NO_EPOCH_SERVES,
-  async run(stage) {
-    const { scene, standIn, letEnd } = await ending(stage);
-    Deno.kill(scene.epochd.pid, "SIGKILL");
+  async run(context) {
+    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
+    Deno.kill(fixture.epochd.pid, "SIGKILL");
     await until("the stand-in has exited", () => !isAlive(standIn));
-    letEnd();
-    await until("the hot restart sockets are gone", () => domainSockets(scene.epochd.baseId).length === 0);
+    resumePredecessor();
+    await until("the hot restart sockets are gone", () => domainSockets(fixture.epochd.baseId).length === 0);
     return "both Envoys and the stand-in exited with epochd";
   },
 }, {
   name: "a handoff that starts just as the stand-in is killed waits for its replacement",
-  async run(stage) {
-    const scene = await draining(stage, "1.40.0", { parentShutdownTimeMs: 60_000 });
-    const standIn = await killPredecessor(scene, 0);
-    const since = scene.mark();
+  async run(context) {
+    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
+    const standIn = await killPredecessor(fixture, 0);
+    const since = fixture.markLog();
     Deno.kill(standIn, "SIGKILL");
-    assert.equal((await scene.hup()).to, 2);
-    await terminated(scene, 0, since);
-    await scene.goesOn();
-    assert.equal(scene.count("newest_died"), 0);
+    assert.equal((await fixture.sighupAndWait()).to, 2);
+    await waitForStandInTermination(fixture, 0, since);
+    await fixture.waitForMoreRequests();
+    assert.equal(fixture.countEvents("newest_died"), 0);
     return "stand-in restarted; epoch 2 followed";
   },
 }];

@@ -11,13 +11,13 @@ import { epochdCommand, startEpochd } from "../../../support/epochd.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
-import { heldEnvoy } from "../support/held_envoy.ts";
+import { createBlockingEnvoy } from "../support/held_envoy.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { Stage } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/stage.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Returns start options that run the Python `code` and then exec epochd in the same process. */
-function startedBy(code: string): { readonly program: readonly [string, ...string[]] } {
+function withPythonPrelude(code: string): { readonly program: readonly [string, ...string[]] } {
   return {
     program: [
       "python3",
@@ -28,34 +28,34 @@ function startedBy(code: string): { readonly program: readonly [string, ...strin
   };
 }
 
-const UNCLEAN = `signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+const IGNORE_AND_BLOCK_SIGNALS = `signal.signal(signal.SIGCHLD, signal.SIG_IGN)
 signal.pthread_sigmask(signal.SIG_BLOCK, range(1, 65))`;
 
-function signalBits(pid: number, name: "SigIgn" | "SigBlk"): bigint {
+function readSignalMask(pid: number, name: "SigIgn" | "SigBlk"): bigint {
   const status = Deno.readTextFileSync(`/proc/${pid}/status`);
   return BigInt(`0x${new RegExp(`^${name}:\\s*(\\w+)`, "m").exec(status)?.[1]}`);
 }
 
 /** Kills epochd before its Envoy can request the parent-death signal, then starts another epochd. */
-async function killEarly(
-  stage: Stage,
+async function killEpochdAfterSpawn(
+  context: ScenarioContext,
   extraArguments: readonly string[] = [],
 ): Promise<{ readonly orphaned: boolean }> {
-  const envoy = heldEnvoy(stage, envoyPath(), { holdsEpoch0: true });
-  const scene = stage.prepare({ extraArguments, envoyPath: envoy.path });
-  const spawned = await scene.event("epoch_spawned", undefined, 0);
-  scene.epochd.signal("SIGKILL");
-  await scene.epochd.exit;
-  envoy.letAllGo();
+  const envoy = createBlockingEnvoy(context, envoyPath(), { holdsEpoch0: true });
+  const fixture = context.startEpochd({ extraArguments, envoyPath: envoy.path });
+  const spawned = await fixture.waitForEvent("epoch_spawned", undefined, 0);
+  fixture.epochd.signal("SIGKILL");
+  await fixture.epochd.exit;
+  envoy.releaseAll();
   const orphaned = await until("the Envoy is listening or has exited", () => {
     if (!isAlive(Number(spawned.pid))) return { orphaned: false };
-    return listens(scene.listenPort) && { orphaned: true };
+    return isPortInUse(fixture.listenPort) && { orphaned: true };
   });
-  const { baseId } = scene.epochd;
-  const next = stage.use(startEpochd({
+  const { baseId } = fixture.epochd;
+  const next = context.use(startEpochd({
     envoyPath: envoyPath(),
-    bootstrapPath: scene.bootstrapPath,
-    directory: scene.directory,
+    bootstrapPath: fixture.bootstrapPath,
+    directory: fixture.directory,
     baseId,
     extraArguments,
   }));
@@ -66,7 +66,7 @@ async function killEarly(
   return orphaned;
 }
 
-function listens(port: number): boolean {
+function isPortInUse(port: number): boolean {
   try {
     Deno.listen({ hostname: "127.0.0.1", port }).close();
     return false;
@@ -76,85 +76,85 @@ function listens(port: number): boolean {
 }
 
 /** Bind-mounts the file `source` over `path` for the duration of the scenario. Returns false if that is not allowed. */
-function mountFile(stage: Stage, source: string, path: string): boolean {
+function mountFile(context: ScenarioContext, source: string, path: string): boolean {
   const run = (command: string, ...args: string[]) =>
     new Deno.Command(command, { args, stdout: "null", stderr: "null" }).outputSync().success;
   if (!run("mount", "--bind", source, path)) return false;
-  stage.use({ [Symbol.dispose]: () => void run("umount", "--lazy", path) });
+  context.use({ [Symbol.dispose]: () => void run("umount", "--lazy", path) });
   return true;
 }
 
 export const scenarios: readonly Scenario[] = [{
   name: "a bind-mounted bootstrap is polled, with a warning that replacing the source file has no effect",
   skipReason: namespaceSkipReason,
-  async run(stage) {
+  async run(context) {
     let mounted = false;
-    const scene = await stage.serve({
+    const fixture = await context.startServing({
       baseId: freeBaseId(),
       before: ({ directory }) => {
         const path = directory.at("envoy.yaml");
-        mounted = mountFile(stage, directory.write("outside.yaml", Deno.readTextFileSync(path)), path);
+        mounted = mountFile(context, directory.write("outside.yaml", Deno.readTextFileSync(path)), path);
       },
     });
     assert.ok(mounted, "cannot bind-mount the bootstrap");
-    scene.directory.write("outside.yaml", scene.text({ generation: "written" }));
-    await until("the in-place write is applied", () => scene.traffic.snapshot().generations.includes("written"));
-    const told = await scene.event("watch_changed", ({ mode }) => mode === "mount", 0);
-    assert.match(String(told.why), /envoy\.yaml is a mount of its own; mount its directory instead$/);
-    const { stdout } = await scene.epochd.command("status");
+    fixture.directory.write("outside.yaml", fixture.renderBootstrap({ generation: "written" }));
+    await until("the in-place write is applied", () => fixture.traffic.snapshot().generations.includes("written"));
+    const event = await fixture.waitForEvent("watch_changed", ({ mode }) => mode === "mount", 0);
+    assert.match(String(event.why), /envoy\.yaml is a mount of its own; mount its directory instead$/);
+    const { stdout } = await fixture.epochd.command("status");
     assert.match(stdout, /watching the bootstrap by polling, and never sees what replaces it outside/);
-    await scene.unharmed(1);
+    await fixture.assertHealthy(1);
     return "warning shown in log and status";
   },
 }, {
   name: "handoffs and crash recovery work after epochd's working directory is deleted",
-  async run(stage) {
+  async run(context) {
     const gone = Deno.makeTempDirSync({ prefix: "epd-release-" });
-    stage.use({ [Symbol.dispose]: () => Deno.removeSync(gone, { recursive: true }) });
-    const scene = await stage.serve({
-      ...startedBy(`os.chdir(${JSON.stringify(gone)})`),
+    context.use({ [Symbol.dispose]: () => Deno.removeSync(gone, { recursive: true }) });
+    const fixture = await context.startServing({
+      ...withPythonPrelude(`os.chdir(${JSON.stringify(gone)})`),
       extraArguments: ["--on-crash", "restart"],
     });
     Deno.removeSync(gone, { recursive: true });
-    assert.equal(await scene.goodChange(), 1);
-    assert.equal(await scene.goodChange(), 2);
-    const { failed } = scene.traffic.snapshot();
+    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.applyValidChange(), 2);
+    const { failed } = fixture.traffic.snapshot();
     assert.equal(failed, 0);
-    await scene.traffic.stop();
-    const since = scene.mark();
-    Deno.kill(scene.pidOf(2), "SIGKILL");
-    await scene.event("epoch_live", ({ epoch }) => epoch === 0, since);
+    await fixture.traffic.stop();
+    const since = fixture.markLog();
+    Deno.kill(fixture.getEpochPid(2), "SIGKILL");
+    await fixture.waitForEvent("epoch_live", ({ epoch }) => epoch === 0, since);
     // Recreate the directory, as the next deployment would.
     Deno.mkdirSync(gone);
-    await scene.hup();
+    await fixture.sighupAndWait();
     return "two handoffs and a restart in place from a deleted directory";
   },
 }, {
   name: "epochd works with inherited ignored and blocked signals, and does not pass them on to Envoy",
-  async run(stage) {
-    const scene = await stage.serve(startedBy(UNCLEAN));
-    assert.equal(await scene.goodChange(), 1);
-    assert.equal(scene.count("bug"), 0);
-    assert.equal(signalBits(scene.pidOf(1), "SigBlk"), 0n);
-    assert.equal((signalBits(scene.pidOf(1), "SigIgn") >> 16n) & 1n, 0n, "Envoy must not ignore SIGCHLD");
-    await scene.hup();
-    await scene.traffic.stop();
-    scene.epochd.signal("SIGTERM");
-    scene.epochd.signal("SIGTERM");
-    assert.equal((await scene.epochd.exit).code, 0);
+  async run(context) {
+    const fixture = await context.startServing(withPythonPrelude(IGNORE_AND_BLOCK_SIGNALS));
+    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(fixture.countEvents("bug"), 0);
+    assert.equal(readSignalMask(fixture.getEpochPid(1), "SigBlk"), 0n);
+    assert.equal((readSignalMask(fixture.getEpochPid(1), "SigIgn") >> 16n) & 1n, 0n, "Envoy must not ignore SIGCHLD");
+    await fixture.sighupAndWait();
+    await fixture.traffic.stop();
+    fixture.epochd.signal("SIGTERM");
+    fixture.epochd.signal("SIGTERM");
+    assert.equal((await fixture.epochd.exit).code, 0);
     return "same as with default signal handling";
   },
 }, {
   name: "an Envoy orphaned by killing epochd right after the spawn is terminated by the next epochd",
-  async run(stage) {
-    assert.equal((await killEarly(stage)).orphaned, true);
+  async run(context) {
+    assert.equal((await killEpochdAfterSpawn(context)).orphaned, true);
     return "the orphan was terminated";
   },
 }, {
   name: "with --cross-pod, Envoy exits with its epochd even if epochd is killed right after the spawn",
-  async run(stage) {
+  async run(context) {
     for (let round = 0; round < 5; round++) {
-      assert.equal((await killEarly(stage, ["--cross-pod"])).orphaned, false);
+      assert.equal((await killEpochdAfterSpawn(context, ["--cross-pod"])).orphaned, false);
     }
     return "no orphan in 5 kills";
   },

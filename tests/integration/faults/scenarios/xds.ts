@@ -10,51 +10,51 @@ import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
 import { LDS, RDS } from "../../../support/xds/resources.ts";
 import { startXdsServer } from "../../../support/xds/server.ts";
-import { serveManaged } from "../../triggers/support/control_plane.ts";
+import { startServingWithXds } from "../../triggers/support/control_plane.ts";
 import type { Scenario } from "../support/scenario.ts";
 
 export const scenarios: readonly Scenario[] = [{
   name: "a restart is refused while the serving Envoy has rejected an xDS update, and runs after the next valid one",
-  async run(stage) {
-    const { scene, xds, snapshot } = await serveManaged(stage);
-    const since = scene.mark();
+  async run(context) {
+    const { fixture, xds, snapshot } = await startServingWithXds(context);
+    const since = fixture.markLog();
     for (
       const [broken, name] of [[RDS, /^http\.dynamic_\d+\.rds\.routes$/], [LDS, /\blistener_manager\.lds\b/]] as const
     ) {
-      const begun = scene.mark();
+      const begun = fixture.markLog();
       // Keep resending, as control planes do: if epochd sees an accepted and a rejected update in one poll interval, it
       // assumes that the accepted one was last.
       await until("the rejected update is logged", () => {
         xds.serve({ ...snapshot, broken });
-        return scene.count("update_rejected", begun) > 0;
+        return fixture.countEvents("update_rejected", begun) > 0;
       }, { everyMs: 500 });
       // If epochd polled between two responses on the stream, the LDS event also still lists the routes.
-      const told = await scene.event("update_rejected", undefined, begun);
-      assert.match(String(told.subscriptions), name);
-      const { code, stderr } = await scene.epochd.command("restart", "--wait=live");
+      const event = await fixture.waitForEvent("update_rejected", undefined, begun);
+      assert.match(String(event.subscriptions), name);
+      const { code, stderr } = await fixture.epochd.command("restart", "--wait=live");
       assert.equal(code, 1);
       assert.match(stderr, /resource_rejected\): epoch 0 rejected the last update of /);
       if (broken === LDS) assert.match(stderr, /lds \(dynamic-\d+: Didn't find a registered implementation.*Ruter'\)/);
     }
-    const { refusal } = (await scene.shown()).refused[0] ?? {};
+    const { refusal } = (await fixture.fetchStatus()).refused[0] ?? {};
     assert.equal(refusal, undefined, "the bootstrap itself must not be recorded as refused");
-    const { stdout } = await scene.epochd.command("status");
+    const { stdout } = await fixture.epochd.command("status");
     assert.match(stdout, /2 listeners, 5 clusters, control plane connected for /);
     assert.match(stdout, /rejected the last update of listener_manager\.lds/);
-    assert.equal(scene.count("epoch_spawned", since), 0);
+    assert.equal(fixture.countEvents("epoch_spawned", since), 0);
     xds.serve(snapshot);
-    await scene.event("handoff_live", undefined, since);
-    await scene.unharmed(1);
-    assert.equal(scene.count("successor_has_fewer"), 0);
+    await fixture.waitForEvent("handoff_live", undefined, since);
+    await fixture.assertHealthy(1);
+    assert.equal(fixture.countEvents("successor_has_fewer"), 0);
     return "refused in preflight; the handoff ran after the valid update";
   },
 }, {
   name: "a successor that gets no RDS response is killed before it serves without routes",
-  async run(stage) {
-    const { scene, xds } = await serveManaged(stage, { routesTimeoutS: 12 });
-    const since = scene.mark();
+  async run(context) {
+    const { fixture, xds } = await startServingWithXds(context, { routesTimeoutS: 12 });
+    const since = fixture.markLog();
     xds.pace({ silent: RDS });
-    const failed = await scene.hup("handoff_failed");
+    const failed = await fixture.sighupAndWait("handoff_failed");
     assert.equal(failed.refusal, "control_plane_silent");
     assert.match(
       String(failed.detail),
@@ -62,39 +62,39 @@ export const scenarios: readonly Scenario[] = [{
     );
     // The failed successor took the admin address, so epochd starts a recovery handoff by itself.
     xds.pace({ delayMs: 0 });
-    await scene.event("handoff_live", undefined, since);
-    await scene.unharmed(1);
-    assert.equal(scene.count("successor_has_fewer"), 0);
+    await fixture.waitForEvent("handoff_live", undefined, since);
+    await fixture.assertHealthy(1);
+    assert.equal(fixture.countEvents("successor_has_fewer"), 0);
     return "killed before LIVE; the next epoch had all routes";
   },
 }, {
   name: "a service whose listeners all come from ADS is ready only while it has a listener",
-  async run(stage) {
+  async run(context) {
     const [port, listenPort] = [freePort(), freePort()];
-    const scene = stage.prepare({
+    const fixture = context.startEpochd({
       bootstrap: {
         xds: { kind: "ads", port, initialFetchTimeoutMs: 200 },
         change: (it) => it.static_resources.listeners = [],
       },
     });
-    await scene.event("listeners_awaited", undefined, 0);
-    const before = await scene.shown();
-    assert.deepEqual([before.ready, scene.hasMarker()], [false, false]);
+    await fixture.waitForEvent("listeners_awaited", undefined, 0);
+    const before = await fixture.fetchStatus();
+    assert.deepEqual([before.ready, fixture.hasMarker()], [false, false]);
     assert.match(before.note ?? "", /has not sent a listener yet/);
-    const snapshot = { listenPorts: [listenPort], upstreamPort: scene.base.upstreamPort ?? 0, generation: "xds" };
-    const xds = stage.use(await startXdsServer(port, snapshot));
-    await scene.event("ready_changed", ({ ready }) => ready === true, 0);
-    const traffic = stage.load(listenPort, { path: "/" });
+    const snapshot = { listenPorts: [listenPort], upstreamPort: fixture.base.upstreamPort ?? 0, generation: "xds" };
+    const xds = context.use(await startXdsServer(port, snapshot));
+    await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, 0);
+    const traffic = context.startTraffic(listenPort, { path: "/" });
     await until("the listener serves requests", () => traffic.snapshot().requests > 50);
     await traffic.stop();
-    const since = scene.mark();
+    const since = fixture.markLog();
     xds.serve({ ...snapshot, listenPorts: [] });
-    const told = await scene.event("epoch_withdrawn", undefined, since);
-    assert.equal(told.why, "listeners_removed");
-    await until("the service is not ready", async () => !(await scene.shown()).ready && !scene.hasMarker());
+    const event = await fixture.waitForEvent("epoch_withdrawn", undefined, since);
+    assert.equal(event.why, "listeners_removed");
+    await until("the service is not ready", async () => !(await fixture.fetchStatus()).ready && !fixture.hasMarker());
     xds.serve(snapshot);
-    await scene.event("epoch_restored", undefined, since);
-    await until("Ready", async () => (await scene.shown()).ready && scene.hasMarker());
+    await fixture.waitForEvent("epoch_restored", undefined, since);
+    await until("Ready", async () => (await fixture.fetchStatus()).ready && fixture.hasMarker());
     return "ready only while a listener exists";
   },
 }];

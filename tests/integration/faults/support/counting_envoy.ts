@@ -1,20 +1,20 @@
 import { tempDir } from "../../../support/tempdir.ts";
-import type { Stage } from "./stage.ts";
+import type { ScenarioContext } from "./stage.ts";
 
 export interface CountingEnvoy {
   readonly path: string;
-  validations(): number;
+  countValidations(): number;
   /** Returns how often Envoy was started to serve, as opposed to validating. */
-  starts(): number;
+  countStarts(): number;
 }
 
 /** Creates a wrapper script around Envoy that records each invocation's arguments. */
-export function countingEnvoy(stage: Stage, envoyPath: string): CountingEnvoy {
-  const directory = stage.use(tempDir());
+export function createCountingEnvoy(context: ScenarioContext, envoyPath: string): CountingEnvoy {
+  const directory = context.use(tempDir());
   const calls = directory.write("calls", "");
   const path = directory.write("envoy", `#!/bin/sh\necho "$*" >> '${calls}'\nexec '${envoyPath}' "$@"\n`);
   Deno.chmodSync(path, 0o755);
   const count = (flag: string) =>
     Deno.readTextFileSync(calls).split("\n").filter((line) => ` ${line} `.includes(` ${flag} `)).length;
-  return { path, validations: () => count("--mode validate"), starts: () => count("--restart-epoch") };
+  return { path, countValidations: () => count("--mode validate"), countStarts: () => count("--restart-epoch") };
 }

@@ -1,19 +1,19 @@
 import { tempDir } from "../../../support/tempdir.ts";
-import type { Stage } from "./stage.ts";
+import type { ScenarioContext } from "./stage.ts";
 
-export interface HeldEnvoy {
+export interface BlockingEnvoy {
   readonly path: string;
   /** Lets one Envoy start: the one that is blocked now, or else the next one. */
-  letOneGo(): void;
-  letAllGo(): void;
+  releaseOne(): void;
+  releaseAll(): void;
 }
 
 /**
  * Creates a wrapper script that blocks each Envoy start until the scenario releases it, so that a fault cannot be
  * injected too late. Epoch 0 starts immediately unless `holdsEpoch0` is set.
  */
-export function heldEnvoy(stage: Stage, envoyPath: string, { holdsEpoch0 = false } = {}): HeldEnvoy {
-  const directory = stage.use(tempDir());
+export function createBlockingEnvoy(context: ScenarioContext, envoyPath: string, { holdsEpoch0 = false } = {}): BlockingEnvoy {
+  const directory = context.use(tempDir());
   const [one, all] = [directory.at("one"), directory.at("all")];
   const wait = `until rm '${one}' 2>/dev/null || [ -e '${all}' ]; do sleep 0.02; done`;
   const exempt = holdsEpoch0 ? "" : "*' --restart-epoch 0 '*) ;;\n";
@@ -24,7 +24,7 @@ export function heldEnvoy(stage: Stage, envoyPath: string, { holdsEpoch0 = false
   Deno.chmodSync(path, 0o755);
   return {
     path,
-    letOneGo: () => Deno.writeTextFileSync(one, ""),
-    letAllGo: () => Deno.writeTextFileSync(all, ""),
+    releaseOne: () => Deno.writeTextFileSync(one, ""),
+    releaseAll: () => Deno.writeTextFileSync(all, ""),
   };
 }

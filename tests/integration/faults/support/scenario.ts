@@ -4,7 +4,7 @@
  * @module
  */
 
-import { Stage } from "./stage.ts";
+import { ScenarioContext } from "./stage.ts";
 
 export type Failure = "refused" | "reset" | "closed_early" | "timeout" | "bad_status" | "broken_stream";
 
@@ -19,10 +19,10 @@ export interface Scenario {
    * Injects the fault, asserts the result and returns a short outcome for the report. Everything that it starts must be
    * registered with the context, which cleans it up.
    */
-  readonly run: (stage: Stage) => Promise<string>;
+  readonly run: (context: ScenarioContext) => Promise<string>;
 }
 
-export interface Row {
+export interface ScenarioResult {
   readonly name: string;
   readonly requests: number;
   readonly failed: number;
@@ -37,32 +37,32 @@ export interface Row {
  * Loose upper limit for recovery times in assertions. It only proves that epochd did not wait for a timeout, because a
  * busy machine distorts exact timings. `make faults` reports the measured values.
  */
-export const NO_TIMEOUT_MS = 10_000;
+export const MAX_RECOVERY_MS = 10_000;
 
 export const NO_EPOCH_SERVES: readonly Failure[] = ["refused", "reset", "closed_early", "broken_stream"];
 
 /** Runs a scenario and checks its traffic. Never rejects: a failure is returned in the result's `error`. */
-export async function perform(scenario: Scenario): Promise<Row> {
+export async function runScenario(scenario: Scenario): Promise<ScenarioResult> {
   const { name, mayFail = [] } = scenario;
   const startMs = performance.now();
-  const stage = new Stage();
+  const context = new ScenarioContext();
   const errors: string[] = [];
-  const note = (error: unknown) => void errors.push(error instanceof Error ? error.stack ?? error.message : `${error}`);
+  const recordError = (error: unknown) => void errors.push(error instanceof Error ? error.stack ?? error.message : `${error}`);
   let outcome = "FAILED";
   try {
-    outcome = await scenario.run(stage);
+    outcome = await scenario.run(context);
   } catch (error) {
-    note(error);
+    recordError(error);
   }
-  const traffic = await stage.stopTraffic();
+  const traffic = await context.stopTraffic();
   for (const [kind, count] of Object.entries(traffic.failuresByKind)) {
     if ((mayFail as readonly string[]).includes(kind)) continue;
     errors.push(`${count} unexpected failures of kind ${kind}: ${JSON.stringify(traffic.failures.slice(0, 5))}`);
   }
   try {
-    await stage[Symbol.asyncDispose]();
+    await context[Symbol.asyncDispose]();
   } catch (error) {
-    note(error);
+    recordError(error);
   }
   const { requests, failed, streamsBroken } = traffic;
   return {
@@ -72,19 +72,19 @@ export async function perform(scenario: Scenario): Promise<Row> {
     streamsBroken,
     outcome: errors.length === 0 ? outcome : "FAILED",
     durationMs: Math.round(performance.now() - startMs),
-    error: errors.length === 0 ? undefined : [...errors, stage.logs()].join("\n"),
+    error: errors.length === 0 ? undefined : [...errors, context.logs()].join("\n"),
   };
 }
 
 /** Registers each scenario as a Deno test. */
-export function register(scenarios: readonly Scenario[]): void {
+export function registerScenarios(scenarios: readonly Scenario[]): void {
   for (const scenario of scenarios) {
     const { name, skipReason } = scenario;
     Deno.test(
       skipReason === undefined ? name : `${name} (${skipReason})`,
       { ignore: skipReason !== undefined },
       async () => {
-        const { error } = await perform(scenario);
+        const { error } = await runScenario(scenario);
         if (error !== undefined) throw new Error(error);
       },
     );

@@ -14,7 +14,7 @@ import type { TempDir } from "../../../support/tempdir.ts";
 import type { Traffic } from "../../../support/traffic/traffic.ts";
 import { until } from "../../../support/until.ts";
 
-export interface EpochShown {
+export interface EpochStatus {
   readonly epoch: number;
   readonly role: "child" | "newest" | "predecessor";
   readonly pid?: number;
@@ -22,16 +22,16 @@ export interface EpochShown {
 }
 
 /** The fields of a service's /v1/status entry that scenarios use. */
-export interface ServiceShown {
+export interface ServiceStatus {
   readonly phase: string;
   readonly step?: string;
   readonly ready: boolean;
   readonly note?: string;
-  readonly epochs: readonly EpochShown[];
+  readonly epochs: readonly EpochStatus[];
   readonly refused: readonly { readonly refusal: { readonly name: string; readonly detail: string } }[];
 }
 
-export class Scene {
+export class ScenarioFixture {
   epochd!: Epochd;
   /** Set only by `startServing`, once Envoy is LIVE. */
   traffic!: Traffic;
@@ -51,66 +51,66 @@ export class Scene {
   }
 
   /** Atomically replaces the bootstrap with the initial one plus `change`. */
-  write(change: Partial<BootstrapOptions> = {}): void {
+  writeBootstrap(change: Partial<BootstrapOptions> = {}): void {
     writeBootstrap(this.bootstrapPath, { ...this.base, ...change });
   }
 
   /** Atomically replaces the bootstrap with arbitrary text. */
-  writeText(text: string): void {
+  writeBootstrapText(text: string): void {
     Deno.writeTextFileSync(`${this.bootstrapPath}.new`, text);
     Deno.renameSync(`${this.bootstrapPath}.new`, this.bootstrapPath);
   }
 
-  text(change: Partial<BootstrapOptions> = {}): string {
+  renderBootstrap(change: Partial<BootstrapOptions> = {}): string {
     return bootstrapText({ ...this.base, ...change }, this.bootstrapPath);
   }
 
   /** Waits for the next matching log event, starting now or at the log position `since` (see `markLog`). */
-  event(name: string, where?: WaitOptions["where"], since = this.mark()): Promise<LogEvent> {
+  waitForEvent(name: string, where?: WaitOptions["where"], since = this.markLog()): Promise<LogEvent> {
     return this.epochd.waitForEvent(name, where, { since });
   }
 
-  mark(): number {
+  markLog(): number {
     return this.epochd.log.mark();
   }
 
-  count(name: string, since = 0): number {
+  countEvents(name: string, since = 0): number {
     return this.epochd.log.events.slice(since).filter(({ event }) => event === name).length;
   }
 
   /** Sends SIGHUP to epochd and returns the first following log event with the given name. */
-  async hup(then = "handoff_live"): Promise<LogEvent> {
-    const since = this.mark();
+  async sighupAndWait(eventName = "handoff_live"): Promise<LogEvent> {
+    const since = this.markLog();
     this.epochd.signal("SIGHUP");
-    return await this.event(then, undefined, since);
+    return await this.waitForEvent(eventName, undefined, since);
   }
 
   /**
    * Changes service settings through the API, such as `{ live_timeout: "2s" }`. Scenarios shorten a timeout only for
    * the fault, so that normal starts on a busy machine do not hit it.
    */
-  async set(settings: Readonly<Record<string, string>>): Promise<void> {
-    const answer = await fetchOnce({ path: this.epochd.apiSocket }, {
+  async patchSettings(settings: Readonly<Record<string, string>>): Promise<void> {
+    const response = await fetchOnce({ path: this.epochd.apiSocket }, {
       method: "PATCH",
       path: "/v1/config/services/envoy?persist=false",
       headers: { "content-type": "application/json" },
       body: JSON.stringify(settings),
     });
-    assert.equal(answer.status, 200, answer.body);
+    assert.equal(response.status, 200, response.body);
   }
 
   /** Waits for the handoff_done event that belongs to a handoff_live event. It may already be in the log. */
-  async done({ handoff }: LogEvent): Promise<void> {
-    await this.event("handoff_done", (event) => event.handoff === handoff, 0);
+  async waitForHandoffDone({ handoff }: LogEvent): Promise<void> {
+    await this.waitForEvent("handoff_done", (event) => event.handoff === handoff, 0);
   }
 
-  async shown(): Promise<ServiceShown> {
+  async fetchStatus(): Promise<ServiceStatus> {
     const { body } = await fetchOnce({ path: this.epochd.apiSocket }, { path: "/v1/status" });
-    const { services } = JSON.parse(body) as { services: Record<string, ServiceShown> };
+    const { services } = JSON.parse(body) as { services: Record<string, ServiceStatus> };
     return Object.values(services)[0]!;
   }
 
-  pidOf(epoch: number): number {
+  getEpochPid(epoch: number): number {
     const spawned = this.epochd.log.events.findLast((event) =>
       event.event === "epoch_spawned" && event.epoch === epoch
     );
@@ -119,7 +119,7 @@ export class Scene {
   }
 
   /** Waits until the given number of further requests has succeeded. */
-  async goesOn(requests = 50): Promise<void> {
+  async waitForMoreRequests(requests = 50): Promise<void> {
     const seen = this.traffic.snapshot();
     const wanted = seen.requests - seen.failed + requests;
     await until(`${requests} more requests have succeeded`, () => {
@@ -132,11 +132,11 @@ export class Scene {
    * Asserts that `epoch` becomes the only epoch, is ready, has a fresh ready marker, has cleared INITIALIZING and
    * serves requests. Returns the service's status.
    */
-  async unharmed(epoch: number): Promise<ServiceShown> {
+  async assertHealthy(epoch: number): Promise<ServiceStatus> {
     // With xDS listeners, the service becomes ready shortly after LIVE, when epochd has queried them.
     const status = await until(`epoch ${epoch} is the only epoch and is ready`, async () => {
-      const shown = await this.shown();
-      return shown.phase === "serving" && shown.ready && shown.epochs.length === 1 && shown;
+      const current = await this.fetchStatus();
+      return current.phase === "serving" && current.ready && current.epochs.length === 1 && current;
     });
     assert.equal(status.epochs[0]?.epoch, epoch);
     // The marker is written shortly after LIVE. Until then it is missing or names the previous epoch.
@@ -145,7 +145,7 @@ export class Scene {
       return true;
     });
     assert.equal(segmentFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
-    await this.goesOn();
+    await this.waitForMoreRequests();
     return status;
   }
 
@@ -165,16 +165,16 @@ export class Scene {
   }
 
   /** Writes a valid new bootstrap, waits for its handoff to complete and returns the new epoch's number. */
-  async goodChange(change: Partial<BootstrapOptions> = {}): Promise<number> {
+  async applyValidChange(change: Partial<BootstrapOptions> = {}): Promise<number> {
     const generation = `good-${++this.#generations}`;
-    const since = this.mark();
-    this.write({ ...change, generation });
-    const live = await this.event("handoff_live", undefined, since);
+    const since = this.markLog();
+    this.writeBootstrap({ ...change, generation });
+    const live = await this.waitForEvent("handoff_live", undefined, since);
     await until(
       `responses come from the bootstrap ${generation}`,
       () => this.traffic.snapshot().generations.includes(generation),
     );
-    await this.event("handoff_done", (event) => event.handoff === live.handoff, since);
+    await this.waitForEvent("handoff_done", (event) => event.handoff === live.handoff, since);
     return Number(live.to);
   }
 }

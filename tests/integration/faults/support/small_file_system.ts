@@ -1,5 +1,5 @@
 import { tempDir } from "../../../support/tempdir.ts";
-import type { Stage } from "./stage.ts";
+import type { ScenarioContext } from "./stage.ts";
 
 export interface SmallFileSystem {
   readonly path: string;
@@ -8,10 +8,10 @@ export interface SmallFileSystem {
 }
 
 /** Mounts a tmpfs of `size` (as in mount(8)) that a test can fill. Returns undefined if this user may not mount. */
-export function smallFileSystem(stage: Pick<Stage, "use">, size = "64k"): SmallFileSystem | undefined {
-  const { path } = stage.use(tempDir());
+export function mountSmallFileSystem(context: Pick<ScenarioContext, "use">, size = "64k"): SmallFileSystem | undefined {
+  const { path } = context.use(tempDir());
   if (!run("mount", "-t", "tmpfs", "-o", `size=${size},mode=0700`, "tmpfs", path)) return undefined;
-  stage.use({ [Symbol.dispose]: () => void run("umount", "--lazy", path) });
+  context.use({ [Symbol.dispose]: () => void run("umount", "--lazy", path) });
   const ballast = `${path}/ballast`;
   return {
     path,

@@ -16,19 +16,19 @@ import {
 } from "../../../support/traffic/traffic.ts";
 import { startUpstream } from "../../../support/traffic/upstream.ts";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
-import { Scene } from "./scene.ts";
+import { ScenarioFixture } from "./scene.ts";
 
-export interface SceneOptions extends Partial<Omit<EpochdOptions, "bootstrapPath">> {
+export interface FixtureOptions extends Partial<Omit<EpochdOptions, "bootstrapPath">> {
   /** Overrides for the bootstrap. Ports, admin and upstream are filled in by default. */
   readonly bootstrap?: Partial<BootstrapOptions>;
   readonly traffic?: Omit<Partial<TrafficOptions>, "port">;
   /** Called before epochd starts, for example to create a file or a segment. Requires `baseId`. */
-  readonly before?: (scene: { readonly directory: TempDir; readonly baseId: number }) => unknown;
+  readonly before?: (fixture: { readonly directory: TempDir; readonly baseId: number }) => unknown;
 }
 
 type Totals = Pick<TrafficReport, "requests" | "failed" | "streamsBroken" | "failuresByKind" | "failures">;
 
-export class Stage implements AsyncDisposable {
+export class ScenarioContext implements AsyncDisposable {
   readonly #stack = new AsyncDisposableStack();
   readonly #traffics: Traffic[] = [];
   readonly #epochds: Epochd[] = [];
@@ -39,21 +39,21 @@ export class Stage implements AsyncDisposable {
   }
 
   /** Starts epochd, waits until Envoy is LIVE and starts traffic. */
-  async serve(options: SceneOptions = {}): Promise<Scene> {
-    const scene = this.prepare(options);
-    await scene.epochd.waitForEvent("epoch_live");
-    scene.traffic = this.load(scene.listenPort, { admin: { port: scene.adminPort }, ...options.traffic });
-    return scene;
+  async startServing(options: FixtureOptions = {}): Promise<ScenarioFixture> {
+    const fixture = this.startEpochd(options);
+    await fixture.epochd.waitForEvent("epoch_live");
+    fixture.traffic = this.startTraffic(fixture.listenPort, { admin: { port: fixture.adminPort }, ...options.traffic });
+    return fixture;
   }
 
   /** Starts epochd without waiting for Envoy or starting traffic, for scenarios that test the start itself. */
-  prepare(options: SceneOptions = {}): Scene {
+  startEpochd(options: FixtureOptions = {}): ScenarioFixture {
     const directory = options.directory ?? this.use(tempDir());
     const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];
     this.use(startUpstream(upstreamPort));
     const base = { adminPort, listenPort, upstreamPort, generation: "first", ...options.bootstrap };
-    const scene = new Scene(directory, base);
-    scene.write();
+    const fixture = new ScenarioFixture(directory, base);
+    fixture.writeBootstrap();
     const baseId = options.baseId;
     const { bootstrap: _b, traffic: _t, before, ...rest } = options;
     if (before !== undefined && baseId !== undefined) before({ directory, baseId });
@@ -63,14 +63,14 @@ export class Stage implements AsyncDisposable {
       parentShutdownTimeMs: 2_000,
       ...rest,
       directory,
-      bootstrapPath: scene.bootstrapPath,
+      bootstrapPath: fixture.bootstrapPath,
     }));
     this.#epochds.push(epochd);
-    scene.epochd = epochd;
-    return scene;
+    fixture.epochd = epochd;
+    return fixture;
   }
 
-  load(port: number, options: Omit<Partial<TrafficOptions>, "port"> = {}): Traffic {
+  startTraffic(port: number, options: Omit<Partial<TrafficOptions>, "port"> = {}): Traffic {
     const traffic = this.use(startTraffic({ port, requestsPerSecond: 300, ...options }));
     this.#traffics.push(traffic);
     return traffic;

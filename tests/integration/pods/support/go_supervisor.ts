@@ -11,10 +11,10 @@ import { within } from "../../../support/until.ts";
 export interface GoSupervisor extends AsyncDisposable {
   readonly envoy: BareEnvoy;
   /** Number of heartbeats skipped because another process held epoch.lock for more than a second. */
-  readonly missed: number;
+  readonly missedHeartbeats: number;
 }
 
-export async function goSupervisor(
+export async function startGoSupervisor(
   options: EnvoyOptions & { readonly stateDir: string; readonly adminPort: number },
 ): Promise<GoSupervisor> {
   const { stateDir, adminPort, epoch = 0 } = options;
@@ -36,7 +36,7 @@ export async function goSupervisor(
   const over = envoy.exit.then(() => Deno.writeTextFileSync(stopFile, ""));
   return {
     envoy,
-    get missed() {
+    get missedHeartbeats() {
       return Deno.readTextFileSync(missedFile).length / 2;
     },
     async [Symbol.asyncDispose]() {

@@ -10,9 +10,11 @@ import { freePorts } from "../../../support/ports.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { startTraffic, type Traffic, type TrafficOptions } from "../../../support/traffic/traffic.ts";
 import { startUpstream } from "../../../support/traffic/upstream.ts";
-import { Pod, type PodOptions, sweep } from "./pod.ts";
+import { Pod, type PodOptions, cleanUpPods } from "./pod.ts";
 
-export interface Node extends AsyncDisposable {
+type StartPodOptions = Partial<PodOptions> & { readonly bootstrap?: Partial<BootstrapOptions> };
+
+export interface NodeFixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly stateDir: string;
   readonly baseId: number;
@@ -20,19 +22,19 @@ export interface Node extends AsyncDisposable {
   readonly adminPort: number;
   readonly pods: readonly Pod[];
   /** Writes `NAME.yaml` with the node's default bootstrap plus `changes`, and returns its path. */
-  bootstrap(name: string, changes?: Partial<BootstrapOptions>): string;
-  pod(name: string, options?: Partial<PodOptions> & { readonly bootstrap?: Partial<BootstrapOptions> }): Pod;
-  traffic(options?: Partial<TrafficOptions>): Traffic;
+  writeBootstrap(name: string, changes?: Partial<BootstrapOptions>): string;
+  startPod(name: string, options?: StartPodOptions): Pod;
+  startTraffic(options?: Partial<TrafficOptions>): Traffic;
 }
 
-export function node(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): Node {
+export function createNodeFixture(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): NodeFixture {
   const directory = tempDir();
   const stateDir = directory.at("state");
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const common: BootstrapOptions = { listenPort, adminPort, upstreamPort, ...base };
   const pods: Pod[] = [];
-  const flowing: Traffic[] = [];
+  const traffics: Traffic[] = [];
   const bootstrap = (name: string, changes: Partial<BootstrapOptions> = {}) =>
     writeBootstrap(directory.at(`${name}.yaml`), { ...common, generation: name, ...changes });
   return {
@@ -42,21 +44,21 @@ export function node(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()
     listenPort,
     adminPort,
     pods,
-    bootstrap,
-    pod(name, { bootstrap: changes, ...options } = {}) {
+    writeBootstrap: bootstrap,
+    startPod(name, { bootstrap: changes, ...options } = {}) {
       const bootstrapPath = options.bootstrapPath ?? bootstrap(name, changes);
       const pod = new Pod({ name, directory: directory.at(name), stateDir, baseId, bootstrapPath, ...options });
       pods.push(pod);
       return pod;
     },
-    traffic(options = {}) {
+    startTraffic(options = {}) {
       const traffic = startTraffic({ port: listenPort, ...options });
-      flowing.push(traffic);
+      traffics.push(traffic);
       return traffic;
     },
     async [Symbol.asyncDispose]() {
-      for (const traffic of flowing) await traffic.stop();
-      await sweep(pods, baseId);
+      for (const traffic of traffics) await traffic.stop();
+      await cleanUpPods(pods, baseId);
       await upstream[Symbol.asyncDispose]();
       await directory[Symbol.asyncDispose]();
     },

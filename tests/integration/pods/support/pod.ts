@@ -40,8 +40,10 @@ export interface PodOptions {
    */
   readonly isolated?: boolean;
   /** A wrapper command for epochd, such as `setpriv --reuid 1234`. */
-  readonly under?: readonly string[];
+  readonly wrapper?: readonly string[];
 }
+
+type PodStatus = Record<string, unknown> & { phase: string; ready: boolean };
 
 const ISOLATION = ["unshare", "--pid", "--fork", "--kill-child=SIGKILL", "--mount-proc", "--mount"];
 
@@ -56,9 +58,9 @@ export class Pod extends LoggedProcess {
     const [marker, apiSocket] = [`${directory}/ready`, `${directory}/api.sock`];
     const line = [
       ...(isolated ? ISOLATION : []),
-      ...(options.under ?? []),
+      ...(options.wrapper ?? []),
       ...epochdCommand(options.program),
-      ...argumentsOf(options, apiSocket, marker),
+      ...buildRunArguments(options, apiSocket, marker),
     ];
     super(line, { name, environment: { POD_NAME: name } });
     this.#isIsolated = isolated;
@@ -79,7 +81,7 @@ export class Pod extends LoggedProcess {
   }
 
   /** Returns a map from epoch to pid for this pod's running Envoys. */
-  envoys(): Map<number, number> {
+  findEnvoys(): Map<number, number> {
     const mine = this.pid;
     const found = new Map<number, number>();
     if (mine === undefined) return found;
@@ -92,15 +94,15 @@ export class Pod extends LoggedProcess {
     return found;
   }
 
-  live(epoch: number, since = 0): Promise<LogEvent> {
+  waitForLive(epoch: number, since = 0): Promise<LogEvent> {
     return this.event("epoch_live", (event) => event.epoch === epoch, undefined, since);
   }
 
-  ready(since = 0): Promise<LogEvent> {
+  waitForReady(since = 0): Promise<LogEvent> {
     return this.event("ready_changed", ({ ready }) => ready === true, undefined, since);
   }
 
-  async status(): Promise<Record<string, unknown> & { phase: string; ready: boolean }> {
+  async status(): Promise<PodStatus> {
     const { code, stdout, stderr } = await this.command("status", "--json");
     if (code !== 0) throw new Error(`status of ${this.options.name}: ${stderr}`);
     return JSON.parse(stdout).services.envoy;
@@ -127,7 +129,7 @@ export class Pod extends LoggedProcess {
     await within(`the exit of ${this.options.name}`, this.exit);
   }
 
-  async end(): Promise<void> {
+  async killAndSaveLog(): Promise<void> {
     await this.kill();
     await this.read;
     // Save the log if requested, for debugging failed tests.
@@ -139,7 +141,7 @@ export class Pod extends LoggedProcess {
   }
 }
 
-function argumentsOf(options: PodOptions, apiSocket: string, marker: string): string[] {
+function buildRunArguments(options: PodOptions, apiSocket: string, marker: string): string[] {
   const flags = options.flags ?? [];
   const own: [string, ...string[]][] = [
     ["--envoy-path", options.envoyPath ?? envoyPath(options.version)],
@@ -157,17 +159,17 @@ function argumentsOf(options: PodOptions, apiSocket: string, marker: string): st
     ["--watchdog", options.watchdog ?? "3s"],
     ["--cross-pod"],
   ];
-  const isTaken = (flag: string) => flags.includes(flag) || flags.includes(flag.replace(/^--/, "--no-"));
+  const isOverridden = (flag: string) => flags.includes(flag) || flags.includes(flag.replace(/^--/, "--no-"));
   return [
     "run",
-    ...own.filter(([flag]) => !isTaken(flag)).flat(),
+    ...own.filter(([flag]) => !isOverridden(flag)).flat(),
     ...flags.filter((flag) => flag !== "--no-cross-pod"),
   ];
 }
 
 /** Kills the pods and every other process with this base id, then removes the shared memory segment. */
-export async function sweep(pods: readonly Pod[], baseId: number): Promise<void> {
-  for (const pod of pods) await pod.end();
+export async function cleanUpPods(pods: readonly Pod[], baseId: number): Promise<void> {
+  for (const pod of pods) await pod.killAndSaveLog();
   const left = () => processesWithArgument("--base-id", String(baseId));
   await until(`no process of base id ${baseId} is left`, () => {
     for (const pid of left()) Deno.kill(pid, "SIGKILL");

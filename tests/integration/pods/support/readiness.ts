@@ -8,9 +8,9 @@ import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { pause } from "../../../support/until.ts";
 import type { Pod } from "./pod.ts";
 
-const EVERY_MS = 100;
+const SAMPLE_INTERVAL_MS = 100;
 /** Maximum age of a ready marker, the same as epochd-probe's default. */
-const TOO_OLD_MS = 10_000;
+const MAX_MARKER_AGE_MS = 10_000;
 
 export interface Sample {
   readonly atMs: number;
@@ -23,7 +23,7 @@ export interface Sample {
 export interface Readiness {
   readonly samples: readonly Sample[];
   /** Returns the samples in which no pod was ready, and those in which a pod was ready but the request failed. */
-  gaps(): { readonly noneReady: readonly Sample[]; readonly hollow: readonly Sample[] };
+  findGaps(): { readonly noneReady: readonly Sample[]; readonly readyButFailing: readonly Sample[] };
   stop(): Promise<void>;
 }
 
@@ -31,10 +31,10 @@ export function watchReadiness(pods: readonly Pod[], port: number): Readiness {
   const samples: Sample[] = [];
   let isOver = false;
   const watching = (async () => {
-    for (let dueMs = performance.now(); !isOver; dueMs += EVERY_MS) {
+    for (let dueMs = performance.now(); !isOver; dueMs += SAMPLE_INTERVAL_MS) {
       const waitMs = dueMs - performance.now();
       if (waitMs > 0) await pause(waitMs);
-      const ready = pods.filter((pod) => pod.ended === undefined && isMarkerFresh(pod.marker)).map(nameOf);
+      const ready = pods.filter((pod) => pod.ended === undefined && isMarkerFresh(pod.marker)).map(getPodName);
       const atMs = Date.now();
       const problem = await fetchOnce({ port }, { path: "/direct" }).then(
         ({ status }) => status === 200 ? undefined : `status ${status}`,
@@ -45,9 +45,9 @@ export function watchReadiness(pods: readonly Pod[], port: number): Readiness {
   })();
   return {
     samples,
-    gaps: () => ({
+    findGaps: () => ({
       noneReady: samples.filter(({ ready }) => ready.length === 0),
-      hollow: samples.filter(({ ready, served }) => ready.length > 0 && !served),
+      readyButFailing: samples.filter(({ ready, served }) => ready.length > 0 && !served),
     }),
     async stop() {
       isOver = true;
@@ -56,14 +56,14 @@ export function watchReadiness(pods: readonly Pod[], port: number): Readiness {
   };
 }
 
-function nameOf(pod: Pod): string {
+function getPodName(pod: Pod): string {
   return pod.options.name;
 }
 
 export function isMarkerFresh(path: string): boolean {
   try {
     const [unixMs] = Deno.readTextFileSync(path).split(" ");
-    return Date.now() - Number(unixMs) <= TOO_OLD_MS;
+    return Date.now() - Number(unixMs) <= MAX_MARKER_AGE_MS;
   } catch {
     return false;
   }

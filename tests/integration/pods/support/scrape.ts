@@ -7,9 +7,9 @@
 import { stats } from "../../../support/envoy/admin.ts";
 import { pause } from "../../../support/until.ts";
 
-const EVERY_MS = 250;
+const SCRAPE_INTERVAL_MS = 250;
 
-export interface Scraped {
+export interface CounterSample {
   readonly atMs: number;
   readonly value: number;
   /** Number of requests that clients had sent at the time of the sample. */
@@ -17,12 +17,12 @@ export interface Scraped {
 }
 
 export interface Scraper {
-  readonly samples: readonly Scraped[];
-  stop(): Promise<readonly Scraped[]>;
+  readonly samples: readonly CounterSample[];
+  stop(): Promise<readonly CounterSample[]>;
 }
 
-export function scrape(adminPort: number, counter: string, sent: () => number): Scraper {
-  const samples: Scraped[] = [];
+export function startCounterScraper(adminPort: number, counter: string, sent: () => number): Scraper {
+  const samples: CounterSample[] = [];
   let isOver = false;
   const scraping = (async () => {
     while (!isOver) {
@@ -30,7 +30,7 @@ export function scrape(adminPort: number, counter: string, sent: () => number): 
         const value = (await stats({ port: adminPort }, `^${counter}$`)).get(counter);
         if (value !== undefined) samples.push({ atMs: performance.now(), value, sent: sent() });
       } catch { /* The admin port is briefly closed during each roll. */ }
-      await pause(EVERY_MS);
+      await pause(SCRAPE_INTERVAL_MS);
     }
   })();
   return {
@@ -47,7 +47,7 @@ export function scrape(adminPort: number, counter: string, sent: () => number): 
  * Returns the ratio of the counter's increase to the requests sent, for consecutive windows of at least `windowMs`. A
  * decrease is treated as a counter reset, as in Prometheus.
  */
-export function counted(samples: readonly Scraped[], windowMs: number): number[] {
+export function computeCountedRatios(samples: readonly CounterSample[], windowMs: number): number[] {
   const found: number[] = [];
   let [increase, from] = [0, samples[0]];
   for (const [i, now] of samples.entries()) {

@@ -9,12 +9,12 @@ import { compileC, zig } from "../../../../tools/native/probe.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import { probe } from "../support/probe.ts";
+import { probeMarker } from "../support/probe.ts";
 
 const DAY_MS = 86_400_000;
 const SOURCE = decodeURIComponent(new URL("../support/jumping_clock.c", import.meta.url).pathname);
 
-async function jumpingClock(directory: TempDir): Promise<string> {
+async function compileFakeClockLibrary(directory: TempDir): Promise<string> {
   // The musl target only supplies headers. The library's calls resolve to the libc of the process that loads it.
   const library = directory.at("jumping_clock.so");
   const target = ["-target", `${Deno.build.arch}-linux-musl`, "-mcpu=baseline"];
@@ -29,71 +29,71 @@ async function jumpingClock(directory: TempDir): Promise<string> {
 
 export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Scenario => ({
   name: `a clock jump of one day ${jumpMs > 0 ? "forward" : "back"} in each phase of a handoff affects no timeout`,
-  async run(stage) {
-    const directory = stage.use(tempDir());
+  async run(context) {
+    const directory = context.use(tempDir());
     const offsetFile = directory.at("offset");
     let offsetS = 0;
     // Overwrite the file in place: the processes have it memory-mapped, so it must not be replaced or truncated.
-    const set = () => {
+    const writeOffset = () => {
       using file = Deno.openSync(offsetFile, { write: true, create: true });
       file.writeSync(new Uint8Array(new BigInt64Array([BigInt(offsetS)]).buffer));
     };
     const jump = () => {
       offsetS += jumpMs / 1_000;
-      set();
+      writeOffset();
     };
-    set();
-    const environment = { CLOCK_OFFSET_FILE: offsetFile, LD_PRELOAD: await jumpingClock(directory) };
-    const scene = await stage.serve({ directory, environment, extraArguments: ["--debounce", "1s"] });
-    const since = scene.mark();
-    scene.write({ generation: "second" });
-    const changed = await scene.event("content_changed", undefined, since);
+    writeOffset();
+    const environment = { CLOCK_OFFSET_FILE: offsetFile, LD_PRELOAD: await compileFakeClockLibrary(directory) };
+    const fixture = await context.startServing({ directory, environment, extraArguments: ["--debounce", "1s"] });
+    const since = fixture.markLog();
+    fixture.writeBootstrap({ generation: "second" });
+    const changed = await fixture.waitForEvent("content_changed", undefined, since);
     jump();
-    const began = await scene.event("handoff_began", undefined, since);
-    const restedMs = began.receivedAtMs - changed.receivedAtMs;
-    assert.ok(restedMs > 500 && restedMs < 60_000, `the 1 s debounce took ${restedMs} ms`);
-    await scene.event("epoch_spawned", undefined, since);
+    const began = await fixture.waitForEvent("handoff_began", undefined, since);
+    const debounceMs = began.receivedAtMs - changed.receivedAtMs;
+    assert.ok(debounceMs > 500 && debounceMs < 60_000, `the 1 s debounce took ${debounceMs} ms`);
+    await fixture.waitForEvent("epoch_spawned", undefined, since);
     jump();
-    await scene.event("handoff_live", undefined, since);
+    await fixture.waitForEvent("handoff_live", undefined, since);
     jump();
-    const done = await scene.event("handoff_done", undefined, since);
+    const done = await fixture.waitForEvent("handoff_done", undefined, since);
     const drainedMs = Number(done.drainedMs);
     assert.ok(drainedMs > 1_500 && drainedMs < 60_000, `the 2 s drain took ${drainedMs} ms`);
     // Log timestamps use the wall clock, so they prove that the clock did jump.
     const shownMs = Date.parse(String(done.time)) - done.receivedAtMs;
     assert.ok(Math.abs(shownMs - 3 * jumpMs) < 60_000, `the log's clock is off by ${shownMs} ms`);
     for (const wrong of ["epoch_hung", "handoff_failed", "predecessor_overdue", "marker_failed", "bug"]) {
-      assert.equal(scene.count(wrong), 0, wrong);
+      assert.equal(fixture.countEvents(wrong), 0, wrong);
     }
-    const { epochs, ready } = await scene.shown();
+    const { epochs, ready } = await fixture.fetchStatus();
     assert.deepEqual([epochs.length, epochs[0]?.epoch, ready], [1, 1, true]);
     // The probe uses the file's modification time, which the fake clock does not affect.
-    assert.equal((await probe(scene.epochd.readyMarker)).code, 0);
-    await scene.goesOn();
-    scene.epochd.signal("SIGTERM");
-    await scene.event("drain_began", undefined, since);
+    assert.equal((await probeMarker(fixture.epochd.readyMarker)).code, 0);
+    await fixture.waitForMoreRequests();
+    fixture.epochd.signal("SIGTERM");
+    await fixture.waitForEvent("drain_began", undefined, since);
     jump();
-    await scene.traffic.stop();
-    assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+    await fixture.traffic.stop();
+    assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
     return "debounce, start, drain and shutdown took their normal times";
   },
 })).concat([{
   name: "the probe rejects a ready marker from the past or the future until the next refresh",
-  async run(stage) {
-    const scene = await stage.serve();
-    const marker = scene.epochd.readyMarker;
-    await until("the ready marker exists", () => scene.hasMarker());
+  async run(context) {
+    const fixture = await context.startServing();
+    const marker = fixture.epochd.readyMarker;
+    await until("the ready marker exists", () => fixture.hasMarker());
     for (const [ageMs, why] of [[DAY_MS, /too old/], [-DAY_MS, /from the future/]] as const) {
       // Shift the marker's modification time, which is how a clock jump after the last refresh looks to the probe.
       await until("the probe reports not ready", async () => {
         const then = new Date(Date.now() - ageMs);
         Deno.utimeSync(marker, then, then);
-        const { code, why: said } = await probe(marker);
+        const { code, why: said } = await probeMarker(marker);
         return code === 1 && why.test(said);
       });
-      await until("the probe reports ready", async () => (await probe(marker)).code === 0);
+      await until("the probe reports ready", async () => (await probeMarker(marker)).code === 0);
     }
-    await scene.unharmed(0);
+    await fixture.assertHealthy(0);
     return "not ready until the next refresh, at most 2 s";
   },
 }]);

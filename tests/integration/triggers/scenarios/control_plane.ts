@@ -13,57 +13,57 @@ import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { Scene } from "../../faults/support/scene.ts";
-import { serveManaged } from "../support/control_plane.ts";
+import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import { startServingWithXds } from "../support/control_plane.ts";
 import { setLiveTimeout } from "../support/live_timeout.ts";
-import { fullBacklog } from "../support/full_backlog.ts";
+import { listenWithFullBacklog } from "../support/full_backlog.ts";
 
 /** Asserts that the handoff to `epoch` completes and that it has as many listeners and clusters as its predecessor. */
-async function serves(scene: Scene, epoch: number): Promise<void> {
-  await scene.event("handoff_done", (event) => event.to === epoch, 0);
-  await scene.unharmed(epoch);
-  assert.equal(scene.count("successor_has_fewer"), 0);
+async function assertServesAllResources(fixture: ScenarioFixture, epoch: number): Promise<void> {
+  await fixture.waitForEvent("handoff_done", (event) => event.to === epoch, 0);
+  await fixture.assertHealthy(epoch);
+  assert.equal(fixture.countEvents("successor_has_fewer"), 0);
 }
 
 export const scenarios: readonly Scenario[] = [
   ...ENVOY_VERSIONS.map((version): Scenario => ({
     name: `Envoy ${version}: a handoff waits while the control plane is down and continues when it returns`,
-    async run(stage) {
-      const { scene, xds } = await serveManaged(stage, { envoyPath: envoyPath(version) });
-      await scene.hup();
-      await serves(scene, 1);
-      assert.equal(scene.count("control_plane_awaited"), 0, "a handoff must not wait while the control plane is up");
+    async run(context) {
+      const { fixture, xds } = await startServingWithXds(context, { envoyPath: envoyPath(version) });
+      await fixture.sighupAndWait();
+      await assertServesAllResources(fixture, 1);
+      assert.equal(fixture.countEvents("control_plane_awaited"), 0, "a handoff must not wait while the control plane is up");
       await xds.stop();
-      const since = scene.mark();
-      scene.epochd.signal("SIGHUP");
-      const awaited = await scene.event("control_plane_awaited", undefined, since);
+      const since = fixture.markLog();
+      fixture.epochd.signal("SIGHUP");
+      const awaited = await fixture.waitForEvent("control_plane_awaited", undefined, since);
       assert.deepEqual([awaited.epoch, awaited.boundMs], [1, 30_000]);
-      assert.equal((await scene.shown()).step, "awaiting_control_plane");
-      assert.equal(scene.count("epoch_spawned", since), 0);
+      assert.equal((await fixture.fetchStatus()).step, "awaiting_control_plane");
+      assert.equal(fixture.countEvents("epoch_spawned", since), 0);
       await xds.start();
-      await scene.event("handoff_live", undefined, since);
-      await serves(scene, 2);
+      await fixture.waitForEvent("handoff_live", undefined, since);
+      await assertServesAllResources(fixture, 2);
       return "waited, then handed off with all resources";
     },
   })),
   {
     name: "a handoff is refused after control_plane_wait and retried automatically",
-    async run(stage) {
+    async run(context) {
       const extraArguments = ["--control-plane-wait", "1s"];
-      const { scene, xds } = await serveManaged(stage, { extraArguments });
+      const { fixture, xds } = await startServingWithXds(context, { extraArguments });
       await xds.stop();
-      const asked = await scene.epochd.command("restart", "--wait=live", "--json");
-      assert.equal(asked.code, 1);
-      assert.equal(JSON.parse(asked.stdout).refusal, "control_plane_away");
-      assert.match(asked.stderr, /disconnected from its control plane/);
-      const failed = await scene.event("handoff_failed", undefined, 0);
+      const result = await fixture.epochd.command("restart", "--wait=live", "--json");
+      assert.equal(result.code, 1);
+      assert.equal(JSON.parse(result.stdout).refusal, "control_plane_away");
+      assert.match(result.stderr, /disconnected from its control plane/);
+      const failed = await fixture.waitForEvent("handoff_failed", undefined, 0);
       assert.equal(failed.refusal, "control_plane_away");
-      await scene.event("retry_planned", undefined, 0);
-      await scene.goesOn();
-      assert.equal(scene.count("epoch_spawned"), 1);
+      await fixture.waitForEvent("retry_planned", undefined, 0);
+      await fixture.waitForMoreRequests();
+      assert.equal(fixture.countEvents("epoch_spawned"), 1);
       await xds.start();
-      await scene.event("handoff_live", undefined, 0);
-      await serves(scene, 1);
+      await fixture.waitForEvent("handoff_live", undefined, 0);
+      await assertServesAllResources(fixture, 1);
       return "refused (control_plane_away); a later retry succeeded";
     },
   },
@@ -71,70 +71,70 @@ export const scenarios: readonly Scenario[] = [
     name: "restart --force proceeds without the control plane and logs the missing resources",
     // Failures are expected, because the forced successor has no dynamic listener.
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
-    async run(stage) {
-      const { scene, xds, dynamic } = await serveManaged(stage, { initialFetchTimeoutMs: 1_000 });
+    async run(context) {
+      const { fixture, xds, dynamicTraffic } = await startServingWithXds(context, { initialFetchTimeoutMs: 1_000 });
       await xds.stop();
-      const since = scene.mark();
-      const forced = scene.epochd.command("restart", "--wait=live", "--force");
+      const since = fixture.markLog();
+      const forced = fixture.epochd.command("restart", "--wait=live", "--force");
       assert.equal((await forced).code, 0);
-      const told = await scene.event("successor_has_fewer", undefined, since);
+      const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
       // Before the restart there are two listeners (static, dynamic) and five clusters (upstream, xds, three dynamic).
-      assert.deepEqual([told.listeners, told.clusters], [[2, 1], [5, 2]]);
-      assert.equal(told.level, "warn");
-      assert.equal(scene.count("control_plane_awaited"), 0);
-      await dynamic.stop();
-      await scene.event("handoff_done", undefined, since);
-      await scene.unharmed(1);
+      assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
+      assert.equal(event.level, "warn");
+      assert.equal(fixture.countEvents("control_plane_awaited"), 0);
+      await dynamicTraffic.stop();
+      await fixture.waitForEvent("handoff_done", undefined, since);
+      await fixture.assertHealthy(1);
       return "forced; logged the drop from 2 to 1 listeners and 5 to 2 clusters";
     },
   },
   {
     name: "restart --force succeeds even if another handoff is already waiting for the control plane",
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
-    async run(stage) {
-      const { scene, xds, dynamic } = await serveManaged(stage, {
+    async run(context) {
+      const { fixture, xds, dynamicTraffic } = await startServingWithXds(context, {
         initialFetchTimeoutMs: 1_000,
         extraArguments: ["--control-plane-wait", "3s"],
       });
-      await dynamic.stop();
+      await dynamicTraffic.stop();
       await xds.stop();
-      scene.epochd.signal("SIGHUP");
-      await scene.event("control_plane_awaited", undefined, 0);
-      const forced = await scene.epochd.command("restart", "--wait=live", "--force");
+      fixture.epochd.signal("SIGHUP");
+      await fixture.waitForEvent("control_plane_awaited", undefined, 0);
+      const forced = await fixture.epochd.command("restart", "--wait=live", "--force");
       assert.equal(forced.code, 0, forced.stderr);
-      await scene.event("handoff_done", undefined, 0);
-      await scene.unharmed(1);
+      await fixture.waitForEvent("handoff_done", undefined, 0);
+      await fixture.assertHealthy(1);
       return "forced";
     },
   },
   {
     name: "the old epoch keeps serving while a slow control plane delays its successor",
-    async run(stage) {
-      const { scene, xds } = await serveManaged(stage);
+    async run(context) {
+      const { fixture, xds } = await startServingWithXds(context);
       xds.pace({ delayMs: 1_500 });
-      const live = await scene.hup();
+      const live = await fixture.sighupAndWait();
       assert.ok(Number(live.tookMs) > 3_000, "listeners and routes must each have taken 1.5 s");
-      await serves(scene, 1);
+      await assertServesAllResources(fixture, 1);
       return "slow, but with all resources";
     },
   },
   {
     name: "without initial_fetch_timeout, a successor stuck on xDS times out and the next one gets all resources",
-    async run(stage) {
-      const { scene, xds } = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
+    async run(context) {
+      const { fixture, xds } = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
       xds.pace("silent");
-      await setLiveTimeout(scene, "2s");
-      const failed = await scene.hup("handoff_failed");
+      await setLiveTimeout(fixture, "2s");
+      const failed = await fixture.sighupAndWait("handoff_failed");
       assert.equal(failed.refusal, "live_timeout");
-      await setLiveTimeout(scene, "60s");
+      await setLiveTimeout(fixture, "60s");
       xds.pace({ delayMs: 0 });
-      await scene.event("handoff_live", undefined, 0);
+      await fixture.waitForEvent("handoff_live", undefined, 0);
       await until("all handoffs are done", async () => {
-        const { phase, epochs } = await scene.shown();
+        const { phase, epochs } = await fixture.fetchStatus();
         return phase === "serving" && epochs.length === 1;
       });
-      assert.equal(scene.count("successor_has_fewer"), 0);
-      await scene.goesOn();
+      assert.equal(fixture.countEvents("successor_has_fewer"), 0);
+      await fixture.waitForMoreRequests();
       return "timed out (live_timeout); the next epoch had all resources";
     },
   },
@@ -142,14 +142,14 @@ export const scenarios: readonly Scenario[] = [
     name: "a successor that becomes LIVE with fewer resources after initial_fetch_timeout is logged",
     // epochd cannot prevent these failures: the bootstrap's initial_fetch_timeout lets Envoy start without resources.
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
-    async run(stage) {
-      const { scene, xds, dynamic, snapshot } = await serveManaged(stage, { initialFetchTimeoutMs: 500 });
+    async run(context) {
+      const { fixture, xds, dynamicTraffic, snapshot } = await startServingWithXds(context, { initialFetchTimeoutMs: 500 });
       xds.pace("silent");
-      const since = scene.mark();
-      await scene.hup();
-      const told = await scene.event("successor_has_fewer", undefined, since);
-      assert.deepEqual([told.listeners, told.clusters], [[2, 1], [5, 2]]);
-      await dynamic.stop();
+      const since = fixture.markLog();
+      await fixture.sighupAndWait();
+      const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
+      assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
+      await dynamicTraffic.stop();
       xds.pace({ delayMs: 0 });
       await until("the dynamic listener serves again", async () => {
         return (await fetchOnce({ port: snapshot.listenPorts[0]! }, { path: "/" })).status === 200;
@@ -159,26 +159,26 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "a control plane that drops SYNs counts as down although Envoy reports connected_state 1",
-    async run(stage) {
-      const { scene, xds } = await serveManaged(stage, { extraArguments: ["--control-plane-wait", "6s"] });
+    async run(context) {
+      const { fixture, xds } = await startServingWithXds(context, { extraArguments: ["--control-plane-wait", "6s"] });
       await xds.stop();
-      await using _host = await fullBacklog(xds.port);
+      await using _host = await listenWithFullBacklog(xds.port);
       await until("Envoy reports connected_state 1", async () => {
-        const found = await stats({ port: scene.adminPort }, "^control_plane.connected_state$");
+        const found = await stats({ port: fixture.adminPort }, "^control_plane.connected_state$");
         return found.get("control_plane.connected_state") === 1;
       });
-      const since = scene.mark();
-      scene.epochd.signal("SIGHUP");
-      const failed = await scene.event("handoff_failed", undefined, since);
+      const since = fixture.markLog();
+      fixture.epochd.signal("SIGHUP");
+      const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
       assert.equal(failed.refusal, "control_plane_away");
-      assert.equal(scene.count("epoch_spawned"), 1);
+      assert.equal(fixture.countEvents("epoch_spawned"), 1);
       return "refused (control_plane_away)";
     },
   },
   {
     name: "handoffs never wait for file-based or REST xDS",
-    async run(stage) {
-      const directory = stage.use(tempDir());
+    async run(context) {
+      const directory = context.use(tempDir());
       const none = JSON.stringify({ resources: [] });
       const files = {
         kind: "filesystem",
@@ -190,11 +190,11 @@ export const scenarios: readonly Scenario[] = [
       for (const xds of [files, rest]) {
         await Promise.all(ENVOY_VERSIONS.map(async (version) => {
           const traffic = { requestsPerSecond: 100 };
-          const scene = await stage.serve({ envoyPath: envoyPath(version), bootstrap: { xds }, traffic });
-          await scene.hup();
-          await serves(scene, 1);
-          assert.equal(scene.count("control_plane_awaited"), 0);
-          await scene.traffic.stop();
+          const fixture = await context.startServing({ envoyPath: envoyPath(version), bootstrap: { xds }, traffic });
+          await fixture.sighupAndWait();
+          await assertServesAllResources(fixture, 1);
+          assert.equal(fixture.countEvents("control_plane_awaited"), 0);
+          await fixture.traffic.stop();
         }));
       }
       return "handed off immediately on all three Envoy versions";

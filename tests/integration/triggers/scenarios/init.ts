@@ -8,101 +8,101 @@ import assert from "node:assert/strict";
 import { childrenOf, isAlive, processFacts, zombiesOf } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
-import type { Scene } from "../../faults/support/scene.ts";
-import type { Stage } from "../../faults/support/stage.ts";
-import { behind, mustRun } from "../support/program.ts";
+import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioContext } from "../../faults/support/stage.ts";
+import { withShellScript, mustRun } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Flags for unshare(1). `--kill-child` ensures that no process outlives an aborted test. */
 const UNSHARE = ["--pid", "--fork", "--mount-proc", "--kill-child"] as const;
 
 /** Starts epochd as PID 1 of a new namespace. Returns the fixture and epochd's pid as seen from the test. */
-async function serveAsInit(stage: Stage, extraArguments: readonly string[] = []) {
-  const program = behind(`exec unshare ${UNSHARE.join(" ")} "$@"`);
-  const scene = await stage.serve({ program, extraArguments });
-  const [init] = childrenOf(scene.epochd.pid);
+async function startAsPid1(context: ScenarioContext, extraArguments: readonly string[] = []) {
+  const program = withShellScript(`exec unshare ${UNSHARE.join(" ")} "$@"`);
+  const fixture = await context.startServing({ program, extraArguments });
+  const [init] = childrenOf(fixture.epochd.pid);
   assert.ok(init !== undefined);
-  const started = await scene.event("supervisor_started", undefined, 0);
+  const started = await fixture.waitForEvent("supervisor_started", undefined, 0);
   assert.equal(started.pid, 1);
-  return { scene, init: init.pid };
+  return { fixture, init: init.pid };
 }
 
-async function reapsAll(scene: Scene, init: number): Promise<void> {
+async function assertNoZombies(fixture: ScenarioFixture, init: number): Promise<void> {
   await until("epochd has no zombie children", () => zombiesOf(init).length === 0);
-  assert.equal(scene.count("bug"), 0);
+  assert.equal(fixture.countEvents("bug"), 0);
 }
 
-async function endsBySigterm(scene: Scene, init: number): Promise<void> {
-  await scene.traffic.stop();
+async function assertExitsOnSigterm(fixture: ScenarioFixture, init: number): Promise<void> {
+  await fixture.traffic.stop();
   Deno.kill(init, "SIGTERM");
-  assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+  assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
 }
 
 const asInit: readonly Scenario[] = [
   {
     name: "as PID 1, epochd reaps every Envoy and validator and exits with 0 on SIGTERM",
-    async run(stage) {
-      const { scene, init } = await serveAsInit(stage);
-      assert.equal(await scene.goodChange(), 1);
-      scene.writeText("nonsense: true\n");
-      await scene.event("handoff_failed", undefined, 0);
-      assert.equal(await scene.goodChange(), 2);
+    async run(context) {
+      const { fixture, init } = await startAsPid1(context);
+      assert.equal(await fixture.applyValidChange(), 1);
+      fixture.writeBootstrapText("nonsense: true\n");
+      await fixture.waitForEvent("handoff_failed", undefined, 0);
+      assert.equal(await fixture.applyValidChange(), 2);
       Deno.kill(init, "SIGHUP");
-      await scene.event("handoff_done", (event) => event.to === 3, 0);
-      await reapsAll(scene, init);
+      await fixture.waitForEvent("handoff_done", (event) => event.to === 3, 0);
+      await assertNoZombies(fixture, init);
       assert.equal(childrenOf(init).length, 1);
-      await endsBySigterm(scene, init);
+      await assertExitsOnSigterm(fixture, init);
       return "4 epochs, no zombie, exit 0";
     },
   },
   {
     name: "as PID 1, epochd reaps and restarts a crashed Envoy",
     mayFail: NO_EPOCH_SERVES,
-    async run(stage) {
-      const { scene, init } = await serveAsInit(stage, ["--on-crash", "restart"]);
-      const since = scene.mark();
+    async run(context) {
+      const { fixture, init } = await startAsPid1(context, ["--on-crash", "restart"]);
+      const since = fixture.markLog();
       for (const { pid } of childrenOf(init)) Deno.kill(pid, "SIGKILL");
-      await scene.event("epoch_live", undefined, since);
-      await reapsAll(scene, init);
-      await scene.goesOn();
-      await endsBySigterm(scene, init);
+      await fixture.waitForEvent("epoch_live", undefined, since);
+      await assertNoZombies(fixture, init);
+      await fixture.waitForMoreRequests();
+      await assertExitsOnSigterm(fixture, init);
       return "reaped and restarted";
     },
   },
   {
     name: "as PID 1, epochd does not reap unrelated orphans, but handoffs still work",
-    async run(stage) {
-      const { scene, init } = await serveAsInit(stage);
+    async run(context) {
+      const { fixture, init } = await startAsPid1(context);
       // Like a background job in `kubectl exec`: the shell exits and its child is reparented to PID 1.
       await mustRun("nsenter", "--target", String(init), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
       await until("the orphan has become a zombie", () => zombiesOf(init).some(({ name }) => name === "sleep"));
-      assert.equal(await scene.goodChange(), 1);
-      assert.equal(await scene.goodChange(), 2);
+      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.applyValidChange(), 2);
       assert.equal(zombiesOf(init).every(({ name }) => name === "sleep"), true, "Envoys must still be reaped");
-      await endsBySigterm(scene, init);
+      await assertExitsOnSigterm(fixture, init);
       return "one zombie remains; handoffs still work";
     },
   },
   {
     name: "under a reaping init (tini, shareProcessNamespace), no zombies remain",
-    async run(stage) {
+    async run(context) {
       // A minimal init: it forwards no signals, reaps all children and exits with epochd.
       const init = `exec unshare ${UNSHARE.join(" ")} sh -c '"$@" & wait $!' sh "$@"`;
-      const scene = await stage.serve({ program: behind(init) });
-      const [shell] = childrenOf(scene.epochd.pid);
+      const fixture = await context.startServing({ program: withShellScript(init) });
+      const [shell] = childrenOf(fixture.epochd.pid);
       assert.ok(shell !== undefined);
       const epochd = childrenOf(shell.pid).find(({ pid }) => pid !== shell.pid);
       assert.ok(epochd !== undefined);
       await mustRun("nsenter", "--target", String(shell.pid), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
-      assert.equal(await scene.goodChange(), 1);
+      assert.equal(await fixture.applyValidChange(), 1);
       await until(
         "there are no zombies",
         () => zombiesOf(shell.pid).length === 0 && zombiesOf(epochd.pid).length === 0,
       );
       assert.equal(processFacts(epochd.pid)?.parentPid, shell.pid);
-      await scene.traffic.stop();
+      await fixture.traffic.stop();
       Deno.kill(epochd.pid, "SIGTERM");
-      assert.equal((await within("epochd's exit", scene.epochd.exit)).code, 0);
+      assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
       assert.equal(isAlive(epochd.pid), false);
       return "no zombies";
     },

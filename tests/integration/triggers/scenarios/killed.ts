@@ -11,18 +11,18 @@ import { tempDir } from "../../../support/tempdir.ts";
 import { within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { Scene } from "../../faults/support/scene.ts";
-import { childHeldBack, serveManaged } from "../support/control_plane.ts";
+import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 
 /** Kills epochd and waits for it to exit. Stop the traffic first, because its Envoys exit with it. */
-async function killed(scene: Scene): Promise<void> {
-  scene.epochd.signal("SIGKILL");
-  await scene.epochd.exit;
+async function killEpochd(fixture: ScenarioFixture): Promise<void> {
+  fixture.epochd.signal("SIGKILL");
+  await fixture.epochd.exit;
 }
 
 /** Returns the API sockets left by a killed epochd, after backdating them so that they count as stale. */
-function leftovers(scene: Scene): string[] {
-  const run = scene.epochd.apiSocket.replace(/\/[^/]*$/, "");
+function backdateLeftoverSockets(fixture: ScenarioFixture): string[] {
+  const run = fixture.epochd.apiSocket.replace(/\/[^/]*$/, "");
   const sockets = [...Deno.readDirSync(run)].map(({ name }) => `${run}/${name}`).filter((path) =>
     /api-\d+\.sock$/.test(path)
   );
@@ -34,102 +34,102 @@ function leftovers(scene: Scene): string[] {
 export const scenarios: readonly Scenario[] = [
   {
     name: "after epochd is killed, the next one removes the stale ready marker and API socket",
-    async run(stage) {
-      const directory = stage.use(tempDir());
-      const first = await stage.serve({ directory });
-      await first.unharmed(0);
+    async run(context) {
+      const directory = context.use(tempDir());
+      const first = await context.startServing({ directory });
+      await first.assertHealthy(0);
       await first.traffic.stop();
-      const envoy = first.pidOf(0);
-      await killed(first);
+      const envoy = first.getEpochPid(0);
+      await killEpochd(first);
       assert.equal(first.hasMarker(), true, "the killed epochd must have left its ready marker");
-      const sockets = leftovers(first);
+      const sockets = backdateLeftoverSockets(first);
       assert.equal(sockets.length, 1);
 
       // Keep the next Envoy from becoming LIVE, so that only stale state could make the service look ready.
-      const silent = stage.use(blackHole(freePort()));
+      const silent = context.use(blackHole(freePort()));
       const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
       const { baseId } = first.epochd;
-      const second = stage.prepare({ directory, baseId, bootstrap: { xds } });
-      await second.event("stale_marker_removed", undefined, 0);
-      await second.event("epoch_progress", undefined, 0);
+      const second = context.startEpochd({ directory, baseId, bootstrap: { xds } });
+      await second.waitForEvent("stale_marker_removed", undefined, 0);
+      await second.waitForEvent("epoch_progress", undefined, 0);
       assert.equal(second.hasMarker(), false);
       assert.equal(isAlive(envoy), false);
-      await second.event("stale_socket_removed", (event) => event.path === sockets[0], 0);
-      await second.event("api_listening", undefined, 0);
-      assert.equal((await second.shown()).ready, false);
+      await second.waitForEvent("stale_socket_removed", (event) => event.path === sockets[0], 0);
+      await second.waitForEvent("api_listening", undefined, 0);
+      assert.equal((await second.fetchStatus()).ready, false);
       second.epochd.signal("SIGTERM");
       assert.equal((await within("epochd's exit", second.epochd.exit)).code, 0);
 
-      const third = await stage.serve({ directory, baseId });
-      await third.unharmed(0);
-      assert.equal(await third.goodChange(), 1);
+      const third = await context.startServing({ directory, baseId });
+      await third.assertHealthy(0);
+      assert.equal(await third.applyValidChange(), 1);
       return "never ready from stale state; the next epochd served";
     },
   },
   {
     name: "after epochd is killed during a handoff, both Envoys exit and the next epochd starts at epoch 0",
-    async run(stage) {
-      const managed = await serveManaged(stage, { initialFetchTimeoutMs: 0 });
-      const { scene, xds, dynamic } = managed;
-      await childHeldBack(managed);
-      await Promise.all([scene.traffic.stop(), dynamic.stop()]);
-      const envoys = [scene.pidOf(0), scene.pidOf(1)];
-      await killed(scene);
+    async run(context) {
+      const managed = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
+      const { fixture, xds, dynamicTraffic } = managed;
+      await startBlockedHandoff(managed);
+      await Promise.all([fixture.traffic.stop(), dynamicTraffic.stop()]);
+      const envoys = [fixture.getEpochPid(0), fixture.getEpochPid(1)];
+      await killEpochd(fixture);
       xds.pace({ delayMs: 0 });
-      const { baseId } = scene.epochd;
-      const next = await stage.serve({ baseId, bootstrap: { xds: { kind: "ads", port: xds.port } } });
+      const { baseId } = fixture.epochd;
+      const next = await context.startServing({ baseId, bootstrap: { xds: { kind: "ads", port: xds.port } } });
       assert.deepEqual(envoys.map(isAlive), [false, false]);
-      await next.unharmed(0);
-      assert.equal(await next.goodChange(), 1);
+      await next.assertHealthy(0);
+      assert.equal(await next.applyValidChange(), 1);
       return "served as epoch 0 despite the dead child's INITIALIZING flag";
     },
   },
   {
     name: "after epochd is killed during a drain, both Envoys exit and the next epochd starts at epoch 0",
-    async run(stage) {
-      const scene = await stage.serve({ drainTimeMs: 30_000, parentShutdownTimeMs: 60_000 });
-      await scene.hup();
-      await scene.traffic.stop();
-      const envoys = [scene.pidOf(0), scene.pidOf(1)];
-      await killed(scene);
-      const next = await stage.serve({ baseId: scene.epochd.baseId });
+    async run(context) {
+      const fixture = await context.startServing({ drainTimeMs: 30_000, parentShutdownTimeMs: 60_000 });
+      await fixture.sighupAndWait();
+      await fixture.traffic.stop();
+      const envoys = [fixture.getEpochPid(0), fixture.getEpochPid(1)];
+      await killEpochd(fixture);
+      const next = await context.startServing({ baseId: fixture.epochd.baseId });
       assert.deepEqual(envoys.map(isAlive), [false, false]);
-      await next.unharmed(0);
+      await next.assertHealthy(0);
       return "served as epoch 0";
     },
   },
   {
     name: "the next epochd kills a leftover Envoy that did not exit with its supervisor",
-    async run(stage) {
-      const scene = await stage.serve();
-      await scene.traffic.stop();
-      const envoy = scene.pidOf(0);
+    async run(context) {
+      const fixture = await context.startServing();
+      await fixture.traffic.stop();
+      const envoy = fixture.getEpochPid(0);
       // A paused Envoy cannot act on its parent-death signal.
       Deno.kill(envoy, "SIGSTOP");
-      await killed(scene);
-      const next = await stage.serve({ baseId: scene.epochd.baseId });
-      const { pids } = await next.event("orphans_ended", undefined, 0);
+      await killEpochd(fixture);
+      const next = await context.startServing({ baseId: fixture.epochd.baseId });
+      const { pids } = await next.waitForEvent("orphans_ended", undefined, 0);
       assert.deepEqual(pids, [String(envoy)]);
       assert.equal(isAlive(envoy), false);
-      await next.unharmed(0);
+      await next.assertHealthy(0);
       return "leftover Envoy killed and logged; then served";
     },
   },
   {
     name: "epochd starts despite truncated snapshots and stray files in its state directory",
-    async run(stage) {
-      const directory = stage.use(tempDir());
-      const first = await stage.serve({ directory });
+    async run(context) {
+      const directory = context.use(tempDir());
+      const first = await context.startServing({ directory });
       await first.traffic.stop();
-      await killed(first);
+      await killEpochd(first);
       const bootstraps = `${first.epochd.stateDir}/bootstrap`;
       const snapshot = [...Deno.readDirSync(bootstraps)].find(({ name }) => name.endsWith(".yaml"))?.name ?? "none";
       Deno.truncateSync(`${bootstraps}/${snapshot}`, 100);
       Deno.writeTextFileSync(`${bootstraps}/${snapshot}.1.0.tmp`, "half");
       Deno.writeTextFileSync(`${bootstraps}/${"0".repeat(64)}.yaml`, "of long ago");
-      const next = await stage.serve({ directory, baseId: first.epochd.baseId });
-      await next.unharmed(0);
-      assert.equal(await next.goodChange(), 1);
+      const next = await context.startServing({ directory, baseId: first.epochd.baseId });
+      await next.assertHealthy(0);
+      assert.equal(await next.applyValidChange(), 1);
       return "served despite the leftover files";
     },
   },

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { occupiedThreadCount, openFileCount } from "../../../support/system/procfs.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import { behind, canRun, mustRun } from "../support/program.ts";
+import { withShellScript, canRun, mustRun } from "../support/program.ts";
 
 /**
  * A user namespace has its own inotify limits. Some machines disable user namespaces, and then these scenarios skip.
@@ -30,29 +30,29 @@ async function assertPollingDoesNotLeak(wrapper: string, path: string): Promise<
 export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
   name: `epochd polls the bootstrap while ${limit} is exhausted and returns to inotify afterwards`,
   skipReason: canLimit ? undefined : "needs user namespaces",
-  async run(stage) {
+  async run(context) {
     const file = `/proc/sys/user/${limit}`;
     const limited = `exec unshare --user --map-root-user sh -c 'echo 0 > ${file}; exec "$@"' sh "$@"`;
-    const program = behind(limited);
-    const scene = await stage.serve({ program });
-    const { pid } = scene.epochd;
-    const told = await scene.event("watch_changed", (event) => event.mode === "polling", 0);
-    assert.equal(told.level, "warn");
-    assert.match((await scene.epochd.command("status", "--json")).stdout, /"mode": ?"polling"/);
-    const counts = () => [occupiedThreadCount(pid), openFileCount(pid)];
-    const before = counts();
-    assert.equal(await scene.goodChange(), 1);
-    assert.equal(await scene.goodChange(), 2);
+    const program = withShellScript(limited);
+    const fixture = await context.startServing({ program });
+    const { pid } = fixture.epochd;
+    const fallback = await fixture.waitForEvent("watch_changed", (event) => event.mode === "polling", 0);
+    assert.equal(fallback.level, "warn");
+    assert.match((await fixture.epochd.command("status", "--json")).stdout, /"mode": ?"polling"/);
+    const countThreadsAndFiles = () => [occupiedThreadCount(pid), openFileCount(pid)];
+    const before = countThreadsAndFiles();
+    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.applyValidChange(), 2);
     await until(
       `the thread and descriptor counts are near ${before}`,
-      () => counts().every((count, at) => count <= before[at]! + 5),
+      () => countThreadsAndFiles().every((count, at) => count <= before[at]! + 5),
     );
-    await assertPollingDoesNotLeak(limited, scene.directory.write("polled", "content"));
-    const since = scene.mark();
+    await assertPollingDoesNotLeak(limited, fixture.directory.write("polled", "content"));
+    const since = fixture.markLog();
     await mustRun("nsenter", "--target", String(pid), "--user", "sh", "-c", `echo 1000 > ${file}`);
-    await scene.event("watch_changed", (event) => event.mode === "events", since);
-    assert.equal(await scene.goodChange(), 3);
-    assert.equal(scene.count("watch_changed"), 2, "each mode change must be logged once");
+    await fixture.waitForEvent("watch_changed", (event) => event.mode === "events", since);
+    assert.equal(await fixture.applyValidChange(), 3);
+    assert.equal(fixture.countEvents("watch_changed"), 2, "each mode change must be logged once");
     return "fell back to polling, then returned to inotify";
   },
 }));

@@ -9,25 +9,25 @@ import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { type Snapshot, startXdsServer, type XdsServer } from "../../../support/xds/server.ts";
 import type { Traffic } from "../../../support/traffic/traffic.ts";
 import { until } from "../../../support/until.ts";
-import type { Scene } from "../../faults/support/scene.ts";
-import type { SceneOptions, Stage } from "../../faults/support/stage.ts";
+import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { FixtureOptions, ScenarioContext } from "../../faults/support/stage.ts";
 
-export interface Managed {
-  readonly scene: Scene;
+export interface XdsFixture {
+  readonly fixture: ScenarioFixture;
   readonly xds: XdsServer;
   readonly snapshot: Snapshot;
   /** Traffic through the listener and cluster that came from the control plane. */
-  readonly dynamic: Traffic;
+  readonly dynamicTraffic: Traffic;
 }
 
 /**
  * Starts an ADS server and epochd, waits until Envoy has its resources, and sends traffic to the static and the dynamic
  * listener.
  */
-export async function serveManaged(
-  stage: Stage,
-  options: SceneOptions & { readonly initialFetchTimeoutMs?: number; readonly routesTimeoutS?: number } = {},
-): Promise<Managed> {
+export async function startServingWithXds(
+  context: ScenarioContext,
+  options: FixtureOptions & { readonly initialFetchTimeoutMs?: number; readonly routesTimeoutS?: number } = {},
+): Promise<XdsFixture> {
   const { initialFetchTimeoutMs, routesTimeoutS, ...rest } = options;
   const [port, listenPort] = [freePort(), freePort()];
   const snapshot = {
@@ -37,25 +37,25 @@ export async function serveManaged(
     extraClusters: 2,
     ...(routesTimeoutS === undefined ? {} : { routesTimeoutS }),
   };
-  const xds = stage.use(await startXdsServer(port, snapshot));
+  const xds = context.use(await startXdsServer(port, snapshot));
   const timeout = initialFetchTimeoutMs === undefined ? {} : { initialFetchTimeoutMs };
-  const scene = await stage.serve({
+  const fixture = await context.startServing({
     ...rest,
     bootstrap: { xds: { kind: "ads", port, ...timeout }, ...rest.bootstrap },
   });
-  const real = { ...snapshot, upstreamPort: scene.base.upstreamPort ?? 0 };
+  const real = { ...snapshot, upstreamPort: fixture.base.upstreamPort ?? 0 };
   xds.serve(real);
   await until("the dynamic route reaches the upstream", async () => {
     return (await fetchOnce({ port: listenPort }, { path: "/" })).status === 200;
   });
-  const dynamic = stage.load(listenPort, { path: "/" });
-  return { scene, xds, snapshot: real, dynamic };
+  const dynamicTraffic = context.startTraffic(listenPort, { path: "/" });
+  return { fixture, xds, snapshot: real, dynamicTraffic };
 }
 
 /** Starts a handoff whose successor waits for xDS until `xds.pace` is changed. Resolves once it is initialising. */
-export async function childHeldBack({ scene, xds }: Managed): Promise<void> {
-  const since = scene.mark();
+export async function startBlockedHandoff({ fixture, xds }: XdsFixture): Promise<void> {
+  const since = fixture.markLog();
   xds.pace("silent");
-  scene.epochd.signal("SIGHUP");
-  await scene.event("epoch_progress", undefined, since);
+  fixture.epochd.signal("SIGHUP");
+  await fixture.waitForEvent("epoch_progress", undefined, since);
 }

@@ -22,7 +22,7 @@ sys.stdin.read()
 `;
 
 /** Makes the kernel drop SYNs to `port`, like a host that is down, until the result is disposed of. */
-export async function fullBacklog(port: number): Promise<AsyncDisposable> {
+export async function listenWithFullBacklog(port: number): Promise<AsyncDisposable> {
   const child = new Deno.Command("python3", { args: ["-c", PROGRAM, String(port)], stdin: "piped", stdout: "piped" })
     .spawn();
   const reader = child.stdout.getReader();

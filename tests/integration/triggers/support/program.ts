@@ -12,13 +12,13 @@ export const isRoot = Deno.uid() === 0;
  * Returns a program that starts `epochd run` through a shell `script`, in which `"$@"` is epochd's command line. Other
  * epochd commands bypass the script.
  */
-export function behind(script: string): Program {
+export function withShellScript(script: string): Program {
   const choose = `case "$*" in *--base-id*) ${script};; *) exec "$@";; esac`;
   return ["sh", "-c", choose, "sh", ...epochdCommand()];
 }
 
 /** Returns a program that runs epochd without root's ability to ignore file permissions. */
-export function asUserWithoutFileRights(): Program {
+export function withoutDacOverride(): Program {
   const program = epochdCommand();
   return isRoot ? ["setpriv", "--bounding-set", "-dac_override,-dac_read_search", "--", ...program] : program;
 }

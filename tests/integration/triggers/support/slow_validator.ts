@@ -2,14 +2,14 @@ import { processFacts } from "../../../support/system/procfs.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
-export interface SlowValidator {
+export interface HangingValidator {
   readonly envoy: string;
   /** Waits until a validation has started and returns its pid. */
-  validating(): Promise<number>;
+  waitForValidation(): Promise<number>;
 }
 
 /** Creates a wrapper script around Envoy whose `--mode validate` never finishes. */
-export function slowValidator(directory: TempDir, envoyPath: string): SlowValidator {
+export function createHangingValidator(directory: TempDir, envoyPath: string): HangingValidator {
   const pidFile = directory.at("validator.pid");
   const envoy = directory.write(
     "envoy-slow",
@@ -23,7 +23,7 @@ export function slowValidator(directory: TempDir, envoyPath: string): SlowValida
   Deno.chmodSync(envoy, 0o755);
   return {
     envoy,
-    validating: () =>
+    waitForValidation: () =>
       until("the validator is running", () => {
         const pid = Number(Deno.readTextFileSync(pidFile));
         return processFacts(pid) !== undefined && pid;

@@ -1,7 +1,7 @@
 // Owns: which directories, owners, links and signatures slots accept.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { SlotFiles } from "../../../../lib/adapters/binary_store/slot_files.ts";
-import { smallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
+import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { signer } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { bytes, names, prepared, put, slotsIn, upload } from "./slots_scene.ts";
@@ -104,7 +104,7 @@ Deno.test("slots: prepare refuses a directory that others may write to, and one 
 Deno.test("slots: a volume that every user may write to is trusted as a parent in a pod alone", async (t) => {
   await using directory = tempDir();
   await using stack = new AsyncDisposableStack();
-  const disk = smallFileSystem(stack);
+  const disk = mountSmallFileSystem(stack);
   await t.step({
     name: "an emptyDir",
     ignore: disk === undefined,
