@@ -92,7 +92,7 @@ function needsMissingRoot({ process }: ProbeCase): boolean {
 async function runProbe(path: string, { args, process }: ProbeCase): Promise<ProbeOutput> {
   const { uid, shell } = process ?? {};
   const command = shell === undefined
-    ? new Deno.Command(path, { args: [...args], stdin: "null", ...(uid === undefined ? {} : { uid, gid: uid }) })
+    ? new Deno.Command(path, { args: [...args], stdin: "null", uid, gid: uid })
     : new Deno.Command("sh", { args: ["-c", shell, "sh", path, ...args], stdin: "null" });
   const { code, stdout, stderr } = await command.output();
   const decoder = new TextDecoder("utf-8", { fatal: true });

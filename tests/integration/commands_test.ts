@@ -132,8 +132,8 @@ Deno.test("the API socket, the state directory and the snapshots are accessible 
   assert.equal(readMode(`${run}/made`), "700");
   assert.equal(readMode(`${run}/made/api.sock`), "600");
   assert.equal(readMode(`${run}/made-too/state`), "700");
-  const response = await runEpochd(["status", "--json", "--api-socket", `${run}/made/api.sock`]);
-  assert.equal(response.code, 0, response.stderr);
+  const result = await runEpochd(["status", "--json", "--api-socket", `${run}/made/api.sock`]);
+  assert.equal(result.code, 0, result.stderr);
   for (const { name } of Deno.readDirSync(`${run}/made-too/state/bootstrap`)) {
     assert.equal(readMode(`${run}/made-too/state/bootstrap/${name}`), "600");
   }

@@ -42,11 +42,11 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   for (const [at, [, change]] of changes.entries()) {
     const held = traffic.hold();
     await held.opened;
-    const response = change();
+    const result = change();
     await waitForHandoff(epochd, at + 1);
     await assertStreamCompletes(held);
     await waitForHandoff(epochd, at + 1, "done");
-    await response;
+    await result;
   }
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version, info.concurrency], [4, "1.40.0", 2]);

@@ -26,8 +26,8 @@ Deno.test("the ready marker appears at LIVE, survives a handoff and is removed w
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("drain_began");
   const gone = await until("the probe reports not ready", async () => {
-    const response = await runProbe(epochd);
-    return response.code === 1 && response;
+    const result = await runProbe(epochd);
+    return result.code === 1 && result;
   });
   assert.equal(gone.stdout, `not ready: ${epochd.readyMarker} does not exist\n`);
   await traffic.stop();
@@ -44,8 +44,8 @@ Deno.test("the ready marker goes stale while epochd is paused and is refreshed a
   epochd.signal("SIGSTOP");
   try {
     const stale = await until("the probe reports not ready", async () => {
-      const response = await runProbe(epochd, ["--max-age", "3s"]);
-      return response.code === 1 && response;
+      const result = await runProbe(epochd, ["--max-age", "3s"]);
+      return result.code === 1 && result;
     });
     assert.match(stale.stdout, /^not ready: \S+ is too old by \d+ ms: written \d+ ms ago, expected 3000 ms at most\n$/);
   } finally {

@@ -102,7 +102,7 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
     const spawned = new EnvoyProcesses({
       flagsOf: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
       isStill: () => true,
-      ...(launch === undefined ? {} : { starter: launch }),
+      starter: launch,
     }).spawn({
       epoch: 1,
       plan: {

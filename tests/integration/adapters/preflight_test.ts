@@ -34,7 +34,7 @@ async function withPreflight(
   });
   try {
     await act((change) => {
-      writeBootstrap(bootstrapPath, { ...validBootstrap, ...(change === undefined ? {} : { change }) });
+      writeBootstrap(bootstrapPath, { ...validBootstrap, change });
       return preflight.run(full, never);
     }, baseId);
   } finally {

@@ -10,9 +10,8 @@ import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { findEvents, createFixture } from "../scene.ts";
-import { buildFeatures } from "./bootstrap.ts";
+import { buildFeatures, WASM } from "./bootstrap.ts";
 import { Clients, type Report } from "./clients.ts";
-import { WASM } from "./wasm.ts";
 
 const SECRET = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret";
 const hasIpv6 = await Deno.stat("/proc/net/if_inet6").then(() => canListen("::1"), () => false);
@@ -46,7 +45,7 @@ for (const version of ENVOY_VERSIONS) {
         deadPort: freePort(),
         hasIpv6,
         hasWasm: version !== "1.38.3",
-        ...(network === undefined ? {} : { otherNetwork: `/proc/${network.pid}/ns/net` }),
+        otherNetwork: network && `/proc/${network.pid}/ns/net`,
       });
       changes.push(change);
       fixture.editBootstrap({});

@@ -63,10 +63,10 @@ Deno.test("slots take over from each other by annotation and by command, and one
   await a.event("stands_by");
   const second = traffic.hold();
   await second.opened;
-  const request = a.command("takeover", "--wait");
+  const takeover = a.command("takeover", "--wait");
   await a.waitForLive(2);
   await assertStreamCompletes(second);
-  const { code, stdout } = await request;
+  const { code, stdout } = await takeover;
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 serves, epoch 1 has ended/);
   // The annotation still names b, but it was already acted on, so b must stay on standby.
@@ -188,12 +188,12 @@ Deno.test("the old slot serves again if the new slot's Envoy dies soon after a t
   await waitUntilAbleToTakeOver(b);
   const held = node.startTraffic().hold();
   await held.opened;
-  const request = b.command("takeover", "--wait");
+  const takeover = b.command("takeover", "--wait");
   await b.waitForLive(1);
   const newest = b.findEnvoys().get(1);
   assert.ok(newest !== undefined);
   Deno.kill(newest, "SIGKILL");
-  const { code, stderr } = await request;
+  const { code, stderr } = await takeover;
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\): epoch 1 died soon after LIVE/);
   await a.waitForLive(1);

@@ -60,9 +60,9 @@ Deno.test("after SIGTERM, the old pod keeps serving while its successor waits fo
   const readiness = watchReadiness(node.pods, node.listenPort);
   await until("the successor has sent an xDS request", () => xds.requests.length > 0);
   old.signal("SIGTERM");
-  const result = await old.event("stop_asked");
+  const stopEvent = await old.event("stop_asked");
   // The old pod must still be running after ten seconds in which the new one cannot serve.
-  await until("ten seconds have passed", () => Date.now() - result.receivedAtMs > 10_000, { everyMs: 200 });
+  await until("ten seconds have passed", () => Date.now() - stopEvent.receivedAtMs > 10_000, { everyMs: 200 });
   assert.equal(old.ended, undefined);
   xds.pace({ delayMs: 0 });
   await next.waitForLive(1);

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
-import { createCountingEnvoy } from "../support/counting_envoy.ts";
+import { createCountingEnvoy } from "../support/envoy_wrappers.ts";
 import type { ScenarioFixture } from "../support/scene.ts";
 import type { Scenario } from "../support/scenario.ts";
 

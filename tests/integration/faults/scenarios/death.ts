@@ -11,7 +11,7 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
-import { createBlockingEnvoy } from "../support/held_envoy.ts";
+import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { NO_EPOCH_SERVES, MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
 import type { EpochStatus, ScenarioFixture } from "../support/scene.ts";
 import type { ScenarioContext } from "../support/stage.ts";

@@ -12,7 +12,7 @@ import { isAlive } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
-import { createBlockingEnvoy } from "../support/held_envoy.ts";
+import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { mountSmallFileSystem } from "../support/small_file_system.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/scene.ts";

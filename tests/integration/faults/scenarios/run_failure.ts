@@ -9,7 +9,7 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { unbindable } from "../../../support/envoy/unbindable.ts";
 import { until } from "../../../support/until.ts";
-import { createBlockingEnvoy } from "../support/held_envoy.ts";
+import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import type { ScenarioFixture } from "../support/scene.ts";
 import type { Scenario } from "../support/scenario.ts";
 

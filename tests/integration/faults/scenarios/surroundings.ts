@@ -11,7 +11,7 @@ import { epochdCommand, startEpochd } from "../../../support/epochd.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
-import { createBlockingEnvoy } from "../support/held_envoy.ts";
+import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { ScenarioContext } from "../support/stage.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";

@@ -14,7 +14,7 @@ export interface Scenario {
   /** Kinds of request failure that the fault makes unavoidable. By default, any failed request fails the scenario. */
   readonly mayFail?: readonly Failure[];
   /** Why this machine or user cannot run the scenario. It is then reported as skipped. */
-  readonly skipReason?: string | undefined;
+  readonly skipReason?: string;
   /**
    * Injects the fault, asserts the result and returns a short outcome for the report. Everything that it starts must be
    * registered with the context, which cleans it up.

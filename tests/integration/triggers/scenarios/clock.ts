@@ -9,7 +9,7 @@ import { compileC, zig } from "../../../../tools/native/probe.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import { probeMarker } from "../support/probe.ts";
+import { probeMarker } from "../support/program.ts";
 
 const DAY_MS = 86_400_000;
 const SOURCE = decodeURIComponent(new URL("../support/jumping_clock.c", import.meta.url).pathname);

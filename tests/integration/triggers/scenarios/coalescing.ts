@@ -99,12 +99,12 @@ export const scenarios: readonly Scenario[] = [
       const managed = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
       const { fixture, xds } = managed;
       await startBlockedHandoff(managed);
-      const request = [1, 2, 3].map(() => fixture.epochd.command("restart", "--wait=live", "--json"));
+      const commands = [1, 2, 3].map(() => fixture.epochd.command("restart", "--wait=live", "--json"));
       await until("all three requests are queued", () => fixture.countEvents("trigger_coalesced") >= 2);
       fixture.epochd.signal("SIGHUP");
       await until("the SIGHUP is queued", () => fixture.countEvents("trigger_coalesced") >= 3);
       xds.pace({ delayMs: 0 });
-      const responses = await Promise.all(request);
+      const responses = await Promise.all(commands);
       assert.deepEqual(responses.map(({ code }) => code), [0, 0, 0], JSON.stringify(responses));
       assert.deepEqual(responses.map(({ stdout }) => JSON.parse(stdout).to), [2, 2, 2]);
       await waitForHandoffsDone(fixture, 2);

@@ -15,7 +15,6 @@ import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/scene.ts";
 import { startServingWithXds } from "../support/control_plane.ts";
-import { setLiveTimeout } from "../support/live_timeout.ts";
 import { listenWithFullBacklog } from "../support/full_backlog.ts";
 
 /** Asserts that the handoff to `epoch` completes and that it has as many listeners and clusters as its predecessor. */
@@ -123,10 +122,10 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const { fixture, xds } = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
       xds.pace("silent");
-      await setLiveTimeout(fixture, "2s");
+      await fixture.patchSettings({ live_timeout: "2s" });
       const failed = await fixture.sighupAndWait("handoff_failed");
       assert.equal(failed.refusal, "live_timeout");
-      await setLiveTimeout(fixture, "60s");
+      await fixture.patchSettings({ live_timeout: "60s" });
       xds.pace({ delayMs: 0 });
       await fixture.waitForEvent("handoff_live", undefined, 0);
       await until("all handoffs are done", async () => {

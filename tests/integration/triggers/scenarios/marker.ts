@@ -11,8 +11,7 @@ import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/scene.ts";
 import type { ScenarioContext } from "../../faults/support/stage.ts";
-import { probeMarker } from "../support/probe.ts";
-import { mustRun } from "../support/program.ts";
+import { mustRun, probeMarker } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Mounts a tmpfs of the given size for the duration of the scenario. Returns its path and a remount function. */

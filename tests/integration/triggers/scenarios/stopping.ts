@@ -17,7 +17,7 @@ import { blackHole } from "../../../support/xds/xds.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/scene.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
-import { createHangingValidator } from "../support/slow_validator.ts";
+import { createHangingValidator } from "../../faults/support/envoy_wrappers.ts";
 
 /**
  * Time limit for epochd's exit: 10 s of drain, 5 s until SIGKILL, 2 s for a predecessor, plus slack. It is shorter than

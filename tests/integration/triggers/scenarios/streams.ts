@@ -12,7 +12,6 @@ import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/scene.ts";
 import type { FixtureOptions, ScenarioContext } from "../../faults/support/stage.ts";
-import { setLiveTimeout } from "../support/live_timeout.ts";
 import { withShellScript, mustRun } from "../support/program.ts";
 
 /** Like `context.startServing`, but waits through the API because epochd's log is unavailable. */
@@ -121,14 +120,14 @@ export const scenarios: readonly Scenario[] = [
       const extraArguments = ["--retry-limit", "0"];
       const program = withShellScript(`exec "$@" 2>'${stderr.path}'`);
       const fixture = await startServingWithoutLog(context, { directory, program, extraArguments });
-      await setLiveTimeout(fixture, "2s");
+      await fixture.patchSettings({ live_timeout: "2s" });
       await stderr.block();
       // Both Envoys block on stderr: the new one logs before it serves, and the old one logs when a successor attaches.
       const { code, stdout } = await fixture.epochd.command("restart", "--wait=live", "--json");
       assert.deepEqual([code, JSON.parse(stdout).refusal], [1, "live_timeout"]);
       await fixture.waitForMoreRequests();
       stderr.unblock();
-      await setLiveTimeout(fixture, "60s");
+      await fixture.patchSettings({ live_timeout: "60s" });
       await until("exactly one epoch is serving and ready", async () => {
         const { phase, ready, epochs } = await fixture.fetchStatus();
         return phase === "serving" && ready && epochs.length === 1;

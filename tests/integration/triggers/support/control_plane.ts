@@ -35,13 +35,12 @@ export async function startServingWithXds(
     upstreamPort: port,
     generation: "xds-1",
     extraClusters: 2,
-    ...(routesTimeoutS === undefined ? {} : { routesTimeoutS }),
+    routesTimeoutS,
   };
   const xds = context.use(await startXdsServer(port, snapshot));
-  const timeout = initialFetchTimeoutMs === undefined ? {} : { initialFetchTimeoutMs };
   const fixture = await context.startServing({
     ...rest,
-    bootstrap: { xds: { kind: "ads", port, ...timeout }, ...rest.bootstrap },
+    bootstrap: { xds: { kind: "ads", port, initialFetchTimeoutMs }, ...rest.bootstrap },
   });
   const real = { ...snapshot, upstreamPort: fixture.base.upstreamPort ?? 0 };
   xds.serve(real);
