@@ -5,7 +5,7 @@
 
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
-import { runScenario, type ScenarioResult, type Scenario } from "../../tests/integration/faults/support/scenario.ts";
+import { runScenario, type Scenario, type ScenarioResult } from "../../tests/integration/faults/support/scenario.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 
 const REPORT = "bench/faults/report.md";

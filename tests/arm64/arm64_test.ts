@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
-import { readStoreLink, startWithBinaryStore } from "../integration/push/push_scene.ts";
-import { assertNoFailures, findEvents, installByRename, createFixture } from "../integration/scene.ts";
+import { readStoreLink, startWithBinaryStore } from "../integration/push/helpers.ts";
+import { assertNoFailures, createFixture, findEvents, installByRename } from "../integration/fixture.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { socketNumber } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, waitForHandoff, createFixture } from "../integration/scene.ts";
+import { assertNoFailures, createFixture, waitForHandoff } from "../integration/fixture.ts";
 
 const listSocketNumbers = (baseId: number) => [0, 1, 2].map((socketIndex) => String(socketNumber(baseId, socketIndex)));
 
@@ -92,7 +92,10 @@ Deno.test("with abstract sockets the attacks succeed, and the failure names the 
     assert.equal(refusal, "child_died");
     assert.match(String(detail), /exit code 1: process \d+ has its name envoy_domain_socket_(child|parent)_\d+$/);
   }
-  await using attacker = asOtherUser(SEND_REQUESTS_SCRIPT, [String(fixture.listener.port), ...listSocketNumbers(epochd.baseId)]);
+  await using attacker = asOtherUser(SEND_REQUESTS_SCRIPT, [
+    String(fixture.listener.port),
+    ...listSocketNumbers(epochd.baseId),
+  ]);
   await until("the attacker has sent its requests", () => attacker.output().includes("over"));
   await epochd.waitForEvent("newest_died");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
-import { createFixture, withWrapper } from "../integration/scene.ts";
-import { sendRequest, startWithApiKeys } from "./scene.ts";
+import { createFixture, withWrapper } from "../integration/fixture.ts";
+import { sendRequest, startWithApiKeys } from "./api_fixture.ts";
 
 Deno.test("an epochd.yaml with thousands of keys is rejected in linear time, listing the first 50 problems", async () => {
   await using fixture = createFixture();
@@ -61,7 +61,10 @@ Deno.test("body size limits apply to the normalised path, and paths with a fragm
   }
   // This resolves to /v1/binary, which is not an upload route, so the normal body size limit applies.
   assert.equal((await sendRequest({ port }, "PUT /v1/services/../binary", large)).status, 413);
-  assert.equal((await sendRequest({ port }, "PUT /v1/services/%2e%2E/binary", { key: keys.admin, body: "x" })).status, 404);
+  assert.equal(
+    (await sendRequest({ port }, "PUT /v1/services/%2e%2E/binary", { key: keys.admin, body: "x" })).status,
+    404,
+  );
   assert.equal((await sendRequest({ port }, "GET /v1/%73tatus", { key: keys.read })).status, 200);
   assert.equal((await sendRequest({ port }, "GET /v1/%ff", { key: keys.read })).status, 400);
   assert.equal((await sendRequest({ path: epochd.apiSocket }, "GET /v1/services/../status")).status, 200);

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { memoryGroup } from "../support/system/memory_group.ts";
-import { assertNoFailures, waitForHandoff, createFixture, withWrapper } from "../integration/scene.ts";
+import { assertNoFailures, createFixture, waitForHandoff, withWrapper } from "../integration/fixture.ts";
 
 const MIB = 1_048_576;
 
@@ -47,6 +47,8 @@ Deno.test("a LIVE epoch has the same oom_score_adj as epochd", async () => {
   const [first] = epochd.envoyPids();
   assert.equal(readOomScoreAdj(first!), readOomScoreAdj(epochd.pid));
   epochd.signal("SIGHUP");
-  const { pid } = await waitForHandoff(epochd, 1).then(() => epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1));
+  const { pid } = await waitForHandoff(epochd, 1).then(() =>
+    epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1)
+  );
   assert.equal(readOomScoreAdj(Number(pid)), readOomScoreAdj(epochd.pid));
 });

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { findEvents, waitForHandoff, type Fixture, createFixture } from "../integration/scene.ts";
+import { createFixture, findEvents, type Fixture, waitForHandoff } from "../integration/fixture.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { freePort } from "../support/ports.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";

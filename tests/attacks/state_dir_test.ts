@@ -12,7 +12,7 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
-import { assertNoFailures, waitForHandoff, createFixture } from "../integration/scene.ts";
+import { assertNoFailures, createFixture, waitForHandoff } from "../integration/fixture.ts";
 
 Deno.test("root refuses a state directory that is, or is inside, another user's directory", {
   ignore: Deno.uid() !== 0,

@@ -8,7 +8,7 @@ import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, runProbe, createFixture } from "../integration/scene.ts";
+import { assertNoFailures, createFixture, runProbe } from "../integration/fixture.ts";
 
 Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the serving epoch stays ready", async () => {
   await using fixture = createFixture();

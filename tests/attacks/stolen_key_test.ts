@@ -10,8 +10,8 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { signer } from "../support/minisign.ts";
 import { until, within } from "../support/until.ts";
 import { runEpochd } from "../support/epochd.ts";
-import { createFixture } from "../integration/scene.ts";
-import { type RequestOptions, sendRequest, startWithApiKeys, formatRequest, sendRawRequest } from "./scene.ts";
+import { createFixture } from "../integration/fixture.ts";
+import { formatRequest, type RequestOptions, sendRawRequest, sendRequest, startWithApiKeys } from "./api_fixture.ts";
 
 Deno.test("an admin key cannot disable or bypass signature checks for pushed binaries", async () => {
   await using fixture = createFixture();
@@ -75,7 +75,11 @@ Deno.test("a setting that points to a FIFO or /dev/zero is rejected without bloc
   const headers = { "content-type": "application/merge-patch+json" };
   for (const path of [fifo, "/dev/zero"]) {
     const body = JSON.stringify({ binary_public_keys: [path] });
-    const request = sendRequest({ port }, "PATCH /v1/config/services/envoy?dry_run=true", { key: keys.admin, headers, body });
+    const request = sendRequest({ port }, "PATCH /v1/config/services/envoy?dry_run=true", {
+      key: keys.admin,
+      headers,
+      body,
+    });
     const { status, body: responseBody } = await within(`a response for ${path}`, request);
     assert.deepEqual([status, /is not a regular file/.test(responseBody)], [422, true], responseBody);
   }
@@ -141,7 +145,9 @@ Deno.test("one key cannot use up the event streams available to other keys and t
 
 Deno.test("a rollback aborts a slow binary upload", async () => {
   await using fixture = createFixture();
-  const { epochd, port, keys } = await startWithApiKeys(fixture, { extraArguments: ["--binary-dir", fixture.directory.at("slots")] });
+  const { epochd, port, keys } = await startWithApiKeys(fixture, {
+    extraArguments: ["--binary-dir", fixture.directory.at("slots")],
+  });
   const socket = net.connect({ host: "127.0.0.1", port });
   const closed = new Promise<string>((resolve) => {
     let text = "";

@@ -9,9 +9,9 @@ import tls from "node:tls";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { createFixture } from "../integration/scene.ts";
+import { createFixture } from "../integration/fixture.ts";
 import { openFileCount } from "../support/system/procfs.ts";
-import { type MtlsApi, startWithMtlsApi } from "./scene.ts";
+import { type MtlsApi, startWithMtlsApi } from "./api_fixture.ts";
 
 const ignore = !hasOpenssl;
 
@@ -19,7 +19,10 @@ const ignore = !hasOpenssl;
  * Sends one request with `openssl s_client`. With `save`, it presents a certificate and saves the TLS session to that
  * file. With `resume`, it resumes the saved session without a certificate.
  */
-async function requestWithOpenssl({ port, alice }: MtlsApi, session: { readonly save?: string; readonly resume?: string }) {
+async function requestWithOpenssl(
+  { port, alice }: MtlsApi,
+  session: { readonly save?: string; readonly resume?: string },
+) {
   const child = new Deno.Command("openssl", {
     args: [
       ...["s_client", "-connect", `127.0.0.1:${port}`, "-servername", "localhost", "-ign_eof"],

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { Listener } from "../../lib/operator/listener.ts";
-import { createFixture } from "../integration/scene.ts";
+import { createFixture } from "../integration/fixture.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { runEpochd } from "../support/epochd.ts";

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { compile } from "../../tools/compile.ts";
 import { mountSmallFileSystem } from "../integration/faults/support/small_file_system.ts";
-import { findEvents, createFixture } from "../integration/scene.ts";
+import { createFixture, findEvents } from "../integration/fixture.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { namespaceSkipReason } from "../support/system/privileges.ts";

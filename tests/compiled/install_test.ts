@@ -112,7 +112,8 @@ Deno.test({
     Deno.chmodSync(directory.path, 0o755);
     Deno.mkdirSync(directory.at("to"));
     const setpriv = ["setpriv", "--reuid", "65532", "--regid", "65532", "--clear-groups"];
-    const installUnprivileged = async (...args: string[]) => await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
+    const installUnprivileged = async (...args: string[]) =>
+      await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
     const reachable = await installUnprivileged("--help");
     // Skip the rest if the checkout is in a directory that other users cannot enter.
     if (reachable.code !== 0) return;

@@ -5,12 +5,12 @@
  */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
-import { assertNoFailures } from "../integration/scene.ts";
+import { assertNoFailures } from "../integration/fixture.ts";
 import type { BootstrapOptions } from "../support/envoy/bootstrap.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
 import { type BlackHole, blackHole } from "../support/xds/xds.ts";
-import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
+import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
 /** Bootstrap options that make Envoy wait for an unresponsive control plane, so it cannot be LIVE before the kill. */
 const blockOnControlPlane = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });

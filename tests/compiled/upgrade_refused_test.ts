@@ -8,7 +8,7 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { signatureOf } from "../../lib/install/succession.ts";
 import { signer } from "../support/minisign.ts";
-import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
+import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
 Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on probation", async () => {
   await using fixture = await createUpgradeFixture();

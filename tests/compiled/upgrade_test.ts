@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
-import { assertNoFailures } from "../integration/scene.ts";
+import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -13,7 +13,7 @@ import { freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { unbindable } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
-import { INSTALLED, OTHER_VERSION, fetchStatus, createUpgradeFixture } from "./upgrade_scene.ts";
+import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
 Deno.test("four upgrades and downgrades in a row drop no request and update the installed binary", async () => {
   await using fixture = await createUpgradeFixture();

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { isOlder, leastTlsRuntime } from "../../lib/config/rules/api_rules.ts";
 import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
-import { createConfigFixture } from "../integration/config/config_scene.ts";
-import { findEvents } from "../integration/scene.ts";
+import { createConfigFixture } from "../integration/config/config_fixture.ts";
+import { findEvents } from "../integration/fixture.ts";
 import { freePorts } from "../support/ports.ts";
 import { bringSchemathesis } from "./schemathesis.ts";
 

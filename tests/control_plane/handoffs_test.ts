@@ -1,6 +1,6 @@
 /** Handoffs under the eyes of a control plane as people build them: on go-control-plane, by mutual TLS, a thousand clusters. */
 import assert from "node:assert/strict";
-import { createFixture } from "../integration/scene.ts";
+import { createFixture } from "../integration/fixture.ts";
 import { adminRequest, stats } from "../support/envoy/admin.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -34,7 +34,9 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       await using _upstream = startUpstream(upstreamPort);
       const files = { caPath: "", certPath: "", keyPath: "" };
       const xdsPort = freePort();
-      await using here = createFixture({ bootstrap: { change: (bootstrap) => managed(xdsPort, apiType, files)(bootstrap) } });
+      await using here = createFixture({
+        bootstrap: { change: (bootstrap) => managed(xdsPort, apiType, files)(bootstrap) },
+      });
       const authority = makeAuthority(here.directory);
       const own = makeCertificate(here.directory, "server", {
         alternatives: `IP:127.0.0.1,IP:${addressOf(LISTENERS - 1)}`,

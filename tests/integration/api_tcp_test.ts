@@ -9,8 +9,8 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certifica
 import { runEpochd } from "../support/epochd.ts";
 import { freePorts } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { callApi } from "./config/config_scene.ts";
-import { assertNoFailures, findEvents, waitForHandoff, createFixture } from "./scene.ts";
+import { callApi } from "./config/config_fixture.ts";
+import { assertNoFailures, createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
 Deno.test("the compiled epochd refuses --api-client-ca exactly if its runtime cannot verify client certificates", async () => {
   await compile();
@@ -159,7 +159,9 @@ Deno.test(
     const [apiPort, metricsPort] = freePorts(2) as [number, number];
     const keys = fixture.directory.at("keys");
     const headers = { authorization: `Bearer ${await createApiKey(keys)}` };
-    using client = Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(makeAuthority(fixture.directory).certPath)] });
+    using client = Deno.createHttpClient({
+      caCerts: [Deno.readTextFileSync(makeAuthority(fixture.directory).certPath)],
+    });
     const { certPath, keyPath } = makeCertificate(fixture.directory, "server", { alternatives: "IP:127.0.0.1" });
     const epochd = await fixture.start({
       program: "dist",

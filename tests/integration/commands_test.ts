@@ -8,7 +8,7 @@ import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { unbindable } from "../support/envoy/unbindable.ts";
 import { until } from "../support/until.ts";
-import { findEvents, waitForHandoff, createFixture } from "./scene.ts";
+import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
 await provideStandIn();
 

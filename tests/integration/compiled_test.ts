@@ -12,16 +12,16 @@ import { runEpochd } from "../support/epochd.ts";
 import { argvOf, environmentOf } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  assertTerminatedBySuccessors,
+  addAccessLog,
   assertNoFailures,
   assertStreamCompletes,
-  findEvents,
-  waitForHandoff,
-  installByRename,
-  addAccessLog,
-  runProbe,
+  assertTerminatedBySuccessors,
   createFixture,
-} from "./scene.ts";
+  findEvents,
+  installByRename,
+  runProbe,
+  waitForHandoff,
+} from "./fixture.ts";
 
 const DIST = { program: "dist", drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 } as const;
 
@@ -115,7 +115,14 @@ Deno.test("compiled: SIGUSR1 reopens Envoy's logs and does not start Deno's insp
 Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its value and what was expected", async () => {
   await compile();
   await using fixture = createFixture();
-  const flags = ["--envoy-path", envoyPath(), "--envoy-config", fixture.bootstrapPath, "--base-id", String(freeBaseId())];
+  const flags = [
+    "--envoy-path",
+    envoyPath(),
+    "--envoy-config",
+    fixture.bootstrapPath,
+    "--base-id",
+    String(freeBaseId()),
+  ];
   const { code, stderr } = await runEpochd(["run", ...flags, "--drain-time", "500ms", "--envoy-arg=--foo=bar"], "dist");
   assert.equal(code, 2);
   assert.match(stderr, /^error: --drain-time 500ms: expected at least 1s/m);

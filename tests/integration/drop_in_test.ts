@@ -14,7 +14,7 @@ import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, addAccessLog, createFixture } from "./scene.ts";
+import { addAccessLog, assertNoFailures, createFixture } from "./fixture.ts";
 
 interface Case {
   readonly args: readonly string[];

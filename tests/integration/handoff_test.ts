@@ -10,15 +10,15 @@ import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  assertTerminatedBySuccessors,
+  addAccessLog,
   assertNoFailures,
   assertStreamCompletes,
+  assertTerminatedBySuccessors,
+  createFixture,
   findEnvoyLogLines,
   findEvents,
   waitForHandoff,
-  addAccessLog,
-  createFixture,
-} from "./scene.ts";
+} from "./fixture.ts";
 
 await provideStandIn();
 
@@ -152,10 +152,13 @@ Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async ()
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   await waitForHandoff(epochd, 1, "done");
   // Envoy logs each SIGUSR1 once, so this shows that the predecessor did not get the second one.
-  assert.deepEqual([0, 1].map((epoch) => findEnvoyLogLines(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length), [
-    1,
-    1,
-  ]);
+  assert.deepEqual(
+    [0, 1].map((epoch) => findEnvoyLogLines(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length),
+    [
+      1,
+      1,
+    ],
+  );
 });
 
 Deno.test("epochd exits with 1 and removes the ready marker when the serving epoch dies", async () => {

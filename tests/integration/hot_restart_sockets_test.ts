@@ -10,7 +10,7 @@ import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, waitForHandoff, type Fixture, createFixture } from "./scene.ts";
+import { assertNoFailures, createFixture, type Fixture, waitForHandoff } from "./fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 

@@ -1,6 +1,12 @@
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
-import { assertTerminatedBySuccessors, assertNoFailures, findEvents, waitForHandoff, createFixture } from "./scene.ts";
+import {
+  assertNoFailures,
+  assertTerminatedBySuccessors,
+  createFixture,
+  findEvents,
+  waitForHandoff,
+} from "./fixture.ts";
 
 const RESTARTS = 20;
 const REQUESTS = 20_000;

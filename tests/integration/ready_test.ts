@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { freePort } from "../support/ports.ts";
-import { findEvents, waitForHandoff, runProbe, createFixture } from "./scene.ts";
+import { createFixture, findEvents, runProbe, waitForHandoff } from "./fixture.ts";
 
 Deno.test("the ready marker appears at LIVE, survives a handoff and is removed when the shutdown drain starts", async () => {
   await using fixture = createFixture();

@@ -6,10 +6,10 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { segmentPath } from "../support/envoy/base_ids.ts";
-import { findEvents, waitForHandoff, createFixture } from "./scene.ts";
+import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
-import { createHostFixture } from "./orphans/unit.ts";
+import { createHostFixture } from "./orphans/host_fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 

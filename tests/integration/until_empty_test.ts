@@ -13,7 +13,7 @@ import { holdStream } from "../support/traffic/held_stream.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until } from "../support/until.ts";
-import { assertNoFailures, assertStreamCompletes, findEvents, waitForHandoff, createFixture } from "./scene.ts";
+import { assertNoFailures, assertStreamCompletes, createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
 await provideStandIn();
 

@@ -10,8 +10,8 @@ import { contentOf, type ReleaseFile } from "../../tools/release/content.ts";
 import { PACKAGERS, writePackages } from "../../tools/release/packages.ts";
 
 import { projectDir } from "../../tools/toolchain.ts";
-import { OTHER_VERSION, writeOtherVersion } from "../compiled/upgrade_scene.ts";
-import { assertNoFailures } from "../integration/scene.ts";
+import { OTHER_VERSION, writeOtherVersion } from "../compiled/upgrade_fixture.ts";
+import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { debianProgram } from "../support/system/debian_program.ts";

@@ -1,6 +1,6 @@
 // Owns: the status page in a real browser, of a supervisor with a real Envoy. Must not: test the API behind it.
 import assert from "node:assert/strict";
-import { waitForHandoff, createFixture } from "../integration/scene.ts";
+import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { chromiumObstacle, forwardTo, openBrowser } from "../support/peers/chromium.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { holdStream } from "../support/traffic/held_stream.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { increase, type Point, rate, resets } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
-import { waitForHandoff, createFixture } from "../integration/scene.ts";
+import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort } from "../support/ports.ts";

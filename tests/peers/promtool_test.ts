@@ -1,7 +1,7 @@
 // Owns: that Prometheus' own tool has nothing to say about the metrics. Must not: test their values.
 import assert from "node:assert/strict";
 import { Metrics } from "../../lib/observe/metrics/metrics.ts";
-import { createFixture } from "../integration/scene.ts";
+import { createFixture } from "../integration/fixture.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 Deno.test("an unusable API socket path fails the start with exit code 2 unless --api-optional is set", async () => {
   await using fixture = createFakeEnvoyFixture();

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
-import { findEvents, type FakeEnvoyFixture, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, type FakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 function writeConfig({ directory, envoy, bootstrapPath }: FakeEnvoyFixture) {
   const baseId = freeBaseId();
@@ -45,7 +45,11 @@ Deno.test("with --no-watch-epochd-yaml, a change of epochd.yaml is applied only 
   await watching.waitForEvent("config_watch_changed");
   watching.signal("SIGTERM");
   await watching.exit;
-  const epochd = fixture.start({ configPath, baseId, extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"] });
+  const epochd = fixture.start({
+    configPath,
+    baseId,
+    extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"],
+  });
   // A watch would have started before this event.
   await epochd.waitForEvent("api_listening");
   Deno.writeTextFileSync(configPath, `${text}    base_id: ${baseId}\n    watchdog: 5s\n`);

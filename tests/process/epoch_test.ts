@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { until, within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with code 0", async () => {
   await using fixture = createFakeEnvoyFixture();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { until, within } from "../support/until.ts";
-import { createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture } from "./fixture.ts";
 
 Deno.test("--log-file writes epochd's log to a file and reopens it on SIGUSR1", async () => {
   await using fixture = createFakeEnvoyFixture();

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { notifyPeer } from "../support/peers/notify_peer.ts";
 import { until, within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 /** Drops the periodic sd_notify messages and masks the MONOTONIC_USEC timestamp. */
 const dropPeriodicMessages = (lines: readonly string[]) =>

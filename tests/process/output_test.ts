@@ -10,7 +10,7 @@ import { epochdCommand, type Program } from "../support/epochd.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { type FakeEnvoyFixture, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, type FakeEnvoyFixture } from "./fixture.ts";
 
 await compile();
 

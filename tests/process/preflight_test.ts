@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { fakeEnvoy } from "../support/fake_envoy/fake_envoy.ts";
 import { argvOf, isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 Deno.test("a hanging validator blocks neither status nor SIGTERM, and is killed when epochd exits", async () => {
   await using fixture = createFakeEnvoyFixture({ validate: { afterMs: "never" } });
@@ -66,7 +66,10 @@ Deno.test("an invalid edit that is queued behind a drain is refused immediately"
 });
 
 Deno.test("SIGTERM stops epochd while it runs a hanging validator to diagnose a failed first epoch", async () => {
-  await using fixture = createFakeEnvoyFixture({ dieAt: { moment: "before_init", code: 1 }, validate: { afterMs: "never" } });
+  await using fixture = createFakeEnvoyFixture({
+    dieAt: { moment: "before_init", code: 1 },
+    validate: { afterMs: "never" },
+  });
   const epochd = fixture.start();
   const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("validate");
   epochd.signal("SIGTERM");

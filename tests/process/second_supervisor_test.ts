@@ -9,7 +9,7 @@ import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort } from "../support/ports.ts";
 import { pause, until, within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 /** Returns the pid of the supervisor that responds on the API socket path. */
 async function fetchApiOwnerPid(epochd: Epochd): Promise<number> {
@@ -25,7 +25,14 @@ Deno.test("a second supervisor with the same arguments is refused and leaves the
   const run = (readyMarker: string) =>
     runEpochd([
       "run",
-      ...["--envoy-path", fixture.envoy.path, "--envoy-config", fixture.bootstrapPath, "--base-id", String(first.baseId)],
+      ...[
+        "--envoy-path",
+        fixture.envoy.path,
+        "--envoy-config",
+        fixture.bootstrapPath,
+        "--base-id",
+        String(first.baseId),
+      ],
       ...["--concurrency", "1", "--drain-time", "1s", "--parent-shutdown-time", "2s"],
       ...["--state-dir", first.stateDir, "--api-socket", first.apiSocket, "--ready-marker", readyMarker],
     ]);

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
-import { findEvents, createFakeEnvoyFixture } from "./scene.ts";
+import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 Deno.test("an Envoy that ignores SIGTERM is killed after a timeout, and epochd exits with 0", async () => {
   await using fixture = createFakeEnvoyFixture({ ignoreTerm: true });

@@ -1,7 +1,7 @@
 /** deploy/systemd under a real systemd (PID 1 of namespaces of its own), with a real Envoy under traffic. */
 import assert from "node:assert/strict";
-import { writeOtherVersion } from "../compiled/upgrade_scene.ts";
-import { assertNoFailures } from "../integration/scene.ts";
+import { writeOtherVersion } from "../compiled/upgrade_fixture.ts";
+import { assertNoFailures } from "../integration/fixture.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";

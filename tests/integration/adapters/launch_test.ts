@@ -57,7 +57,12 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
 for (const code of [0, 7]) {
   Deno.test(`exit code ${code} of a launched process is reported`, async () => {
     await using dir = tempDir();
-    const child = launchCommand(dir, "/bin/sh", "-c", `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`);
+    const child = launchCommand(
+      dir,
+      "/bin/sh",
+      "-c",
+      `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`,
+    );
     await waitUntilWatched(child.pid);
     dir.write("go", "");
     assert.deepEqual(await within("the process's exit", child.exit), { code });
@@ -149,7 +154,8 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
     dir.at("go")
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
-  const findUnfinishedEpoch = async (initializing: boolean) => (await openLaunchRecords(dir, { initializing }).look([0, 1])).unfinished?.epoch;
+  const findUnfinishedEpoch = async (initializing: boolean) =>
+    (await openLaunchRecords(dir, { initializing }).look([0, 1])).unfinished?.epoch;
   // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");

@@ -62,7 +62,9 @@ for (const version of ENVOY_VERSIONS) {
     withPreflight(version, async (run) => {
       match(describeRefusal(await run((it) => (it["foo"] = 1))), /^bootstrap_invalid: .*no such field: 'foo'/);
       match(
-        describeRefusal(await run((it) => (it["static_resources"].listeners[0].address.socket_address.port_value = 99_999))),
+        describeRefusal(
+          await run((it) => (it["static_resources"].listeners[0].address.socket_address.port_value = 99_999)),
+        ),
         /^bootstrap_invalid: Proto .* failed \(StaticResources\.Listeners\[0\]\.Address\.SocketAddress\.PortValue: /,
       );
       const tls = (it: Record<string, unknown>) => {

@@ -85,14 +85,24 @@ const CASES: readonly Case[] = [
     code: 2,
     stderrPatterns: [/--base-id one: expected a whole number/],
   },
-  { input: "a base id below zero", flags: { "--base-id": "-1" }, code: 2, stderrPatterns: [/--base-id -1: expected .*0/] },
+  {
+    input: "a base id below zero",
+    flags: { "--base-id": "-1" },
+    code: 2,
+    stderrPatterns: [/--base-id -1: expected .*0/],
+  },
   {
     input: "a base id that is too large for Envoy",
     flags: { "--base-id": "429496729" },
     code: 2,
     stderrPatterns: [/--base-id 429496729: expected .*429496728/],
   },
-  { input: "a concurrency of zero", flags: { "--concurrency": "0" }, code: 2, stderrPatterns: [/--concurrency 0: expected .*1/] },
+  {
+    input: "a concurrency of zero",
+    flags: { "--concurrency": "0" },
+    code: 2,
+    stderrPatterns: [/--concurrency 0: expected .*1/],
+  },
   {
     input: "no bootstrap",
     flags: { "--envoy-config": undefined },

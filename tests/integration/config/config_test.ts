@@ -7,8 +7,8 @@ import assert from "node:assert/strict";
 import { isAlive } from "../../support/system/procfs.ts";
 import { unbindable } from "../../support/envoy/unbindable.ts";
 import { until, within } from "../../support/until.ts";
-import { callApi, createConfigFixture, type FixtureService } from "./config_scene.ts";
-import { assertNoFailures, findEvents } from "../scene.ts";
+import { callApi, createConfigFixture, type FixtureService } from "./config_fixture.ts";
+import { assertNoFailures, findEvents } from "../fixture.ts";
 
 /** Asserts that the service has exactly one Envoy and returns its pid. */
 function getOnlyPid(service: FixtureService): number {
@@ -60,7 +60,10 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
   getOnlyPid(fixture.extra);
   await until("the added service is ready", async () => (await callApi(epochd, "GET", "/readyz")).status === 200);
   // The ready marker is written shortly after the service becomes ready.
-  await until("the added service's ready marker exists", () => Deno.statSync(fixture.directory.at("ready-extra")).isFile);
+  await until(
+    "the added service's ready marker exists",
+    () => Deno.statSync(fixture.directory.at("ready-extra")).isFile,
+  );
   const extra = fixture.traffic(fixture.extra);
   await until("the added service serves requests", () => extra.snapshot().requests > 20);
   assertNoFailures(await extra.stop());
@@ -124,7 +127,10 @@ Deno.test("a change to a static setting is refused by file watch, SIGHUP and rel
   assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], [edge, core]);
   fixture.edit(`base_id: ${fixture.extra.baseId}`, `base_id: ${fixture.core.baseId}`);
   // The file matches the running configuration again, so the watcher only has to clear the reported refusal.
-  fixture.edit(/(core:[^]*?)drain_time: 1s/, "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]");
+  fixture.edit(
+    /(core:[^]*?)drain_time: 1s/,
+    "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]",
+  );
   await epochd.waitForEvent("handoff_done", ({ service }) => service === "core");
   assert.equal(getOnlyPid(fixture.edge), edge);
   assert.notEqual(await waitForOnlyPid(fixture.core), core);

@@ -12,7 +12,7 @@ import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
-import { findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import { createFixture, findEvents, type Fixture, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -106,7 +106,10 @@ Deno.test("Envoy reloads a file by itself only on a rename onto it or a change i
       async () => (await fetchServedVersions()).join() === "one,one,one",
     );
     swap("two");
-    await until("Envoy has reloaded the file in the watched directory", async () => (await fetchServedVersions())[0] === "two");
+    await until(
+      "Envoy has reloaded the file in the watched directory",
+      async () => (await fetchServedVersions())[0] === "two",
+    );
     assert.deepEqual(await fetchServedVersions(), ["two", "one", "one"]);
     Deno.copyFileSync(scratch.at("map/lds.yaml"), scratch.at("map/new"));
     Deno.renameSync(scratch.at("map/new"), scratch.at("map/lds.yaml"));

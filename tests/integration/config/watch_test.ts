@@ -7,7 +7,14 @@ import assert from "node:assert/strict";
 import type { Epochd } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
-import { assertTerminatedBySuccessors, assertNoFailures, findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import {
+  assertNoFailures,
+  assertTerminatedBySuccessors,
+  createFixture,
+  findEvents,
+  type Fixture,
+  waitForHandoff,
+} from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -39,9 +46,13 @@ Deno.test("edits within the debounce time cause one handoff with the last conten
   await waitForFileWatch(epochd);
   const countChanges = () => findEvents(epochd, "content_changed").length;
   // An edit before the watch's first read is not logged as a change.
-  await until("an edit is logged", () => countChanges() > 0 || void fixture.editBootstrap({ generation: crypto.randomUUID() }), {
-    everyMs: 200,
-  });
+  await until(
+    "an edit is logged",
+    () => countChanges() > 0 || void fixture.editBootstrap({ generation: crypto.randomUUID() }),
+    {
+      everyMs: 200,
+    },
+  );
   for (let edit = 1; edit <= 5; edit++) {
     const before = countChanges();
     fixture.editBootstrap({ generation: `edit-${edit}` });

@@ -45,7 +45,13 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
       filter_chains: [{ filters: [buildConnectionManager(filters, http)], ...more.chain }],
       ...more.listener,
     });
-  const addPortListener = (name: string, filters: Json[] = [], more: Json = {}, targetOptions: Partial<Target> = {}, http: Json = {}) => {
+  const addPortListener = (
+    name: string,
+    filters: Json[] = [],
+    more: Json = {},
+    targetOptions: Partial<Target> = {},
+    http: Json = {},
+  ) => {
     const port = left.pop()!;
     add(name, tcp("127.0.0.1", port), filters, more, http);
     targets.push({ name, address: "127.0.0.1", port, ...targetOptions });
@@ -81,7 +87,9 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
   addPortListener("certificate by file", [], buildTlsOptions({ tls_certificates: [pair] }), { tls: true });
   const secrets = { path: `${directory}/secrets/server.yaml`, watched_directory: { path: `${directory}/secrets` } };
   const sds = { name: "server", sds_config: { path_config_source: secrets, resource_api_version: "V3" } };
-  addPortListener("secret by watched file", [], buildTlsOptions({ tls_certificate_sds_secret_configs: [sds] }), { tls: true });
+  addPortListener("secret by watched file", [], buildTlsOptions({ tls_certificate_sds_secret_configs: [sds] }), {
+    tls: true,
+  });
 
   const lua = "function envoy_on_request(handle) handle:headers():add('x-lua', 'yes') end";
   addPortListener("Lua", [buildFilter("http.lua.v3.Lua", { default_source_code: { inline_string: lua } })]);
@@ -104,7 +112,9 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
     signout_path: { path: { exact: "/signout" } },
     credentials: { client_id: "test", token_secret: hmac("token"), hmac_secret: hmac("hmac") },
   };
-  addPortListener("OAuth2 with secrets", [buildFilter("http.oauth2.v3.OAuth2", { config: oauth2 })], {}, { status: 302 });
+  addPortListener("OAuth2 with secrets", [buildFilter("http.oauth2.v3.OAuth2", { config: oauth2 })], {}, {
+    status: 302,
+  });
 
   const common = { log_name: "test", transport_api_version: "V3", grpc_service: SINK };
   addPortListener("access logs and tracing", [], {}, {}, {

@@ -9,7 +9,7 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certif
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
-import { findEvents, createFixture } from "../scene.ts";
+import { createFixture, findEvents } from "../fixture.ts";
 import { buildFeatures, WASM } from "./bootstrap.ts";
 import { Clients, type Report } from "./clients.ts";
 
@@ -67,7 +67,10 @@ for (const version of ENVOY_VERSIONS) {
       const afterwards = startClients().map((one) => clients.use(one));
       for (const group of [across, afterwards]) {
         const report: Report = Object.assign({}, ...await Promise.all(group.map((one) => one.stop())));
-        assert.equal(Object.keys(report).length, targets.length + (network === undefined ? 0 : otherNetworkTargets.length));
+        assert.equal(
+          Object.keys(report).length,
+          targets.length + (network === undefined ? 0 : otherNetworkTargets.length),
+        );
         const failed = Object.entries(report).filter(([, { failures }]) => failures.length > 0);
         assert.deepEqual(Object.fromEntries(failed), {});
       }

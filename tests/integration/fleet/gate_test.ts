@@ -8,14 +8,16 @@ import assert from "node:assert/strict";
 import { FleetLockServer } from "../../support/peers/fleet_lock.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import { assertNoFailures, createFixture, type Fixture, waitForHandoff } from "../fixture.ts";
 
 interface GateStatus {
   readonly place: string;
   readonly why?: string;
 }
 
-async function fetchServiceStatus(epochd: Epochd): Promise<{ gate: GateStatus; waiting?: { reason: string; why?: string } }> {
+async function fetchServiceStatus(
+  epochd: Epochd,
+): Promise<{ gate: GateStatus; waiting?: { reason: string; why?: string } }> {
   const status = await epochd.status() as { services: { envoy: Awaited<ReturnType<typeof fetchServiceStatus>> } };
   return status.services.envoy;
 }
@@ -74,7 +76,10 @@ Deno.test("an edit waits until the approval file lists its digest, but a manual 
   Deno.writeTextFileSync(file, "");
   const epochd = await node.start({ extraArguments: ["--gate-approved", file] });
   node.editBootstrap({ generation: "second" });
-  const why = await until("the edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
+  const why = await until(
+    "the edit is waiting for approval",
+    async () => (await fetchServiceStatus(epochd)).waiting?.why,
+  );
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   assert.equal(why, `bootstrap ${digest} is not admitted yet, ${file} names none`);
   Deno.writeTextFileSync(file, `${digest}\n`);
@@ -99,7 +104,10 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
   const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
   await epochd.waitForEvent("fleet_bootstrap_taken");
-  const why = await until("the edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
+  const why = await until(
+    "the edit is waiting for approval",
+    async () => (await fetchServiceStatus(epochd)).waiting?.why,
+  );
   assert.equal(await generation(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   Deno.writeTextFileSync(admitted, `${digest}`);

@@ -10,7 +10,7 @@ import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd, startEpochd } from "../../support/epochd.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { createFixture } from "../scene.ts";
+import { createFixture } from "../fixture.ts";
 
 Deno.test({
   name: "fleet status --hosts lists reachable, unreachable and unauthorised hosts",

@@ -11,7 +11,7 @@ import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certif
 import type { Json } from "../../support/envoy/listeners.ts";
 import { FleetLockServer } from "../../support/peers/fleet_lock.ts";
 import { until } from "../../support/until.ts";
-import { findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import { createFixture, findEvents, type Fixture, waitForHandoff } from "../fixture.ts";
 
 const UNKNOWN_FIELD = { change: (bootstrap: Json) => void (bootstrap.no_such_field = 1) };
 

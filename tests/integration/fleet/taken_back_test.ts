@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { waitForHandoff, createFixture } from "../scene.ts";
-import { routes, shown } from "./verdict_scene.ts";
+import { createFixture, waitForHandoff } from "../fixture.ts";
+import { routes, shown } from "./verdict_helpers.ts";
 
 Deno.test("taken back: the next epochd of the node does not take a refused bootstrap either, and a person's word does", async () => {
   const [illPort] = freePorts(1) as [number];
@@ -20,7 +20,9 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
     extraArguments: ["--verdict-window", "6s", "--verdict-min-requests", "20", "--verdict-max-error-ratio", "20%"],
   };
   const generation = async () => {
-    const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/direct`, { headers: { connection: "close" } });
+    const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/direct`, {
+      headers: { connection: "close" },
+    });
     await response.body?.cancel();
     return response.headers.get("x-generation");
   };

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
-import { findEvents, waitForHandoff, createFixture } from "../scene.ts";
-import { delays, routes, shown } from "./verdict_scene.ts";
+import { createFixture, findEvents, waitForHandoff } from "../fixture.ts";
+import { delays, routes, shown } from "./verdict_helpers.ts";
 
 Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for all do, and what served before comes back", async () => {
   const [illPort] = freePorts(1) as [number];
@@ -34,7 +34,9 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   await waitForHandoff(epochd, 3);
   assert.equal((await epochd.waitForEvent("handoff_began", ({ handoff }) => handoff === 3)).source, "verdict");
   await until("what served before answers", async () => {
-    const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/direct`, { headers: { connection: "close" } });
+    const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/direct`, {
+      headers: { connection: "close" },
+    });
     await response.body?.cancel();
     return response.status === 200 && response.headers.get("x-generation") === "second";
   });

@@ -10,7 +10,7 @@ import { meterFigures } from "../../../bench/meter/run.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { TESTED_PROTOCOLS, SHORT_RUN, ignoreProgress, findProtocolRow } from "./meter_scene.ts";
+import { findProtocolRow, ignoreProgress, SHORT_RUN, TESTED_PROTOCOLS } from "./helpers.ts";
 
 Deno.test("epochd-bench finds no drops in any protocol during handoffs, and counts graceful closes separately", async () => {
   const report = await meterFigures(SHORT_RUN, ignoreProgress);
@@ -33,7 +33,10 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
     assert.ok(findProtocolRow(restart, protocol).toldToGo > 0, `${protocol} never got a graceful close from Envoy`);
   }
   for (const protocol of TESTED_PROTOCOLS.filter((name) => name !== "h1-new")) {
-    assert.ok(findProtocolRow(restart, protocol).heldAcross > 0, `no ${protocol} connection stayed open across a handoff`);
+    assert.ok(
+      findProtocolRow(restart, protocol).heldAcross > 0,
+      `no ${protocol} connection stayed open across a handoff`,
+    );
   }
   assert.ok(
     findProtocolRow(restart, "tcp-for-ever").limits.parent_shutdown! > 0,

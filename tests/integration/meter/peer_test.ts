@@ -7,7 +7,14 @@ import assert from "node:assert/strict";
 import { meterMarkdown } from "../../../bench/meter/results/markdown.ts";
 import { meterFigures } from "../../../bench/meter/run.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { TESTED_PROTOCOLS, buildPeerOptions, SHORT_RUN, ignoreProgress, findProtocolRow, buildSupervisorScript } from "./meter_scene.ts";
+import {
+  buildPeerOptions,
+  buildSupervisorScript,
+  findProtocolRow,
+  ignoreProgress,
+  SHORT_RUN,
+  TESTED_PROTOCOLS,
+} from "./helpers.ts";
 
 /** Shell command that kills Envoy and stays down for longer than any client's interval between requests. */
 const KILL_AND_PAUSE = "kill -9 $child; wait $child 2>/dev/null; sleep 0.6";
@@ -21,10 +28,16 @@ Deno.test("epochd-bench reports drops in every protocol for a supervisor that ki
   assert.ok(peer !== undefined);
   assert.deepEqual(peer.marks.map(({ kind }) => kind), ["replaced", "replaced"]);
   for (const protocol of ["websocket", "download", "upload", "grpc", "tcp", "tcp-for-ever"] as const) {
-    assert.ok(findProtocolRow(peer, protocol).drops.reset! > 0, `${protocol}: ${JSON.stringify(findProtocolRow(peer, protocol))}`);
+    assert.ok(
+      findProtocolRow(peer, protocol).drops.reset! > 0,
+      `${protocol}: ${JSON.stringify(findProtocolRow(peer, protocol))}`,
+    );
   }
   for (const protocol of TESTED_PROTOCOLS.filter((name) => name !== "udp" && name !== "h3")) {
-    assert.ok(findProtocolRow(peer, protocol).drops.refused! > 0, `${protocol}: ${JSON.stringify(findProtocolRow(peer, protocol))}`);
+    assert.ok(
+      findProtocolRow(peer, protocol).drops.refused! > 0,
+      `${protocol}: ${JSON.stringify(findProtocolRow(peer, protocol))}`,
+    );
   }
   // Datagram protocols get no TCP reset, so their losses can show up as unanswered requests.
   for (const protocol of TESTED_PROTOCOLS.filter((name) => name === "udp" || name === "h3")) {
@@ -61,7 +74,10 @@ Deno.test("epochd-bench reports partial results and the reason if the supervisor
 
 Deno.test("epochd-bench fails with a clear error if the supervisor never starts Envoy", async () => {
   await assert.rejects(
-    meterFigures({ ...SHORT_RUN, scenarios: ["stop"], peerOnly: true, peer: "no-such-supervisor {envoy}" }, ignoreProgress),
+    meterFigures(
+      { ...SHORT_RUN, scenarios: ["stop"], peerOnly: true, peer: "no-such-supervisor {envoy}" },
+      ignoreProgress,
+    ),
     /the supervisor ended before its Envoy was LIVE: exit code 127\n.*no-such-supervisor/s,
   );
 });

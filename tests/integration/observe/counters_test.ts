@@ -13,7 +13,7 @@ import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/ht
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { assertNoFailures, waitForHandoff, createFixture } from "../scene.ts";
+import { assertNoFailures, createFixture, waitForHandoff } from "../fixture.ts";
 
 await provideStandIn();
 
@@ -107,7 +107,10 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
     await waitForHandoff(epochd, number, "done");
   }
   const counted = await count();
-  assert.ok(Math.abs(counted - sent) <= tolerance, `${counted} counted, ${sent} sent, ${tolerance} of them during a handoff`);
+  assert.ok(
+    Math.abs(counted - sent) <= tolerance,
+    `${counted} counted, ${sent} sent, ${tolerance} of them during a handoff`,
+  );
 });
 
 Deno.test("scrapes return the serving epoch's metrics while a successor holds the admin address and after it dies", async () => {

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
-import { createFixture } from "../scene.ts";
+import { createFixture } from "../fixture.ts";
 
 interface Finding {
   readonly check: string;
@@ -30,7 +30,10 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
   const getFinding = parseFindings(stdout);
   const checks = JSON.parse(stdout).services[0].findings as Finding[];
   assert.deepEqual(checks.filter(({ verdict }) => verdict === "fail"), []);
-  assert.match(getFinding("base_id").found, new RegExp(`base id ${epochd.baseId} is held by this supervisor's epoch 0`));
+  assert.match(
+    getFinding("base_id").found,
+    new RegExp(`base id ${epochd.baseId} is held by this supervisor's epoch 0`),
+  );
   assert.equal(getFinding("hot_restart_version").verdict, "ok");
   assert.match(getFinding("admin").found, /answers as epoch 0, LIVE/);
   assert.equal(getFinding("memory").verdict, "ok");

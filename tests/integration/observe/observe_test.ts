@@ -13,7 +13,7 @@ import { type Epochd, epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { holdStream } from "../../support/traffic/held_stream.ts";
 import { until, within } from "../../support/until.ts";
-import { waitForHandoff, createFixture } from "../scene.ts";
+import { createFixture, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 3_000 };
 
@@ -73,7 +73,11 @@ Deno.test("metrics count the first start, a successful handoff and a refused one
   assert.equal(getMetric("epoch_start_seconds_count"), 2);
   assert.equal(getMetric("drain_seconds_count"), 1);
   assert.ok(getMetric("drain_seconds_sum") > 2.5, text);
-  assert.deepEqual([getMetric("ready"), getMetric("refused_contents"), getMetric("epoch", ',envoy_version="1.40.0"')], [1, 1, 1]);
+  assert.deepEqual([getMetric("ready"), getMetric("refused_contents"), getMetric("epoch", ',envoy_version="1.40.0"')], [
+    1,
+    1,
+    1,
+  ]);
   const again = await scrapeMetrics(epochd);
   assert.equal(findSeriesValue(again, 'epochd_api_requests_total{route="/metrics",method="GET",code="200"}'), 1);
 });
@@ -83,7 +87,8 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   const epochd = await fixture.start(SHORT_DRAIN);
   const held = [0, 1].map(() => holdStream({ target: fixture.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
   await Promise.all(held.map(({ opened }) => opened));
-  const counted = async () => (await stats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
+  const counted = async () =>
+    (await stats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
   await until("Envoy's stats include both streams", async () => await counted() === 2);
   const result = await epochd.command("restart", "--wait");
   assert.equal(result.code, 0, result.stderr);
@@ -203,7 +208,10 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
 Deno.test("each handoff exports one trace, and a failing collector is logged once without affecting handoffs", async () => {
   await using fixture = createFixture();
   await using collector = startCollector();
-  const epochd = await fixture.start({ ...SHORT_DRAIN, environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint } });
+  const epochd = await fixture.start({
+    ...SHORT_DRAIN,
+    environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint },
+  });
   assert.equal((await epochd.command("restart", "--wait")).code, 0);
   fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   await epochd.waitForEvent("handoff_failed");

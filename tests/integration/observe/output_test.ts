@@ -8,7 +8,7 @@ import { epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { processFacts } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures, findEnvoyLogLines, waitForHandoff, addAccessLog, createFixture } from "../scene.ts";
+import { addAccessLog, assertNoFailures, createFixture, findEnvoyLogLines, waitForHandoff } from "../fixture.ts";
 
 Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () => {
   await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
@@ -26,7 +26,10 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
     assertNoFailures(await traffic.stop());
     await until("the last request is in the access log", () => epochd.stdout().includes("/last"));
     Deno.kill(envoy, "SIGUSR1");
-    await until("Envoy has logged the signal", () => findEnvoyLogLines(epochd, 0).some((line) => line.includes("SIGUSR1")));
+    await until(
+      "Envoy has logged the signal",
+      () => findEnvoyLogLines(epochd, 0).some((line) => line.includes("SIGUSR1")),
+    );
     assert.equal(processFacts(epochd.pid)?.state, "T");
   } finally {
     epochd.signal("SIGCONT");

@@ -12,8 +12,8 @@ import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { argvOf, isAlive } from "../../support/system/procfs.ts";
 import { pause, until } from "../../support/until.ts";
 import { Random } from "../../property/world/random.ts";
-import { assertNoFailures } from "../scene.ts";
-import { type SupervisorProcess, type HostFixture, createHostFixture } from "./unit.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createHostFixture, type HostFixture, type SupervisorProcess } from "./host_fixture.ts";
 
 const SEED = Number(Deno.env.get("EPOCHD_CHAOS_SEED") ?? 1);
 const ROUNDS = Number(Deno.env.get("EPOCHD_CHAOS_ROUNDS") ?? 10);
@@ -163,7 +163,9 @@ async function isReady(one: SupervisorProcess): Promise<boolean> {
 
 /** Returns the pids of this node's stand-in processes, whose first argument is the base id. */
 function findStandInPids({ node: { baseId } }: HostFixture): number[] {
-  return listRunningPids().filter((pid) => argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId));
+  return listRunningPids().filter((pid) =>
+    argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId)
+  );
 }
 
 function listRunningPids(): number[] {

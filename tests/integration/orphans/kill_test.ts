@@ -14,8 +14,8 @@ import { processFacts } from "../../support/system/procfs.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { unbindable } from "../../support/envoy/unbindable.ts";
 import { pause, until, within } from "../../support/until.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
-import { createHostFixture } from "./unit.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createHostFixture } from "./host_fixture.ts";
 
 const KILLS = 20;
 

@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { isAlive, processesWithArgument } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
-import { createHostFixture } from "./unit.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createHostFixture } from "./host_fixture.ts";
 
 const LONG_DRAIN = { flags: ["--parent-shutdown-time", "60s", "--drain-time", "30s"] };
 

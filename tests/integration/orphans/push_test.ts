@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
-import { type SupervisorProcess, createHostFixture } from "./unit.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createHostFixture, type SupervisorProcess } from "./host_fixture.ts";
 
 async function push(epochd: SupervisorProcess, version: "1.39.3" | "1.40.0"): Promise<void> {
   const args = ["push", envoyPath(version), "--wait=live", "--api-socket", epochd.apiSocket];

@@ -11,8 +11,8 @@ import { isAlive, processFacts } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { assertNoFailures } from "../scene.ts";
-import { createHostFixture } from "./unit.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createHostFixture } from "./host_fixture.ts";
 
 for (
   const fact of [

@@ -7,9 +7,9 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { until, within } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
+import { assertNoFailures } from "../fixture.ts";
 import { startGoSupervisor } from "./support/go_supervisor.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 Deno.test("epochd takes over from the Go supervisor and hands back to it without failing a request", async () => {

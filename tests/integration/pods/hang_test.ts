@@ -10,8 +10,8 @@ import { readListening } from "../../../lib/adapters/sockets/listening_sockets.t
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { deadlock } from "../../support/system/deadlock.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import type { PodOptions } from "./support/pod.ts";
 
 await provideStandIn();
@@ -20,7 +20,10 @@ await provideStandIn();
 const NO_FLUSH = { statsFlushIntervalMs: 240_000 };
 
 /** Starts two pods and waits until only the second one accepts connections. */
-async function startRoll(node: ReturnType<typeof createNodeFixture>, given: Pick<PodOptions, "parentShutdownTime" | "watchdog">) {
+async function startRoll(
+  node: ReturnType<typeof createNodeFixture>,
+  given: Pick<PodOptions, "parentShutdownTime" | "watchdog">,
+) {
   const options = { drainTime: "1s", ...given };
   const old = node.startPod("p0", options);
   await old.waitForLive(0);

@@ -10,8 +10,8 @@ import { freePorts } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
 import { blackHole } from "../../support/xds/xds.ts";
 import { MAX_RECOVERY_MS } from "../faults/support/scenario.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 

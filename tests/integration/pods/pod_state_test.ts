@@ -62,7 +62,12 @@ function createPodState(dir: TempDir, instance = "a", world: Partial<FakeHost> =
   return { state, host };
 }
 
-const buildPublication = (epoch: number, ready = true, admin = ADMIN) => ({ epoch, ready, admin, envoyVersion: "1.40.0" });
+const buildPublication = (epoch: number, ready = true, admin = ADMIN) => ({
+  epoch,
+  ready,
+  admin,
+  envoyVersion: "1.40.0",
+});
 
 Deno.test("SharedPodState: a peer reads the published state, in the format shared with the Go supervisor", async () => {
   await using dir = tempDir();
@@ -114,7 +119,11 @@ Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts 
 
 Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", async () => {
   await using dir = tempDir();
-  const { state } = createPodState(dir, "a", { slots: { 7: [2] }, standIns: [1], epochsByAdminPort: new Map([[9901, 5]]) });
+  const { state } = createPodState(dir, "a", {
+    slots: { 7: [2] },
+    standIns: [1],
+    epochsByAdminPort: new Map([[9901, 5]]),
+  });
   const { slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
   assert.deepEqual([slots, identity?.epoch], [[2], 5]);
 });

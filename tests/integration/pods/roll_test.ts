@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { serverInfo, stats } from "../../support/envoy/admin.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 import { computeCountedRatios, startCounterScraper } from "./support/scrape.ts";
 

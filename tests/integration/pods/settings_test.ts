@@ -10,9 +10,9 @@ import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { freePorts } from "../../support/ports.ts";
 import { argvOf } from "../../support/system/procfs.ts";
 import { until, within } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
+import { assertNoFailures } from "../fixture.ts";
 import { holdLock } from "./support/lock_holder.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
 Deno.test("a new pod with a different --concurrency adopts the running Envoy's value", async () => {

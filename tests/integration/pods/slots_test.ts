@@ -11,8 +11,8 @@ import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import type { TrafficReport } from "../../support/traffic/traffic.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
-import { type NodeFixture, createNodeFixture } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod, PodOptions } from "./support/pod.ts";
 import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
 

@@ -7,15 +7,18 @@
 import assert from "node:assert/strict";
 import { argvOf } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
 const ABSTRACT = ["--hot-restart-sockets", "abstract"];
 
 /** Returns the kind of hot restart socket that the pod's latest Envoy uses, and `keptSockets` from its status. */
 async function readSocketKinds(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
-  const { pid } = await until("the pod's Envoy is running", () => [...pod.findEnvoys()].map(([, pid]) => ({ pid })).at(-1));
+  const { pid } = await until(
+    "the pod's Envoy is running",
+    () => [...pod.findEnvoys()].map(([, pid]) => ({ pid })).at(-1),
+  );
   return [argvOf(pid).includes("--socket-path") ? "files" : "abstract", (await pod.status()).keptSockets];
 }
 

@@ -9,9 +9,9 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { startXdsServer } from "../../support/xds/server.ts";
-import { assertNoFailures } from "../scene.ts";
+import { assertNoFailures } from "../fixture.ts";
 import { holdLock } from "./support/lock_holder.ts";
-import { type NodeFixture, createNodeFixture } from "./support/node.ts";
+import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
 for (const count of [2, 3]) {
@@ -46,7 +46,10 @@ Deno.test("a joining pod skips validation only if its bootstrap and binary match
   const edited = node.startPod("edited", { version: "1.39.3" });
   await edited.waitForReady();
   assert.deepEqual(edited.said("preflight_passed").map(({ cached }) => cached), [false]);
-  const wrong = node.startPod("wrong", { version: "1.39.3", bootstrap: { change: (bootstrap) => bootstrap.no_such = 1 } });
+  const wrong = node.startPod("wrong", {
+    version: "1.39.3",
+    bootstrap: { change: (bootstrap) => bootstrap.no_such = 1 },
+  });
   assert.equal((await within("the invalid pod's exit", wrong.exit)).code, 3);
   assert.equal((await edited.status()).ready, true);
 });

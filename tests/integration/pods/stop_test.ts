@@ -12,9 +12,9 @@ import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { startXdsServer } from "../../support/xds/server.ts";
 import { blackHole } from "../../support/xds/xds.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import { watchReadiness } from "./support/readiness.ts";
 
 // Build epochd-stand-in at the path where an epochd that runs from source expects it.

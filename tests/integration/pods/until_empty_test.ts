@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { holdStream } from "../../support/traffic/held_stream.ts";
 import { until } from "../../support/until.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
-import { assertNoFailures, assertStreamCompletes } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
 await provideStandIn();

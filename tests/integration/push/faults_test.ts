@@ -11,8 +11,8 @@ import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
 import { signer } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
-import { readStoreLink, listStoreEntries, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
-import { assertNoFailures, findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
+import { listStoredBinaries, listStoreEntries, readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import { assertNoFailures, createFixture, findEvents, type Fixture, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -161,7 +161,10 @@ Deno.test("an aborted upload leaves no files behind, and the next push succeeds"
     const size = framing.startsWith("transfer") ? `${bytes.length.toString(16)}\r\n` : "";
     await connection.write(new TextEncoder().encode(head + size));
     for (let sent = 0; sent < 20_000_000;) sent += await connection.write(bytes.subarray(sent, sent + 1_000_000));
-    await until("the upload is being written", () => listStoreEntries(fixture).some((name) => name.startsWith(".incoming-")));
+    await until(
+      "the upload is being written",
+      () => listStoreEntries(fixture).some((name) => name.startsWith(".incoming-")),
+    );
     connection.close();
     await until("the partial upload is deleted", () => listStoreEntries(fixture).length === 0);
   }
@@ -280,7 +283,11 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
   const crash = fixture.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`;
-  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, parentShutdownTimeMs: 5_000, envoyPath: envoyPath("1.38.3") });
+  const epochd = await startWithBinaryStore(fixture, {
+    ...SHORT_DRAIN,
+    parentShutdownTimeMs: 5_000,
+    envoyPath: envoyPath("1.38.3"),
+  });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   const before = [readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")];
   for (const moment of ["live", "drained"] as const) {

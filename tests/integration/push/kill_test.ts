@@ -10,8 +10,8 @@ import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { readStoreLink, listStoreEntries, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
-import { findEvents, type Fixture, createFixture } from "../scene.ts";
+import { listStoredBinaries, listStoreEntries, readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import { createFixture, findEvents, type Fixture } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -33,13 +33,23 @@ const STEPS: readonly Step[] = [
   { name: "the upload has started", isReached: (fixture) => getUploadedBytes(fixture) >= 0 },
   { name: "the upload is half done", isReached: (fixture) => getUploadedBytes(fixture) > 50_000_000 },
   { name: "the upload is complete", isReached: (fixture) => getUploadedBytes(fixture) > 100_000_000 },
-  { name: "the binary is stored", isReached: (fixture) => listStoreEntries(fixture).some((name) => name.length === 64) },
+  {
+    name: "the binary is stored",
+    isReached: (fixture) => listStoreEntries(fixture).some((name) => name.length === 64),
+  },
   { name: "trial.json is written", isReached: (fixture) => hasStoreEntry(fixture, "trial.json") },
-  { name: "the current link is switched", isReached: (fixture, _, before) => readStoreLink(fixture, "current") !== before },
+  {
+    name: "the current link is switched",
+    isReached: (fixture, _, before) => readStoreLink(fixture, "current") !== before,
+  },
   { name: "the handoff has started", isReached: (_, epochd) => hasLogged(epochd, "handoff_began") },
   { name: "the epoch is spawned", isReached: (_, epochd) => hasLogged(epochd, "epoch_spawned", 2) },
   { name: "the epoch is LIVE", isReached: (_, epochd) => hasLogged(epochd, "epoch_live", 2) },
-  { name: "the binary has passed probation", isReached: (_, epochd) => hasLogged(epochd, "binary_proven"), hasPassedProbation: true },
+  {
+    name: "the binary has passed probation",
+    isReached: (_, epochd) => hasLogged(epochd, "binary_proven"),
+    hasPassedProbation: true,
+  },
 ];
 
 /**
@@ -58,7 +68,12 @@ async function killEpochdAndEnvoys(epochd: Epochd): Promise<void> {
   removeSegment(epochd.baseId);
 }
 
-async function assertRecoversAfterRestart(fixture: Fixture, baseId: number, expected: readonly string[], step: string): Promise<void> {
+async function assertRecoversAfterRestart(
+  fixture: Fixture,
+  baseId: number,
+  expected: readonly string[],
+  step: string,
+): Promise<void> {
   const later = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId });
   const { version } = await serverInfo(fixture.admin);
   assert.ok(expected.includes(version), `${step}: Envoy ${version} is serving, expected ${expected.join(" or ")}`);
@@ -77,13 +92,22 @@ for (const step of STEPS) {
   Deno.test(`epochd recovers from SIGKILL during a push when ${step.name}`, async () => {
     await using fixture = createFixture();
     const trial = step.hasPassedProbation === true ? ["--binary-trial", "0s"] : [];
-    const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments: trial });
+    const epochd = await startWithBinaryStore(fixture, {
+      ...SHORT_DRAIN,
+      envoyPath: envoyPath("1.38.3"),
+      extraArguments: trial,
+    });
     const before = readStoreLink(fixture, "current");
     const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait");
     await until(step.name, () => step.isReached(fixture, epochd, before), { everyMs: 1 });
     await killEpochdAndEnvoys(epochd);
     assert.equal((await pushed).code, 1, "the push command must fail");
-    await assertRecoversAfterRestart(fixture, epochd.baseId, step.hasPassedProbation === true ? ["1.39.3"] : ["1.38.3"], step.name);
+    await assertRecoversAfterRestart(
+      fixture,
+      epochd.baseId,
+      step.hasPassedProbation === true ? ["1.39.3"] : ["1.38.3"],
+      step.name,
+    );
   });
 }
 

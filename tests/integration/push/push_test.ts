@@ -8,8 +8,16 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
-import { assertTerminatedBySuccessors, assertNoFailures, assertStreamCompletes, findEvents, waitForHandoff, type Fixture, createFixture } from "../scene.ts";
-import { type StoredBinary, listStoredBinaries, startWithBinaryStore } from "./push_scene.ts";
+import {
+  assertNoFailures,
+  assertStreamCompletes,
+  assertTerminatedBySuccessors,
+  createFixture,
+  findEvents,
+  type Fixture,
+  waitForHandoff,
+} from "../fixture.ts";
+import { listStoredBinaries, startWithBinaryStore, type StoredBinary } from "./helpers.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -117,7 +125,11 @@ Deno.test("a restarted supervisor runs the last pushed binary", async () => {
   await push(epochd, envoyPath("1.40.0"), "--wait=drained");
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  const later = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId: epochd.baseId });
+  const later = await startWithBinaryStore(fixture, {
+    ...SHORT_DRAIN,
+    envoyPath: envoyPath("1.38.3"),
+    baseId: epochd.baseId,
+  });
   assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
   assert.deepEqual(findEvents(later, "binary_store_repaired"), []);
 });

@@ -8,15 +8,15 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { until } from "../../support/until.ts";
 import {
-  assertTerminatedBySuccessors,
   assertNoFailures,
   assertStreamCompletes,
+  assertTerminatedBySuccessors,
+  createFixture,
   findEvents,
-  waitForHandoff,
   installByRename,
   installByUnlink,
-  createFixture,
-} from "../scene.ts";
+  waitForHandoff,
+} from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 type Install = typeof installByRename;

@@ -9,8 +9,15 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { signer } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
-import { readStoreLink, startWithBinaryStore } from "./push_scene.ts";
-import { assertNoFailures, findEvents, waitForHandoff, installByRename, type Fixture, createFixture } from "../scene.ts";
+import { readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import {
+  assertNoFailures,
+  createFixture,
+  findEvents,
+  type Fixture,
+  installByRename,
+  waitForHandoff,
+} from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 const WATCH = ["--watch-binary"];
@@ -82,7 +89,11 @@ Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe pe
   await using fixture = createFixture();
   const mine = signer();
   const extraArguments = [...WATCH, "--binary-public-key", mine.publicKey];
-  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments });
+  const epochd = await startWithBinaryStore(fixture, {
+    ...SHORT_DRAIN,
+    envoyPath: envoyPath("1.38.3"),
+    extraArguments,
+  });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   // Use `restart --wait`, which returns after the check, so that no check overlaps the test's next change.
@@ -112,7 +123,11 @@ Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe pe
 
 Deno.test("--watch-binary rolls back a stored binary that crashes on probation and resets the current link", async () => {
   await using fixture = createFixture();
-  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), extraArguments: WATCH });
+  const epochd = await startWithBinaryStore(fixture, {
+    ...SHORT_DRAIN,
+    envoyPath: envoyPath("1.38.3"),
+    extraArguments: WATCH,
+  });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   const good = readStoreLink(fixture, "current")!;
   const crash = fixture.directory.at("crash");

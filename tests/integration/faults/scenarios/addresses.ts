@@ -9,9 +9,9 @@ import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { epochdCommand } from "../../../support/epochd.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/context.ts";
 import { rootSkipReason } from "../../../support/system/privileges.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];

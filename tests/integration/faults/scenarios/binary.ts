@@ -9,9 +9,9 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { fakeEnvoy } from "../../../support/fake_envoy/fake_envoy.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/context.ts";
 
 const WATCH = ["--watch-binary"];
 
@@ -155,7 +155,9 @@ const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
   },
 ];
 
-const refusals: readonly Scenario[] = INVALID_BINARIES.map(({ description, install: installInvalid, refusal, detailPattern, needsManualRestart }) => ({
+const refusals: readonly Scenario[] = INVALID_BINARIES.map((
+  { description, install: installInvalid, refusal, detailPattern, needsManualRestart },
+) => ({
   name: `a binary ${description} is refused as ${refusal}, and the next valid one is applied`,
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context);

@@ -1,5 +1,5 @@
 /**
- * Bootstraps that preflight must refuse. See run_failure.ts for those that pass preflight and then fail.
+ * Bootstraps that preflight must refuse. See startup_failure.ts for those that pass preflight and then fail.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { createCountingEnvoy } from "../support/envoy_wrappers.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
 
 interface InvalidBootstrapCase {
@@ -72,7 +72,8 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
   },
   {
     description: "a missing SDS file",
-    text: (fixture) => fixture.renderBootstrap({ tlsSecret: { port: freePort(), sdsPath: fixture.directory.at("no-sds.yaml") } }),
+    text: (fixture) =>
+      fixture.renderBootstrap({ tlsSecret: { port: freePort(), sdsPath: fixture.directory.at("no-sds.yaml") } }),
     refusal: "bootstrap_invalid",
     detailPattern: /no-sds\.yaml/,
   },
@@ -90,7 +91,8 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
   },
   {
     description: "an admin whose allow_paths excludes /server_info",
-    text: (fixture) => renderWithChange(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
+    text: (fixture) =>
+      renderWithChange(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
     refusal: "admin_paths_missing",
     detailPattern: /leaves out \/server_info, .*; expected to allow/,
   },
@@ -139,9 +141,14 @@ export const scenarios: readonly Scenario[] = [...refusals, {
       bootstrap: { change: (it) => delete it.admin },
       extraArguments: ["--admin-address", "127.0.0.1:9901"],
     });
-    const restricted = context.startEpochd({ bootstrap: { change: (it) => it.admin.allow_paths = [{ exact: "/ready" }] } });
+    const restricted = context.startEpochd({
+      bootstrap: { change: (it) => it.admin.allow_paths = [{ exact: "/ready" }] },
+    });
     for (
-      const [fixture, reason] of [[without, /^admin_address_missing: /], [restricted, /^admin_paths_missing: /]] as const
+      const [fixture, reason] of [[without, /^admin_address_missing: /], [
+        restricted,
+        /^admin_paths_missing: /,
+      ]] as const
     ) {
       assert.equal((await fixture.epochd.exit).code, 3);
       assert.match(String((await fixture.waitForEvent("ended", undefined, 0)).reason), reason);
@@ -192,7 +199,11 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     ) {
       const since = fixture.markLog();
       act();
-      const event = await fixture.waitForEvent("content_unusable", ({ problem }) => detailPattern.test(String(problem)), since);
+      const event = await fixture.waitForEvent(
+        "content_unusable",
+        ({ problem }) => detailPattern.test(String(problem)),
+        since,
+      );
       assert.equal(event.subject, "bootstrap");
     }
     const result = await fixture.epochd.command("restart", "--wait");

@@ -15,7 +15,7 @@ import { blackHole } from "../../../support/xds/xds.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { mountSmallFileSystem } from "../support/small_file_system.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 const SHORT_WATCHDOG = ["--watchdog", "1s"];
@@ -50,7 +50,10 @@ async function waitForHangDetection(fixture: ScenarioFixture, since: number, wat
   const hung = await fixture.waitForEvent("epoch_hung", undefined, since);
   await fixture.waitForEvent("ready_changed", ({ ready }) => ready === false, since);
   // With on_hang kill, the replacement epoch may recreate the marker before this test polls for it.
-  await until("the ready marker is removed", () => !fixture.hasMarker() || fixture.countEvents("epoch_live", since) > 0);
+  await until(
+    "the ready marker is removed",
+    () => !fixture.hasMarker() || fixture.countEvents("epoch_live", since) > 0,
+  );
   const tookMs = hung.receivedAtMs - stoppedAtMs;
   // epochd polls the admin three times per watchdog period, and each request takes at most a second.
   assert.ok(tookMs < watchdogMs * 2 + MAX_RECOVERY_MS, `the hang was detected only after ${tookMs} ms`);
@@ -62,7 +65,9 @@ async function waitForHangDetection(fixture: ScenarioFixture, since: number, wat
  */
 async function detectHangWithShortWatchdog(fixture: ScenarioFixture, since: number): Promise<void> {
   await fixture.patchSettings({ watchdog: "1s" });
-  const relaxed = fixture.waitForEvent("epoch_hung", undefined, since).then(() => fixture.patchSettings({ watchdog: "30s" }));
+  const relaxed = fixture.waitForEvent("epoch_hung", undefined, since).then(() =>
+    fixture.patchSettings({ watchdog: "30s" })
+  );
   await Promise.all([waitForHangDetection(fixture, since, 1_000), relaxed]);
 }
 
@@ -141,7 +146,10 @@ export const scenarios: readonly Scenario[] = [{
     fixture.epochd.log.onEvent(({ event }) => {
       if (event === "epoch_progress") stopped ??= context.use(pauseProcess(fixture.epochd.pid));
     });
-    fixture.writeBootstrap({ generation: "slow", xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_000 } });
+    fixture.writeBootstrap({
+      generation: "slow",
+      xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_000 },
+    });
     await until("the predecessor has exited", () => stopped !== undefined && !isAlive(parent));
     stopped?.resume();
     await fixture.waitForEvent("handoff_done", undefined, since);

@@ -1,5 +1,5 @@
 /**
- * Successors that are killed before they are LIVE. See death.ts for epochs that were already serving.
+ * Successors that are killed before they are LIVE. See crash.ts for epochs that were already serving.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];
 const KILL_POINTS = 20;
@@ -19,7 +19,10 @@ const KILL_POINTS = 20;
 type KillOutcome = "failed" | "revived";
 
 /** Starts a handoff, kills the successor `afterMs` after its epoch_spawned event, and waits for epochd to recover. */
-async function killChildAfter(fixture: ScenarioFixture, afterMs: number): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
+async function killChildAfter(
+  fixture: ScenarioFixture,
+  afterMs: number,
+): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
   const since = fixture.markLog();
   const from = (await fixture.fetchStatus()).epochs[0]?.epoch ?? 0;
   const killed = new Promise<void>((resolve) => {
@@ -49,7 +52,8 @@ async function waitForRecovery(
   const { fate } = await until("epochd has noticed the killed successor", () => {
     const events = fixture.epochd.log.events.slice(since);
     const outcomeEvent = events.find(({ event }) => event === "handoff_failed" || event === "newest_died");
-    return outcomeEvent !== undefined && { fate: outcomeEvent.event === "handoff_failed" ? "failed" as const : "revived" as const };
+    return outcomeEvent !== undefined &&
+      { fate: outcomeEvent.event === "handoff_failed" ? "failed" as const : "revived" as const };
   });
   const { epoch } = await until("exactly one epoch is serving and has its admin", async () => {
     const { phase, epochs, note } = await fixture.fetchStatus();
@@ -169,7 +173,10 @@ function createKillBeforeFlagClearScenario(pauseAt: "epoch_spawned" | "epoch_pro
   };
 }
 
-const flagStillSet = [createKillBeforeFlagClearScenario("epoch_spawned"), createKillBeforeFlagClearScenario("epoch_progress")];
+const flagStillSet = [
+  createKillBeforeFlagClearScenario("epoch_spawned"),
+  createKillBeforeFlagClearScenario("epoch_progress"),
+];
 
 export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
   name: "a successor killed while waiting for xDS is replaced by an epoch with the last good bootstrap",

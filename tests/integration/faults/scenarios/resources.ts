@@ -12,7 +12,7 @@ import type { Json } from "../../../support/envoy/listeners.ts";
 import { freePort } from "../../../support/ports.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
 
 const API = "type.googleapis.com/envoy.extensions";

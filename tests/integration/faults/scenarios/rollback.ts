@@ -8,9 +8,9 @@ import assert from "node:assert/strict";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import { NO_EPOCH_SERVES, MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
+import type { ScenarioContext } from "../support/context.ts";
 
 const ROLLBACK = ["--rollback", "on-crash-within 60s"];
 const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
@@ -21,7 +21,11 @@ function installEnvoy(version: EnvoyVersion, path: string): void {
 }
 
 /** Starts Envoy 1.39.3 as epoch 0 and upgrades to 1.40.0 as epoch 1. With `drained`, waits for epoch 0 to exit. */
-async function startAndUpgradeEnvoy(context: ScenarioContext, extraArguments: readonly string[], options: { drained: boolean }) {
+async function startAndUpgradeEnvoy(
+  context: ScenarioContext,
+  extraArguments: readonly string[],
+  options: { drained: boolean },
+) {
   const directory = context.use(tempDir());
   const path = directory.at("envoy");
   installEnvoy("1.39.3", path);
@@ -132,7 +136,10 @@ export const scenarios: readonly Scenario[] = [{
     const since = await applyBootstrapAndCrash(fixture, { drained: true });
     await waitForRollback(fixture, since);
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-    assert.equal((await fixture.waitForEvent("newest_died", ({ answer }) => answer !== "rollback", since)).answer, "exit");
+    assert.equal(
+      (await fixture.waitForEvent("newest_died", ({ answer }) => answer !== "rollback", since)).answer,
+      "exit",
+    );
     assert.equal((await fixture.epochd.exit).code, 1);
     return "exit 1";
   },

@@ -14,11 +14,14 @@ import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/context.ts";
 import { rootSkipReason } from "../../../support/system/privileges.ts";
 
 /** Builds the bytes of a hot restart segment in Envoy's layout: size, layout version, two mutexes, flags. */
-function buildSegment(sizeBytes: number, header: { readonly size: number; readonly layout: number; readonly flags: number }) {
+function buildSegment(
+  sizeBytes: number,
+  header: { readonly size: number; readonly layout: number; readonly flags: number },
+) {
   const bytes = new Uint8Array(sizeBytes);
   const view = new DataView(bytes.buffer);
   view.setBigUint64(0, BigInt(header.size), true);
@@ -66,7 +69,12 @@ const INVALID_SEGMENTS: readonly InvalidSegmentCase[] = [
   },
 ];
 
-async function assertStartRefused(context: ScenarioContext, baseId: number, detailPattern: RegExp, name = "segment_foreign"): Promise<void> {
+async function assertStartRefused(
+  context: ScenarioContext,
+  baseId: number,
+  detailPattern: RegExp,
+  name = "segment_foreign",
+): Promise<void> {
   const fixture = context.startEpochd({ baseId });
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 3);
   const refused = await fixture.waitForEvent("preflight_refused", undefined, 0);

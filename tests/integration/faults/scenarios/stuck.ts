@@ -9,7 +9,7 @@ import type { LogEvent } from "../../../support/log_lines.ts";
 import { freePort } from "../../../support/ports.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];
 
@@ -58,7 +58,10 @@ export const scenarios: readonly Scenario[] = [{
     const unresponsiveXds = context.use(blackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: ["--live-timeout", "20s"] });
     const since = fixture.markLog();
-    fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_500 }, generation: "slow" });
+    fixture.writeBootstrap({
+      xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_500 },
+      generation: "slow",
+    });
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
     assert.ok(fixture.countEvents("epoch_progress", since) > 0);
     assert.equal(live.to, 1);

@@ -6,7 +6,7 @@
 import { processFacts } from "../../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import type { ScenarioContext } from "./stage.ts";
+import type { ScenarioContext } from "./context.ts";
 
 export interface CountingEnvoy {
   readonly path: string;
@@ -37,7 +37,11 @@ export interface BlockingEnvoy {
  * Creates a wrapper script that blocks each Envoy start until the scenario releases it, so that a fault cannot be
  * injected too late. Epoch 0 starts immediately unless `holdsEpoch0` is set.
  */
-export function createBlockingEnvoy(context: ScenarioContext, envoyPath: string, { holdsEpoch0 = false } = {}): BlockingEnvoy {
+export function createBlockingEnvoy(
+  context: ScenarioContext,
+  envoyPath: string,
+  { holdsEpoch0 = false } = {},
+): BlockingEnvoy {
   const directory = context.use(tempDir());
   const [one, all] = [directory.at("one"), directory.at("all")];
   const wait = `until rm '${one}' 2>/dev/null || [ -e '${all}' ]; do sleep 0.02; done`;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ScenarioContext } from "./stage.ts";
+import { ScenarioContext } from "./context.ts";
 
 export type Failure = "refused" | "reset" | "closed_early" | "timeout" | "bad_status" | "broken_stream";
 
@@ -47,7 +47,8 @@ export async function runScenario(scenario: Scenario): Promise<ScenarioResult> {
   const startMs = performance.now();
   const context = new ScenarioContext();
   const errors: string[] = [];
-  const recordError = (error: unknown) => void errors.push(error instanceof Error ? error.stack ?? error.message : `${error}`);
+  const recordError = (error: unknown) =>
+    void errors.push(error instanceof Error ? error.stack ?? error.message : `${error}`);
   let outcome = "FAILED";
   try {
     outcome = await scenario.run(context);

@@ -1,5 +1,5 @@
 import { tempDir } from "../../../support/tempdir.ts";
-import type { ScenarioContext } from "./stage.ts";
+import type { ScenarioContext } from "./context.ts";
 
 export interface SmallFileSystem {
   readonly path: string;

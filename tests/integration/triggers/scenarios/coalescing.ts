@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { msBetween } from "../../../support/log_lines.ts";
 import { pause, until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 
 /** Asserts that the log never shows more than two Envoys running at the same time. */

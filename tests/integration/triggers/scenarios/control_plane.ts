@@ -13,7 +13,7 @@ import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startServingWithXds } from "../support/control_plane.ts";
 import { listenWithFullBacklog } from "../support/full_backlog.ts";
 
@@ -31,7 +31,11 @@ export const scenarios: readonly Scenario[] = [
       const { fixture, xds } = await startServingWithXds(context, { envoyPath: envoyPath(version) });
       await fixture.sighupAndWait();
       await assertServesAllResources(fixture, 1);
-      assert.equal(fixture.countEvents("control_plane_awaited"), 0, "a handoff must not wait while the control plane is up");
+      assert.equal(
+        fixture.countEvents("control_plane_awaited"),
+        0,
+        "a handoff must not wait while the control plane is up",
+      );
       await xds.stop();
       const since = fixture.markLog();
       fixture.epochd.signal("SIGHUP");
@@ -142,7 +146,9 @@ export const scenarios: readonly Scenario[] = [
     // epochd cannot prevent these failures: the bootstrap's initial_fetch_timeout lets Envoy start without resources.
     mayFail: ["refused", "reset", "closed_early", "bad_status"],
     async run(context) {
-      const { fixture, xds, dynamicTraffic, snapshot } = await startServingWithXds(context, { initialFetchTimeoutMs: 500 });
+      const { fixture, xds, dynamicTraffic, snapshot } = await startServingWithXds(context, {
+        initialFetchTimeoutMs: 500,
+      });
       xds.pace("silent");
       const since = fixture.markLog();
       await fixture.sighupAndWait();

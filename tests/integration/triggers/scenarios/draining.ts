@@ -11,8 +11,8 @@ import { msBetween } from "../../../support/log_lines.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
-import type { ScenarioContext } from "../../faults/support/stage.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
+import type { ScenarioContext } from "../../faults/support/context.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 
 const LONG_DRAIN = { drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 };
@@ -168,7 +168,11 @@ export const scenarios: readonly Scenario[] = [
       fixture.epochd.signal("SIGTERM");
       assert.equal((await stream.finish()).kind, "complete");
       await assertExitsWithZero(fixture);
-      assert.deepEqual(listSignalsAndExits(fixture, since), ["ended predecessor 0", "ending newest 1", "ended newest 1"]);
+      assert.deepEqual(listSignalsAndExits(fixture, since), [
+        "ended predecessor 0",
+        "ending newest 1",
+        "ended newest 1",
+      ]);
       assert.equal(wasSignalled(fixture, 0), false);
       return "the predecessor exited without a signal from epochd";
     },

@@ -10,7 +10,7 @@ import { epochdCommand } from "../../../support/epochd.ts";
 import { msBetween } from "../../../support/log_lines.ts";
 import { pause, until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { withoutDacOverride } from "../support/program.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
@@ -239,7 +239,11 @@ export const scenarios: readonly Scenario[] = [
       Deno.removeSync(fixture.bootstrapPath);
       await fixture.waitForEvent("content_unusable", undefined, since);
       assert.equal(await fixture.applyValidChange(), 1);
-      assert.equal(fixture.countEvents("content_back", since), 0, "content_back is only for a file that returns unchanged");
+      assert.equal(
+        fixture.countEvents("content_back", since),
+        0,
+        "content_back is only for a file that returns unchanged",
+      );
       assert.equal(fixture.countEvents("content_changed", since), 1);
       return "one handoff to the new content";
     },

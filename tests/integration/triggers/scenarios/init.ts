@@ -8,9 +8,9 @@ import assert from "node:assert/strict";
 import { childrenOf, isAlive, processFacts, zombiesOf } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
-import type { ScenarioContext } from "../../faults/support/stage.ts";
-import { withShellScript, mustRun } from "../support/program.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
+import type { ScenarioContext } from "../../faults/support/context.ts";
+import { mustRun, withShellScript } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Flags for unshare(1). `--kill-child` ensures that no process outlives an aborted test. */

@@ -9,8 +9,8 @@ import { epochdCommand } from "../../../support/epochd.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
-import type { ScenarioContext } from "../../faults/support/stage.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
+import type { ScenarioContext } from "../../faults/support/context.ts";
 import { mustRun, probeMarker } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
@@ -34,7 +34,12 @@ async function mountTmpfs(context: ScenarioContext, directory: TempDir, size: st
  * Asserts that a marker write failure makes the service not ready while it keeps serving, and that it becomes ready
  * again after `repair` is called.
  */
-async function assertNotReadyUntilRepaired(fixture: ScenarioFixture, marker: string, problemPattern: RegExp, repair: () => unknown): Promise<void> {
+async function assertNotReadyUntilRepaired(
+  fixture: ScenarioFixture,
+  marker: string,
+  problemPattern: RegExp,
+  repair: () => unknown,
+): Promise<void> {
   const failed = await fixture.waitForEvent("marker_failed", undefined, 0);
   assert.match(String(failed.problem), problemPattern);
   assert.equal(failed.level, "error");
@@ -73,7 +78,10 @@ const withMounts: readonly Scenario[] = [
       await fixture.traffic.stop();
       fixture.epochd.signal("SIGTERM");
       assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
-      await until("the probe rejects the leftover marker as too old", async () => (await probeMarker(marker)).code === 1);
+      await until(
+        "the probe rejects the leftover marker as too old",
+        async () => (await probeMarker(marker)).code === 1,
+      );
       return "not ready until the marker could be written again";
     },
   },
@@ -161,7 +169,12 @@ export const scenarios: readonly Scenario[] = [
       const directory = context.use(tempDir());
       const marker = directory.at("missing", "ready");
       const fixture = await context.startServing({ directory, extraArguments: ["--ready-marker", marker] });
-      await assertNotReadyUntilRepaired(fixture, marker, /no such file or directory/, () => Deno.mkdirSync(directory.at("missing")));
+      await assertNotReadyUntilRepaired(
+        fixture,
+        marker,
+        /no such file or directory/,
+        () => Deno.mkdirSync(directory.at("missing")),
+      );
       await fixture.sighupAndWait();
       await fixture.waitForEvent("handoff_done", undefined, 0);
       return "not ready until the directory existed";
@@ -173,7 +186,11 @@ export const scenarios: readonly Scenario[] = [
       const directory = context.use(tempDir());
       const marker = directory.at("ready");
       create(marker, directory);
-      const fixture = context.startEpochd({ directory, extraArguments: ["--ready-marker", marker], program: epochdCommand() });
+      const fixture = context.startEpochd({
+        directory,
+        extraArguments: ["--ready-marker", marker],
+        program: epochdCommand(),
+      });
       assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 2);
       const refused = await fixture.waitForEvent("start_refused", undefined, 0);
       assert.match(String(refused.problem), problemPattern);

@@ -15,7 +15,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 import { createHangingValidator } from "../../faults/support/envoy_wrappers.ts";
 
@@ -41,12 +41,19 @@ async function assertCleanShutdown(fixture: ScenarioFixture, signals = 1): Promi
   const { baseId } = fixture.epochd;
   await until("no Envoy is left", () => processesWithArgument("--base-id", String(baseId)).length === 0);
   assert.equal(fixture.hasMarker(), false, "the ready marker was not removed");
-  assert.equal(fixture.countEvents("epoch_exited"), fixture.countEvents("epoch_spawned"), "every epoch must have been reaped");
+  assert.equal(
+    fixture.countEvents("epoch_exited"),
+    fixture.countEvents("epoch_spawned"),
+    "every epoch must have been reaped",
+  );
   assert.equal(fixture.countEvents("bug"), 0);
 }
 
 /** Sends SIGTERM, keeps the traffic running until the drain starts, and asserts a clean exit. */
-async function assertCleanShutdownUnderTraffic(fixture: ScenarioFixture, ...more: readonly { stop(): Promise<unknown> }[]): Promise<void> {
+async function assertCleanShutdownUnderTraffic(
+  fixture: ScenarioFixture,
+  ...more: readonly { stop(): Promise<unknown> }[]
+): Promise<void> {
   const since = fixture.markLog();
   fixture.epochd.log.onEvent((event) => {
     if (event.event === "drain_began") { for (const traffic of [fixture.traffic, ...more]) traffic.stop(); }

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { occupiedThreadCount, openFileCount } from "../../../support/system/procfs.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import { withShellScript, canRun, mustRun } from "../support/program.ts";
+import { canRun, mustRun, withShellScript } from "../support/program.ts";
 
 /**
  * A user namespace has its own inotify limits. Some machines disable user namespaces, and then these scenarios skip.

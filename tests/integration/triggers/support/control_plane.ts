@@ -9,8 +9,8 @@ import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { type Snapshot, startXdsServer, type XdsServer } from "../../../support/xds/server.ts";
 import type { Traffic } from "../../../support/traffic/traffic.ts";
 import { until } from "../../../support/until.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
-import type { FixtureOptions, ScenarioContext } from "../../faults/support/stage.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
+import type { FixtureOptions, ScenarioContext } from "../../faults/support/context.ts";
 
 export interface XdsFixture {
   readonly fixture: ScenarioFixture;

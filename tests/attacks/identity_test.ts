@@ -27,12 +27,21 @@ for (const [what, name] of disguises) {
       makeAuthority(dir);
       const readCertificateNames = (path: string) =>
         certificateNames(new Uint8Array(new X509Certificate(Deno.readTextFileSync(path)).raw));
-      assert.deepEqual(readCertificateNames(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject, [
-        "CN=alice",
-      ]);
-      assert.equal(readCertificateNames(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath), undefined);
+      assert.deepEqual(
+        readCertificateNames(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject,
+        [
+          "CN=alice",
+        ],
+      );
+      assert.equal(
+        readCertificateNames(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath),
+        undefined,
+      );
       const alternatives = `URI:spiffe://x/${name}`;
-      assert.equal(readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", alternatives }).certPath), undefined);
+      assert.equal(
+        readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", alternatives }).certPath),
+        undefined,
+      );
     },
   });
 }

@@ -11,7 +11,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 import { within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 
 /** Kills epochd and waits for it to exit. Stop the traffic first, because its Envoys exit with it. */

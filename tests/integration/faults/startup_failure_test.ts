@@ -1,4 +1,4 @@
 import { registerScenarios } from "./support/scenario.ts";
-import { scenarios } from "./scenarios/surroundings.ts";
+import { scenarios } from "./scenarios/startup_failure.ts";
 
 registerScenarios(scenarios);

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { until } from "../../../support/until.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 
 async function postToAdmin(fixture: ScenarioFixture, path: string): Promise<void> {

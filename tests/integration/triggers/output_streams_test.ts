@@ -1,4 +1,4 @@
 import { registerScenarios } from "../faults/support/scenario.ts";
-import { scenarios } from "./scenarios/killed.ts";
+import { scenarios } from "./scenarios/output_streams.ts";
 
 registerScenarios(scenarios);

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { asOtherUser } from "../support/system/other_user.ts";
 import { until } from "../support/until.ts";
-import { assertNoFailures, findEvents, createFixture } from "../integration/scene.ts";
+import { assertNoFailures, createFixture, findEvents } from "../integration/fixture.ts";
 
 /** Python script that binds the admin port while it is free during a handoff, then impersonates the new epoch. */
 const HIJACK_ADMIN_SCRIPT = `
@@ -53,7 +53,9 @@ Deno.test("a process that hijacks the admin port during a handoff is not mistake
     const decided = findEvents(epochd, "handoff_live", "handoff_failed").at(-1);
     const hasBoundPort = () => thief.output().includes("took it");
     // The new Envoy can exit with a bind error before the attacker's output arrives.
-    if (decided?.event === "handoff_failed") await until("the attacker reports that it has bound the port", hasBoundPort);
+    if (decided?.event === "handoff_failed") {
+      await until("the attacker reports that it has bound the port", hasBoundPort);
+    }
     if (!hasBoundPort()) {
       await epochd.waitForEvent("handoff_done", ({ handoff }) => handoff === epoch);
       continue;

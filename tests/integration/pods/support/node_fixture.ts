@@ -10,7 +10,7 @@ import { freePorts } from "../../../support/ports.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { startTraffic, type Traffic, type TrafficOptions } from "../../../support/traffic/traffic.ts";
 import { startUpstream } from "../../../support/traffic/upstream.ts";
-import { Pod, type PodOptions, cleanUpPods } from "./pod.ts";
+import { cleanUpPods, Pod, type PodOptions } from "./pod.ts";
 
 type StartPodOptions = Partial<PodOptions> & { readonly bootstrap?: Partial<BootstrapOptions> };
 

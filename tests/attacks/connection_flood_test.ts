@@ -8,9 +8,9 @@ import net from "node:net";
 import { hasOpenssl } from "../support/certificates.ts";
 import { type Epochd, epochdCommand } from "../support/epochd.ts";
 import { until, within } from "../support/until.ts";
-import { waitForHandoff, createFixture } from "../integration/scene.ts";
+import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { openFileCount } from "../support/system/procfs.ts";
-import { sendRequest, startWithApiKeys, startWithMtlsApi } from "./scene.ts";
+import { sendRequest, startWithApiKeys, startWithMtlsApi } from "./api_fixture.ts";
 
 /** Opens `count` connections that send `payload` and then stay idle. */
 function openIdleConnections(port: number, count: number, said = ""): { open(): number; close(): void } {

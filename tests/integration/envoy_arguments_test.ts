@@ -12,7 +12,7 @@ import { freePort } from "../support/ports.ts";
 import { argvOf, environmentOf } from "../support/system/procfs.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
-import { findEvents, waitForHandoff, createFixture, withWrapper } from "./scene.ts";
+import { createFixture, findEvents, waitForHandoff, withWrapper } from "./fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -33,7 +33,10 @@ Deno.test("every epoch gets the same --concurrency, and its own RESTART_EPOCH in
     assert.deepEqual(findFlagValues(argv, "--concurrency"), ["3"]);
     assert.deepEqual(findFlagValues(argv, "--restart-epoch"), [String(epoch)]);
     assert.deepEqual(findFlagValues(argv, "--base-id"), [String(epochd.baseId)]);
-    assert.deepEqual([findFlagValues(argv, "--drain-time-s"), findFlagValues(argv, "--parent-shutdown-time-s")], [["1"], ["2"]]);
+    assert.deepEqual([findFlagValues(argv, "--drain-time-s"), findFlagValues(argv, "--parent-shutdown-time-s")], [
+      ["1"],
+      ["2"],
+    ]);
     assert.equal(argv.includes("--skip-hot-restart-on-no-parent"), epoch > 0);
     const { RESTART_EPOCH, MARK } = environmentOf(pid);
     assert.deepEqual({ RESTART_EPOCH, MARK }, { RESTART_EPOCH: String(epoch), MARK: "from-outside" });
@@ -59,7 +62,9 @@ Deno.test("the default concurrency follows epochd's CPU affinity", async () => {
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, 1);
     for (const epoch of [0, 1]) {
-      assert.deepEqual(findFlagValues(argvOf(findEpochPid(epochd, epoch)), "--concurrency"), [String(chosen?.concurrency)]);
+      assert.deepEqual(findFlagValues(argvOf(findEpochPid(epochd, epoch)), "--concurrency"), [
+        String(chosen?.concurrency),
+      ]);
     }
     assert.equal((await serverInfo(fixture.admin)).concurrency, chosen?.concurrency);
   }
@@ -67,7 +72,10 @@ Deno.test("the default concurrency follows epochd's CPU affinity", async () => {
 
 Deno.test("a handoff works with a JSON bootstrap and a unix admin socket", async () => {
   await using directory = tempDir();
-  await using fixture = createFixture({ bootstrapName: "envoy.json", bootstrap: { adminPath: directory.at("admin.sock") } });
+  await using fixture = createFixture({
+    bootstrapName: "envoy.json",
+    bootstrap: { adminPath: directory.at("admin.sock") },
+  });
   const epochd = await fixture.start(SHORT_DRAIN);
   assert.equal((await serverInfo(fixture.admin)).epoch, 0);
   fixture.editBootstrap({ generation: "second" });

@@ -1,4 +1,4 @@
 import { registerScenarios } from "./support/scenario.ts";
-import { scenarios } from "./scenarios/death.ts";
+import { scenarios } from "./scenarios/external_drain.ts";
 
 registerScenarios(scenarios);

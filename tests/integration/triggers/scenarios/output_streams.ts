@@ -10,9 +10,9 @@ import { isAlive, processFacts } from "../../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import type { ScenarioFixture } from "../../faults/support/scene.ts";
-import type { FixtureOptions, ScenarioContext } from "../../faults/support/stage.ts";
-import { withShellScript, mustRun } from "../support/program.ts";
+import type { ScenarioFixture } from "../../faults/support/fixture.ts";
+import type { FixtureOptions, ScenarioContext } from "../../faults/support/context.ts";
+import { mustRun, withShellScript } from "../support/program.ts";
 
 /** Like `context.startServing`, but waits through the API because epochd's log is unavailable. */
 async function startServingWithoutLog(context: ScenarioContext, options: FixtureOptions): Promise<ScenarioFixture> {
@@ -91,7 +91,10 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
-      const fixture = await startServingWithoutLog(context, { directory, program: withShellScript(`exec "$@" 2>'${stderr.path}'`) });
+      const fixture = await startServingWithoutLog(context, {
+        directory,
+        program: withShellScript(`exec "$@" 2>'${stderr.path}'`),
+      });
       await stderr.end();
       await assertApiHandoff(fixture, 1);
       await assertHandlesSignals(fixture, 2);
@@ -143,7 +146,10 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
-      const fixture = await startServingWithoutLog(context, { directory, program: withShellScript(`exec "$@" 2>'${stderr.path}'`) });
+      const fixture = await startServingWithoutLog(context, {
+        directory,
+        program: withShellScript(`exec "$@" 2>'${stderr.path}'`),
+      });
       await stderr.block();
       await assertExitsOnSigterm(fixture);
       return "exit 0";
@@ -154,7 +160,10 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const directory = context.use(tempDir());
       const stdout = await createOutputPipe(context, directory);
-      const fixture = await context.startServing({ directory, program: withShellScript(`exec "$@" >'${stdout.path}'`) });
+      const fixture = await context.startServing({
+        directory,
+        program: withShellScript(`exec "$@" >'${stdout.path}'`),
+      });
       await stdout.block();
       await assertApiHandoff(fixture, 1);
       await assertHandlesSignals(fixture, 2);

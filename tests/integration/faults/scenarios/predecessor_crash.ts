@@ -12,8 +12,8 @@ import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../../support/e
 import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
-import type { FixtureOptions, ScenarioContext } from "../support/stage.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
+import type { FixtureOptions, ScenarioContext } from "../support/context.ts";
 
 /** A parent shutdown time longer than the ten seconds after which Envoy aborts without its parent. */
 const OUTLASTS_ABORT = { parentShutdownTimeMs: 13_000, drainTimeMs: 1_000 };
@@ -26,7 +26,11 @@ type Serve = Pick<
 >;
 
 /** Starts epochd and performs one handoff, so that epoch 1 serves and epoch 0 drains. */
-async function startWithDrainingPredecessor(context: ScenarioContext, version: EnvoyVersion, options: Serve = OUTLASTS_ABORT): Promise<ScenarioFixture> {
+async function startWithDrainingPredecessor(
+  context: ScenarioContext,
+  version: EnvoyVersion,
+  options: Serve = OUTLASTS_ABORT,
+): Promise<ScenarioFixture> {
   const fixture = await context.startServing({ envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, ...options });
   await fixture.sighupAndWait();
   await fixture.waitForMoreRequests();
@@ -34,7 +38,11 @@ async function startWithDrainingPredecessor(context: ScenarioContext, version: E
 }
 
 /** Sends `signal` to the predecessor, waits for its stand-in to start and returns the stand-in's pid. */
-async function killPredecessor(fixture: ScenarioFixture, epoch: number, signal: Deno.Signal = "SIGKILL"): Promise<number> {
+async function killPredecessor(
+  fixture: ScenarioFixture,
+  epoch: number,
+  signal: Deno.Signal = "SIGKILL",
+): Promise<number> {
   const since = fixture.markLog();
   Deno.kill(fixture.getEpochPid(epoch), signal);
   const { pid } = await fixture.waitForEvent("stand_in_began", (event) => event.epoch === epoch, since);
@@ -86,7 +94,10 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
     await forEachEnvoyVersion(async (version) => {
       const fixture = await startWithDrainingPredecessor(context, version);
       await killPredecessor(fixture, 0, signal);
-      assert.match((await fixture.fetchStatus()).note ?? "", /^epoch 0 died before its time, a stand-in answers epoch 1/);
+      assert.match(
+        (await fixture.fetchStatus()).note ?? "",
+        /^epoch 0 died before its time, a stand-in answers epoch 1/,
+      );
       await waitForStandInTermination(fixture, 0);
       await fixture.assertHealthy(1);
       assert.equal((await fixture.sighupAndWait()).to, 2);
@@ -102,7 +113,10 @@ const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") 
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const restart = { parentShutdownTimeMs: 60_000, extraArguments: ["--on-crash", "restart"] };
-    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { ...restart, environment: { TOOLS_DIR: "/nowhere" } });
+    const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
+      ...restart,
+      environment: { TOOLS_DIR: "/nowhere" },
+    });
     const since = fixture.markLog();
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     const last = await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
@@ -118,7 +132,10 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "each stand-in exits normally when six predecessors in a row are killed",
   async run(context) {
     await forEachEnvoyVersion(async (version) => {
-      const fixture = await startWithDrainingPredecessor(context, version, { ...OUTLASTS_ABORT, extraArguments: ["--min-gap", "0"] });
+      const fixture = await startWithDrainingPredecessor(context, version, {
+        ...OUTLASTS_ABORT,
+        extraArguments: ["--min-gap", "0"],
+      });
       for (let epoch = 0; epoch < 6; epoch++) {
         await killPredecessor(fixture, epoch);
         const since = fixture.markLog();

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { type Epochd, type EpochdOptions, runEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
-import type { Fixture } from "../integration/scene.ts";
+import type { Fixture } from "../integration/fixture.ts";
 import { type Certificate, makeAuthority, makeCertificate } from "../support/certificates.ts";
 
 export interface KeyedApi {
@@ -78,7 +78,10 @@ export interface RequestOptions {
   readonly body?: string;
 }
 
-export function formatRequest(line: string, { key, host = "localhost", headers = {}, body }: RequestOptions = {}): string {
+export function formatRequest(
+  line: string,
+  { key, host = "localhost", headers = {}, body }: RequestOptions = {},
+): string {
   const lines = Object.entries({
     host,
     ...(key === undefined ? {} : { authorization: `Bearer ${key}` }),

@@ -1,4 +1,4 @@
 import { registerScenarios } from "../faults/support/scenario.ts";
-import { scenarios } from "./scenarios/streams.ts";
+import { scenarios } from "./scenarios/supervisor_killed.ts";
 
 registerScenarios(scenarios);

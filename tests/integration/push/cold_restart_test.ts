@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
-import { findEvents, waitForHandoff, installByRename, createFixture } from "../scene.ts";
+import { createFixture, findEvents, installByRename, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 

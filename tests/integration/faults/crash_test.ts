@@ -1,4 +1,4 @@
 import { registerScenarios } from "./support/scenario.ts";
-import { scenarios } from "./scenarios/run_failure.ts";
+import { scenarios } from "./scenarios/crash.ts";
 
 registerScenarios(scenarios);

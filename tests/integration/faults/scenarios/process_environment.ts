@@ -13,7 +13,7 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import type { Scenario } from "../support/scenario.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import type { ScenarioContext } from "../support/context.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Returns start options that run the Python `code` and then exec epochd in the same process. */

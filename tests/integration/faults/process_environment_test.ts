@@ -1,4 +1,4 @@
 import { registerScenarios } from "./support/scenario.ts";
-import { scenarios } from "./scenarios/withdrawn.ts";
+import { scenarios } from "./scenarios/process_environment.ts";
 
 registerScenarios(scenarios);

@@ -16,7 +16,7 @@ import {
 } from "../../../support/traffic/traffic.ts";
 import { startUpstream } from "../../../support/traffic/upstream.ts";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
-import { ScenarioFixture } from "./scene.ts";
+import { ScenarioFixture } from "./fixture.ts";
 
 export interface FixtureOptions extends Partial<Omit<EpochdOptions, "bootstrapPath">> {
   /** Overrides for the bootstrap. Ports, admin and upstream are filled in by default. */

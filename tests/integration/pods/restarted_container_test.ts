@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../scene.ts";
-import { createNodeFixture } from "./support/node.ts";
+import { assertNoFailures } from "../fixture.ts";
+import { createNodeFixture } from "./support/node_fixture.ts";
 import { isMarkerFresh } from "./support/readiness.ts";
 
 Deno.test("a container restarted in a superseded pod stands by until the new pod is gone", async () => {

@@ -13,7 +13,7 @@ import { LoggedProcess } from "../../support/logged_process.ts";
 import { argvOf, childrenOf, isAlive, processesWithArgument } from "../../support/system/procfs.ts";
 import { until, within } from "../../support/until.ts";
 import type { BootstrapOptions } from "../../support/envoy/bootstrap.ts";
-import { type NodeFixture, createNodeFixture } from "../pods/support/node.ts";
+import { createNodeFixture, type NodeFixture } from "../pods/support/node_fixture.ts";
 
 export interface StartOptions {
   readonly version?: EnvoyVersion;
@@ -77,7 +77,10 @@ export class SupervisorProcess extends LoggedProcess {
   }
 }
 
-export async function createHostFixture(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): Promise<HostFixture> {
+export async function createHostFixture(
+  base: Partial<BootstrapOptions> = {},
+  baseId = freeBaseId(),
+): Promise<HostFixture> {
   const launcher = await cachedLauncher();
   const node = createNodeFixture(base, baseId);
   const bootstrapPath = node.writeBootstrap("service");

@@ -10,7 +10,7 @@ import { freePort } from "../../../support/ports.ts";
 import { unbindable } from "../../../support/envoy/unbindable.ts";
 import { until } from "../../../support/until.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
-import type { ScenarioFixture } from "../support/scene.ts";
+import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];

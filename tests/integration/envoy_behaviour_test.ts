@@ -149,7 +149,10 @@ Deno.test("every Envoy version: a parent that replies to a dead child aborts aft
 });
 
 /** Starts a parent and a LIVE child, so that the parent is draining. */
-async function startWithDrainingParent(version: EnvoyVersion, parentShutdownTimeS: number): Promise<Omit<EnvoyPair, "answers">> {
+async function startWithDrainingParent(
+  version: EnvoyVersion,
+  parentShutdownTimeS: number,
+): Promise<Omit<EnvoyPair, "answers">> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort] = freePorts(2) as [number, number];

@@ -12,9 +12,9 @@ import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
 import { blackHole } from "../../../support/xds/xds.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
-import { NO_EPOCH_SERVES, MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
-import type { EpochStatus, ScenarioFixture } from "../support/scene.ts";
-import type { ScenarioContext } from "../support/stage.ts";
+import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
+import type { EpochStatus, ScenarioFixture } from "../support/fixture.ts";
+import type { ScenarioContext } from "../support/context.ts";
 
 const RESTART = ["--on-crash", "restart"];
 /** Keeps the predecessor draining until the scenario has finished with its successor. */
@@ -36,11 +36,17 @@ async function assertExitsCleanly(fixture: ScenarioFixture, code: number): Promi
  * Calls `die` to kill the serving epoch while its successor is stuck waiting for xDS, then asserts that the last good
  * bootstrap serves again. Returns the scenario's outcome text.
  */
-async function crashDuringStuckHandoff(context: ScenarioContext, die: (fixture: ScenarioFixture) => void | Promise<void>): Promise<string> {
+async function crashDuringStuckHandoff(
+  context: ScenarioContext,
+  die: (fixture: ScenarioFixture) => void | Promise<void>,
+): Promise<string> {
   const unresponsiveXds = context.use(blackHole(freePort()));
   const fixture = await context.startServing({ extraArguments: [...RESTART, "--retry-limit", "0"] });
   const since = fixture.markLog();
-  fixture.writeBootstrap({ generation: "stuck", xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
+  fixture.writeBootstrap({
+    generation: "stuck",
+    xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 },
+  });
   await fixture.waitForEvent("epoch_progress", undefined, since);
   await die(fixture);
   await fixture.waitForEvent("service_gap", undefined, since);

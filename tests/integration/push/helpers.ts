@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import type { Epochd, EpochdOptions } from "../../support/epochd.ts";
-import type { Fixture } from "../scene.ts";
+import type { Fixture } from "../fixture.ts";
 
 export interface StoredBinary {
   readonly digest: string;

@@ -9,7 +9,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { startTraffic } from "../../support/traffic/traffic.ts";
 import { until, within } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
-import { assertNoFailures } from "../scene.ts";
+import { assertNoFailures } from "../fixture.ts";
 import { holdLock } from "./support/lock_holder.ts";
 
 Deno.test("when two services are taken over one at a time, the old supervisor exits only after the second", async () => {
