@@ -152,7 +152,7 @@ Deno.test("every Envoy version: a parent that replies to a dead child aborts aft
 async function startWithDrainingParent(
   version: EnvoyVersion,
   parentShutdownTimeS: number,
-): Promise<Omit<EnvoyPair, "answers">> {
+): Promise<Omit<EnvoyPair, "fetchStatusCode">> {
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort] = freePorts(2) as [number, number];
