@@ -2,7 +2,7 @@
 // Must not: know routes, or what listens. (node:http listens on TCP instead of a unix socket on Deno 2.6.10.)
 
 import { problemResponse } from "./problem_json.ts";
-import { readBodyPieces } from "../adapters/http/http_body.ts";
+import { encodeChunk, readBody } from "../adapters/http/http_body.ts";
 import { type BadRequest, headEnd, type IsStreamed, parseHead, type RequestHead } from "./request_head.ts";
 
 export interface ConnectionLimits {
@@ -178,7 +178,7 @@ function streamOf(
     async pull(controller) {
       if (pieces === undefined) {
         if (head.expectsContinue) await writeAll(connection, encoder.encode("HTTP/1.1 100 Continue\r\n\r\n"));
-        pieces = readBodyPieces(head, body, read);
+        pieces = readBody(head, body, read);
       }
       const next = await pieces.next();
       if (!next.done) return controller.enqueue(next.value);
@@ -227,24 +227,14 @@ async function send(connection: Connection, response: Response, writeMs: number)
     for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
       // An empty chunk would end the body.
       if (piece.value.length === 0) continue;
-      const bytes = isChunked ? chunkOf(piece.value) : piece.value;
+      const bytes = isChunked ? encodeChunk(piece.value) : piece.value;
       await within(writeMs, connection, () => writeAll(connection, bytes));
     }
     // One that breaks off has no last chunk, by which its client knows.
-    if (isChunked) await within(writeMs, connection, () => writeAll(connection, chunkOf(new Uint8Array(0))));
+    if (isChunked) await within(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
   } finally {
     await reader.cancel().catch(() => {});
   }
-}
-
-/** An empty one ends the body. */
-function chunkOf(bytes: Uint8Array): Uint8Array {
-  const size = encoder.encode(`${bytes.length.toString(16)}\r\n`);
-  const chunk = new Uint8Array(size.length + bytes.length + 2);
-  chunk.set(size);
-  chunk.set(bytes, size.length);
-  chunk.set([13, 10], size.length + bytes.length);
-  return chunk;
 }
 
 /** Rejects when the time is over, and closes the connection. */

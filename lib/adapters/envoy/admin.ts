@@ -8,7 +8,7 @@ import type { Admin } from "../../runtime/service/ports.ts";
 import { addressText } from "../../base/address.ts";
 import { AdminHolder } from "../sockets/admin_holder.ts";
 import { stalledOutput } from "../processes/stalled_output.ts";
-import { ask, type Reply } from "../http/http_question.ts";
+import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { LISTENERS_TARGET, SOURCES_TARGET, withTimeouts } from "../xds/fetch_timeouts.ts";
 import { listenerError, REASONS_ALONE, WITH_LISTENERS } from "../xds/listener_errors.ts";
 import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
@@ -49,7 +49,7 @@ export class EnvoyAdmin implements Admin {
   }
 
   async identity(admin: AdminAddress, pid?: number): Promise<IdentityAnswer> {
-    const reply = await this.ask(admin, pid, "GET", "/server_info", NODE);
+    const reply = await this.ask(admin, pid, "GET", "/server_info");
     if (reply.kind === "none") {
       const stalled = this.#stalledOf(pid);
       return { kind: "silent", why: reply.why, detail: reply.detail, ...(stalled === undefined ? {} : { stalled }) };
@@ -173,9 +173,8 @@ export class EnvoyAdmin implements Admin {
     pid: number | undefined,
     method: "GET" | "POST",
     target: string,
-    upTo?: string,
-  ): Promise<Reply> {
-    const foreign = async (): Promise<Reply | undefined> => {
+  ): Promise<AdminResult> {
+    const foreign = async (): Promise<AdminResult | undefined> => {
       const holder = await this.#holder.look(admin, pid);
       if (holder.kind !== "other") return undefined;
       return { kind: "none", why: "refused", detail: `${method} ${target} of ${addressText(admin)}: ${holder.detail}` };
@@ -184,10 +183,9 @@ export class EnvoyAdmin implements Admin {
     if (before !== undefined) return before;
     const isBusy = pid === undefined ? () => false : watchMainThread(pid);
     const deadlineMs = performance.now() + this.#busyTimeoutMs;
-    const reply = await ask(admin, {
+    const reply = await sendAdminRequest(admin, {
       method,
       target,
-      upTo,
       timeoutMs: this.#timeoutMs,
       shouldKeepWaiting: () => performance.now() < deadlineMs && isBusy(),
       maxBytes: this.#maxBytes,

@@ -1,21 +1,30 @@
-// Owns: the body of an HTTP message as a stream that is read only as fast as it is taken: by its length, or in chunks (RFC 9112, 7.1).
-// Must not: bound its size (its reader does), or know what it is.
+/**
+ * Reads and writes HTTP/1.1 message bodies, framed by Content-Length or chunked transfer encoding (RFC 9112, 7.1).
+ *
+ * @module
+ */
 
+/** How the end of an HTTP body is marked: by chunked encoding, or else by its length in `bodyBytes`. */
 export interface BodyShape {
   readonly bodyBytes: number;
   readonly isChunked: boolean;
 }
 
-/** Undefined at the end of the connection. */
+/** Reads the next bytes from a connection. Resolves to undefined when the peer has closed it. */
 export type ReadSome = () => Promise<Uint8Array | undefined>;
 
-/** A line with a chunk's size, or of the trailer. */
+/** The size limit for a chunk-size line or a trailer line. */
 const MOST_LINE_BYTES = 1_024;
 const MOST_TRAILER_LINES = 64;
 const largestChunk = /^[0-9a-fA-F]{1,8}$/;
 
-/** Pieces of the body, then the end; rejects where it breaks off. `first`: what was read beyond the head. */
-export async function* readBodyPieces(
+/**
+ * Yields an HTTP body without its framing, reading only as fast as it is consumed. The caller limits the total size.
+ *
+ * @param first The bytes that were already read after the headers.
+ * @throws {Error} If the body is truncated or its chunk framing is invalid.
+ */
+export async function* readBody(
   shape: BodyShape,
   first: Uint8Array,
   readSome: ReadSome,
@@ -24,15 +33,25 @@ export async function* readBodyPieces(
   if (!shape.isChunked) return yield* source.take(shape.bodyBytes);
   for (;;) {
     const line = (await source.line()).split(";", 1)[0]!.trim();
-    if (!largestChunk.test(line)) throw new Error("no size of a chunk came");
+    if (!largestChunk.test(line)) throw new Error("invalid chunk size");
     const size = parseInt(line, 16);
     if (size === 0) break;
     yield* source.take(size);
-    if (await source.line() !== "") throw new Error("a chunk came that is longer than it says");
+    if (await source.line() !== "") throw new Error("a chunk is longer than its declared size");
   }
   for (let lines = 0; await source.line() !== "";) {
-    if (++lines > MOST_TRAILER_LINES) throw new Error("too long a trailer came");
+    if (++lines > MOST_TRAILER_LINES) throw new Error("the chunked body has too many trailer lines");
   }
+}
+
+/** Frames `bytes` as one chunk of a chunked HTTP body. An empty chunk terminates the body. */
+export function encodeChunk(bytes: Uint8Array): Uint8Array {
+  const size = new TextEncoder().encode(`${bytes.length.toString(16)}\r\n`);
+  const chunk = new Uint8Array(size.length + bytes.length + 2);
+  chunk.set(size);
+  chunk.set(bytes, size.length);
+  chunk.set([13, 10], size.length + bytes.length);
+  return chunk;
 }
 
 class Source {
@@ -48,7 +67,7 @@ class Source {
     }
   }
 
-  /** Without its end. */
+  /** Reads one line and returns it without the line terminator. */
   async line(): Promise<string> {
     let line = "";
     for (;;) {
@@ -57,7 +76,7 @@ class Source {
       const part = end < 0 ? this.held : this.held.subarray(0, end);
       line += String.fromCharCode(...part.subarray(0, MOST_LINE_BYTES));
       this.held = this.held.subarray(end < 0 ? part.length : end + 1);
-      if (line.length > MOST_LINE_BYTES) throw new Error("too long a line came between chunks");
+      if (line.length > MOST_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
       if (end >= 0) return line.replace(/\r$/, "");
     }
   }

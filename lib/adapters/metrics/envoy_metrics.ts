@@ -13,8 +13,8 @@ import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
-import { HttpStatusError, type KeptConnection } from "../http/kept_connection.ts";
-import { openAdmin, readText } from "./own_admin.ts";
+import type { HttpConnection } from "../http/http_client.ts";
+import { getStream, getText, HttpStatusError, openAdmin } from "./own_admin.ts";
 import type { KeptSums, SumsFile } from "./sums_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -28,8 +28,8 @@ const MAX_GZIP_BYTES = 67_108_864;
 interface Counted extends KeptSums {
   /** Absent: another supervisor's. */
   readonly attempt?: number;
-  connection: KeptConnection;
-  readonly forLast: KeptConnection;
+  connection: HttpConnection;
+  readonly forLast: HttpConnection;
 }
 
 export interface EnvoyMetricsOptions {
@@ -87,7 +87,7 @@ export class EnvoyMetrics {
       const kept = this.#counted === undefined ? await this.options.file.read() : undefined;
       if (kept === undefined) return;
       const connection = await openAdmin(this.options.holder, kept.admin, undefined);
-      if (parseServerInfo(await readText(connection, "/server_info", SILENCE_MS))?.epoch === kept.epoch) {
+      if (parseServerInfo(await getText(connection, "/server_info", SILENCE_MS))?.epoch === kept.epoch) {
         this.#counted = { ...kept, connection, forLast: connection };
       } else connection.close();
     }).catch(() => {
@@ -110,7 +110,7 @@ export class EnvoyMetrics {
   async #follow(
     { number, attempt, plan: { admin }, pid }: Epoch,
     sums: Sums,
-    connection: KeptConnection,
+    connection: HttpConnection,
   ): Promise<Counted> {
     try {
       const forLast = await openAdmin(this.options.holder, admin, pid);
@@ -131,7 +131,7 @@ export class EnvoyMetrics {
     const connection = await openAdmin(this.options.holder, successor.plan.admin, successor.pid);
     try {
       // Both at once: what flows between the two looks is counted wrongly. Envoy makes the text when it is asked for it, however late it is read.
-      const [first, last] = [connection.get(TARGET, SILENCE_MS), forLast.get(TARGET, SILENCE_MS)];
+      const [first, last] = [getStream(connection, TARGET, SILENCE_MS), getStream(forLast, TARGET, SILENCE_MS)];
       await read(last, lastScrape(sums));
       sums.beginNext();
       await read(first, firstScrape(sums));
@@ -157,7 +157,7 @@ async function* readContinued(
   const isPartial = parameters.length > 0;
   const scrape = new ContinuedScrape(sums, { isPartial });
   const target = isPartial ? `${TARGET}?${parameters.join("&")}` : TARGET;
-  for await (const piece of connection.get(target, SILENCE_MS)) yield scrape.take(piece);
+  for await (const piece of getStream(connection, target, SILENCE_MS)) yield scrape.take(piece);
   if (!scrape.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
 }
 

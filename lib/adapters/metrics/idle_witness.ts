@@ -4,14 +4,14 @@
 import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
 import { CONNECTIONS_TARGET, parseStats, sumConnections } from "../envoy/admin.ts";
-import type { KeptConnection } from "../http/kept_connection.ts";
+import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { openAdmin, readText } from "./own_admin.ts";
+import { getText, openAdmin } from "./own_admin.ts";
 
 const SILENCE_MS = 1_000;
 
 export class IdleWitness {
-  #watched: { readonly pid: number; readonly connection: KeptConnection; readonly total: number } | undefined;
+  #watched: { readonly pid: number; readonly connection: HttpConnection; readonly total: number } | undefined;
   /** The last that was found to be idle. */
   #idle: number | undefined;
 
@@ -45,8 +45,8 @@ export class IdleWitness {
   }
 }
 
-async function count(connection: KeptConnection): Promise<Connections> {
-  const stats = parseStats(await readText(connection, CONNECTIONS_TARGET, SILENCE_MS));
+async function count(connection: HttpConnection): Promise<Connections> {
+  const stats = parseStats(await getText(connection, CONNECTIONS_TARGET, SILENCE_MS));
   if (stats === undefined) throw new Error("this is not Envoy's answer");
   return sumConnections(stats);
 }

@@ -1,25 +1,45 @@
-// Owns: a kept connection to the admin of one Envoy, and no other. Must not: know what it is asked.
-// The admin's address is free for a moment in each handoff, and any user may take it.
+/**
+ * Keep-alive connections to the admin interface of one particular Envoy process. Such a connection still reaches that
+ * process after its successor has taken over the admin address.
+ *
+ * @module
+ */
 
 import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { KeptConnection } from "../http/kept_connection.ts";
+import { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 
-/** Rejects where another process listens there. `pid`: see `AdminHolder`. */
+/** The size limit for admin responses other than metrics scrapes. */
+const MAX_BODY_BYTES = 8_388_608;
+const MAX_ERROR_BODY_BYTES = 65_536;
+
+/** Thrown for a response whose status is not 200. The body has been read, so the connection remains usable. */
+export class HttpStatusError extends Error {
+  constructor(target: string, readonly status: number, readonly body: string) {
+    super(`GET ${target}: status ${status}`);
+  }
+}
+
+/**
+ * Connects to the admin interface of the Envoy process `pid`. The owner of the listening socket is checked before and
+ * after connecting, because the address is briefly unbound during each handoff and any local user could take it.
+ *
+ * @throws {Error} If the connection fails or another process listens on the address.
+ */
 export async function openAdmin(
   holders: AdminHolder,
   admin: AdminAddress,
   pid: number | undefined,
-): Promise<KeptConnection> {
-  const check = async () => {
+): Promise<HttpConnection> {
+  const checkOwner = async () => {
     const holder = await holders.look(admin, pid);
     if (holder.kind === "other") throw new Error(holder.detail);
   };
-  await check();
-  const connection = await KeptConnection.open(admin);
+  await checkOwner();
+  const connection = await HttpConnection.open(admin);
   try {
-    await check();
+    await checkOwner();
     return connection;
   } catch (error) {
     connection.close();
@@ -27,9 +47,32 @@ export async function openAdmin(
   }
 }
 
-/** As for every other request to the admin, except scrapes. */
-const MAX_BODY_BYTES = 8_388_608;
+/**
+ * Sends a GET request immediately and returns the response body as a stream, which may be read later. Each chunk is
+ * valid only until the next one is requested.
+ *
+ * @param idleTimeoutMs How long to wait for each chunk.
+ * @throws {HttpStatusError} From the stream, if the status is not 200. Any other error closes the connection.
+ */
+export function getStream(
+  connection: HttpConnection,
+  target: string,
+  idleTimeoutMs: number,
+): AsyncGenerator<Uint8Array, void, void> {
+  const written = connection.writeRequest({ method: "GET", target, keepAlive: true });
+  // A write error is thrown when the stream is read. Until then it must not count as an unhandled rejection.
+  written.catch(() => {});
+  return (async function* () {
+    const { status, body } = await written.then(() => connection.readResponse(idleTimeoutMs)).catch((error) => {
+      connection.close();
+      throw error;
+    });
+    if (status !== 200) throw new HttpStatusError(target, status, await readLimited(body, MAX_ERROR_BODY_BYTES));
+    yield* body;
+  })();
+}
 
-export function readText(connection: KeptConnection, target: string, silenceMs: number): Promise<string> {
-  return readLimited(connection.get(target, silenceMs), MAX_BODY_BYTES);
+/** Sends a GET request and returns the response body as text of at most 8 MiB. Throws like {@link getStream}. */
+export function getText(connection: HttpConnection, target: string, idleTimeoutMs: number): Promise<string> {
+  return readLimited(getStream(connection, target, idleTimeoutMs), MAX_BODY_BYTES);
 }

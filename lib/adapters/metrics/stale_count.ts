@@ -5,16 +5,16 @@
 
 import type { Epoch } from "../../core/model/epoch.ts";
 import { gaugesTarget, parseStats } from "../envoy/admin.ts";
-import type { KeptConnection } from "../http/kept_connection.ts";
+import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { openAdmin, readText } from "./own_admin.ts";
+import { getText, openAdmin } from "./own_admin.ts";
 
 /** Long, because there is one try: a draining Envoy closes the connection after its first answer. */
 const SILENCE_MS = 10_000;
 
 interface Followed {
   readonly epoch: Epoch;
-  readonly connection: Promise<KeptConnection | undefined>;
+  readonly connection: Promise<HttpConnection | undefined>;
   count?: Promise<number>;
 }
 
@@ -50,9 +50,9 @@ export class StaleCount {
   }
 }
 
-async function ask(connection: KeptConnection | undefined): Promise<number> {
+async function ask(connection: HttpConnection | undefined): Promise<number> {
   if (connection === undefined) return 0;
-  const text = await readText(connection, gaugesTarget("^server\\.parent_connections$"), SILENCE_MS);
+  const text = await getText(connection, gaugesTarget("^server\\.parent_connections$"), SILENCE_MS);
   connection.close();
   return parseStats(text)?.get("server.parent_connections") ?? 0;
 }

@@ -1,5 +1,11 @@
 // Owns: what a supervisor can be asked, and its answers as values. Must not: print, or know sockets.
 
+import {
+  HttpConnection,
+  type HttpRequest,
+  type HttpResponse,
+  ResponseTimeout,
+} from "../../adapters/http/http_client.ts";
 import { readLimited } from "../../base/limited_read.ts";
 import type { Waiting } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
@@ -10,7 +16,6 @@ import type { BinaryList } from "../../runtime/binaries/binaries.ts";
 import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { eventReader } from "./event_reader.ts";
-import { type Absent, ask, type Incoming, type Question } from "./exchange.ts";
 import type { Until } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
 import { messageOf } from "../../base/errors.ts";
@@ -157,25 +162,25 @@ export function connectTo(
   return {
     status: ({ connections } = { connections: false }) => {
       const target = `/v1/status${connections ? "?connections=true" : ""}`;
-      return exchange(socket, { method: "GET", target, boundMs: answerMs });
+      return exchange(socket, { method: "GET", target, timeoutMs: answerMs });
     },
     restart: (service, { wait, force, drained = false, takeover = false, gated = false }) => {
       const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}${gated ? "&gated=true" : ""}`;
       const query = `wait=${wait}&force=${force}${how}`;
       const target = `/v1/services/${encodeURIComponent(service)}/restart?${query}`;
-      return exchange(socket, { method: "POST", target, ...(wait === "accepted" ? { boundMs: answerMs } : {}) });
+      return exchange(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? answerMs : undefined });
     },
     releasePlace: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
-      return exchange(socket, { method: "POST", target, boundMs: 2 * answerMs });
+      return exchange(socket, { method: "POST", target, timeoutMs: 2 * answerMs });
     },
     planRestart: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
-      return exchange(socket, { method: "POST", target, boundMs: answerMs });
+      return exchange(socket, { method: "POST", target, timeoutMs: answerMs });
     },
     finishDrain: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/drain/finish`;
-      return exchange(socket, { method: "POST", target, boundMs: answerMs });
+      return exchange(socket, { method: "POST", target, timeoutMs: answerMs });
     },
     push: (service, { pieces, sizeBytes, sha256, signature, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
@@ -186,33 +191,33 @@ export function connectTo(
           "content-type": "application/octet-stream",
           ...(signature === undefined ? {} : { "epochd-signature": base64(signature) }),
         },
-        stream: { pieces, ...(sizeBytes === undefined ? {} : { bytes: sizeBytes }) },
-        boundMs: CHANGE_ANSWER_MS,
+        body: { chunks: pieces, sizeBytes },
+        timeoutMs: CHANGE_ANSWER_MS,
       });
     },
     rollBackBinary: (service, { to, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${to === undefined ? "" : `&to=${encodeURIComponent(to)}`}`;
       const target = `/v1/services/${encodeURIComponent(service)}/binary/rollback${query}`;
-      return exchange(socket, { method: "POST", target, boundMs: CHANGE_ANSWER_MS });
+      return exchange(socket, { method: "POST", target, timeoutMs: CHANGE_ANSWER_MS });
     },
     binaries: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/binaries`;
-      return exchange(socket, { method: "GET", target, boundMs: answerMs });
+      return exchange(socket, { method: "GET", target, timeoutMs: answerMs });
     },
-    config: () => exchange(socket, { method: "GET", target: "/v1/config", boundMs: answerMs }),
+    config: () => exchange(socket, { method: "GET", target: "/v1/config", timeoutMs: answerMs }),
     reload: (question) => change(socket, "POST", "/v1/config/reload", question),
     putConfig: (config, question) => change(socket, "PUT", "/v1/config", question, config),
     patchConfig: (patch, question) => change(socket, "PATCH", "/v1/config", question, patch),
     rollback: (to, question) =>
       change(socket, "POST", "/v1/config/rollback", question, to === undefined ? undefined : { to }),
-    history: () => exchange(socket, { method: "GET", target: "/v1/history", boundMs: answerMs }),
+    history: () => exchange(socket, { method: "GET", target: "/v1/history", timeoutMs: answerMs }),
     upgrade: (executable, { dryRun }) => {
       const target = `/v1/upgrade?dry_run=${dryRun}`;
       return exchange(socket, {
         method: "POST",
         target,
         body: JSON.stringify({ executable }),
-        boundMs: CHANGE_ANSWER_MS,
+        timeoutMs: CHANGE_ANSWER_MS,
       });
     },
     events: (options = {}) => openEvents(socketPath, options, answerMs),
@@ -233,8 +238,8 @@ function change(
   return exchange(socket, {
     method,
     target: `${path}?${query}`,
-    ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-    ...(wait === "accepted" ? { boundMs: CHANGE_ANSWER_MS } : {}),
+    body: body === undefined ? undefined : JSON.stringify(body),
+    timeoutMs: wait === "accepted" ? CHANGE_ANSWER_MS : undefined,
   });
 }
 
@@ -243,13 +248,65 @@ interface Target {
   readonly reason: string | undefined;
 }
 
-async function exchange<T>({ path: socket, reason }: Target, question: Question): Promise<Answer<T>> {
-  const { method, target } = question;
+async function exchange<T>({ path: socket, reason }: Target, request: ApiRequest): Promise<Answer<T>> {
+  const { method, target } = request;
   const more = reason === undefined || method === "GET"
     ? {}
     : { target: `${target}${target.includes("?") ? "&" : "?"}reason=${encodeURIComponent(reason)}` };
-  const incoming = await ask(socket, { ...question, ...more });
-  return "why" in incoming ? absent(incoming) : await readAnswer(socket, incoming);
+  const response = await sendRequest(socket, { ...request, ...more });
+  return "why" in response ? response : await readAnswer(socket, response);
+}
+
+interface ApiRequest extends HttpRequest {
+  /** How long to wait for the response headers. Default: no timeout. */
+  readonly timeoutMs?: number;
+}
+
+interface OpenResponse extends HttpResponse {
+  readonly connection: HttpConnection;
+}
+
+type Unreachable = Extract<Answer<never>, { kind: "absent" }>;
+
+/** Sends one request to the supervisor's unix socket on a new connection. A string body is sent as JSON. */
+async function sendRequest(socketPath: string, request: ApiRequest): Promise<OpenResponse | Unreachable> {
+  let connection: HttpConnection;
+  try {
+    connection = await HttpConnection.open({ kind: "unix", path: socketPath }, "epochd");
+  } catch (error) {
+    return { kind: "absent", why: describeConnectError(socketPath, error) };
+  }
+  const { body, timeoutMs } = request;
+  const headers = typeof body === "string"
+    ? { "content-type": "application/json", ...request.headers }
+    : request.headers;
+  try {
+    return { ...await connection.send({ ...request, headers }, timeoutMs), connection };
+  } catch (error) {
+    const why = error instanceof ResponseTimeout
+      ? `the supervisor at ${socketPath} did not respond within ${timeoutMs! / 1000} s`
+      : `request to the supervisor at ${socketPath} failed: ${messageOf(error)}`;
+    return { kind: "absent", why };
+  }
+}
+
+function describeConnectError(socketPath: string, error: unknown): string {
+  // A supervisor that shuts down cleanly removes its socket but leaves the symbolic link to it.
+  const isDanglingLink = error instanceof Deno.errors.NotFound && isSymlink(socketPath);
+  if (isDanglingLink || error instanceof Deno.errors.ConnectionRefused) {
+    return `no supervisor: no process listens on ${socketPath}; the supervisor has exited`;
+  }
+  if (error instanceof Deno.errors.NotFound) return `no supervisor: ${socketPath} does not exist`;
+  if (error instanceof Deno.errors.PermissionDenied) return `${socketPath} belongs to another user`;
+  return `cannot connect to ${socketPath}: ${messageOf(error)}`;
+}
+
+function isSymlink(path: string): boolean {
+  try {
+    return Deno.lstatSync(path).isSymlink;
+  } catch {
+    return false;
+  }
 }
 
 /** A supervisor sends the body together with the head. */
@@ -257,14 +314,14 @@ const BODY_TIMEOUT_MS = 30_000;
 /** The largest response is the history: up to 512 kB for each service. */
 const MAX_BODY_BYTES = 33_554_432;
 
-async function readAnswer<T>(socket: string, incoming: Incoming): Promise<Answer<T>> {
-  const timer = setTimeout(() => incoming.close(), BODY_TIMEOUT_MS);
+async function readAnswer<T>(socket: string, response: OpenResponse): Promise<Answer<T>> {
+  const timer = setTimeout(() => response.connection.close(), BODY_TIMEOUT_MS);
   try {
-    const value: unknown = JSON.parse(await readLimited(incoming.pieces, MAX_BODY_BYTES));
-    if (incoming.status < 300) return { kind: "ok", value: value as T };
+    const value: unknown = JSON.parse(await readLimited(response.body, MAX_BODY_BYTES));
+    if (response.status < 300) return { kind: "ok", value: value as T };
     return { kind: "problem", problem: value as ProblemDetails };
   } catch (error) {
-    return { kind: "absent", why: `the answer of the supervisor at ${socket} broke off: ${messageOf(error)}` };
+    return { kind: "absent", why: `reading the response of the supervisor at ${socket} failed: ${messageOf(error)}` };
   } finally {
     clearTimeout(timer);
   }
@@ -273,24 +330,24 @@ async function readAnswer<T>(socket: string, incoming: Incoming): Promise<Answer
 async function openEvents(
   socket: string,
   { afterSeq, follow = true }: { readonly afterSeq?: number; readonly follow?: boolean },
-  boundMs: number,
+  timeoutMs: number,
 ): Promise<Answer<EventStream>> {
   const headers: Record<string, string> = afterSeq === undefined ? {} : { "last-event-id": String(afterSeq) };
-  const incoming = await ask(socket, {
+  const response = await sendRequest(socket, {
     method: "GET",
     target: `/v1/events${follow ? "" : "?follow=false"}`,
     headers,
-    boundMs,
+    timeoutMs,
   });
-  if ("why" in incoming) return absent(incoming);
-  if (incoming.status !== 200) return await readAnswer(socket, incoming);
-  return { kind: "ok", value: { records: recordsOf(incoming), close: () => incoming.close() } };
+  if ("why" in response) return response;
+  if (response.status !== 200) return await readAnswer(socket, response);
+  return { kind: "ok", value: { records: recordsOf(response), close: () => response.connection.close() } };
 }
 
-async function* recordsOf(incoming: Incoming): AsyncGenerator<RecordedFact> {
+async function* recordsOf(response: OpenResponse): AsyncGenerator<RecordedFact> {
   const [read, decoder] = [eventReader(), new TextDecoder()];
   try {
-    for await (const piece of incoming.pieces) yield* read(decoder.decode(piece, { stream: true }));
+    for await (const piece of response.body) yield* read(decoder.decode(piece, { stream: true }));
   } catch {
     // The supervisor ended in the middle, or `close` was called: the end of the records says so.
   }
@@ -298,8 +355,4 @@ async function* recordsOf(incoming: Incoming): AsyncGenerator<RecordedFact> {
 
 function base64(text: string): string {
   return btoa(String.fromCharCode(...new TextEncoder().encode(text)));
-}
-
-function absent({ why }: Absent): Answer<never> {
-  return { kind: "absent", why };
 }

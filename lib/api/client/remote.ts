@@ -1,79 +1,95 @@
-// Owns: reading from a supervisor of another machine, over TLS, with a key or a client certificate. Must not: change anything there.
+/**
+ * Reads from the API of a supervisor on another machine, over TLS, with an API key or a client certificate.
+ *
+ * @module
+ */
 
-import { readLimited } from "../../base/limited_read.ts";
+import { HttpConnection } from "../../adapters/http/http_client.ts";
 import { messageOf } from "../../base/errors.ts";
-import { askOver, close } from "./exchange.ts";
+import { readLimited } from "../../base/limited_read.ts";
 
+/** The address of a remote supervisor's API and the credentials for it. */
 export interface RemoteAddress {
   readonly host: string;
   readonly port: number;
-  /** What its certificate is for: pods have one for all. */
+  /** The name that the server's certificate must match. It may differ from `host`: pods share one certificate. */
   readonly serverName: string;
-  /** PEM; absent: what this machine trusts. */
-  readonly authority?: string | undefined;
+  /** The CA certificate to trust, as PEM. Default: the certificate authorities of this machine. */
+  readonly authority?: string;
+  /** The API key, which is sent as a bearer token. */
   readonly key?: string;
-  /** PEM, both. Only where `serverName` is the host. */
+  /** The client certificate and its private key, as PEM. Supported only if `serverName` equals `host`. */
   readonly certificate?: { readonly cert: string; readonly key: string };
 }
 
-export type RemoteAnswer = { readonly kind: "ok"; readonly value: unknown } | {
-  readonly kind: "absent";
-  readonly why: string;
-};
+/** The parsed JSON response of a remote supervisor, or a message that explains why the request failed. */
+export type RemoteAnswer =
+  | { readonly kind: "ok"; readonly value: unknown }
+  | { readonly kind: "absent"; readonly why: string };
 
-/** Enough for the status of several hundred services. Parsed JSON can take 30 times as much memory as its text. */
+/**
+ * The response size limit, enough for the status of several hundred services. It is low because parsed JSON can take
+ * 30 times as much memory as its text.
+ */
 const MAX_BODY_BYTES = 1_048_576;
 
-/** `boundMs` holds for all of it, the body included: a node that loses its power closes no connection. Never rejects. */
-export async function readRemote(address: RemoteAddress, target: string, boundMs: number): Promise<RemoteAnswer> {
+/**
+ * Sends a GET request to a remote supervisor and parses the JSON response. Never rejects.
+ *
+ * @param timeoutMs Covers the whole exchange including the body, since a node that loses power closes no connection.
+ */
+export async function readRemote(address: RemoteAddress, target: string, timeoutMs: number): Promise<RemoteAnswer> {
   const name = `${address.host}:${address.port}`;
-  const { promise: over, resolve: end } = Promise.withResolvers<RemoteAnswer>();
-  const timer = setTimeout(() => end(absent(`${name} has not answered within ${boundMs / 1_000} s`)), boundMs);
-  read(address, name, target, over).then(end, (error) => end(absent(`${name} can't be asked: ${messageOf(error)}`)));
-  return await over.finally(() => clearTimeout(timer));
+  const { promise: result, resolve } = Promise.withResolvers<RemoteAnswer>();
+  const timer = setTimeout(() => resolve(failure(`${name} did not respond within ${timeoutMs / 1_000} s`)), timeoutMs);
+  getJson(address, name, target, result)
+    .then(resolve, (error) => resolve(failure(`request to ${name} failed: ${messageOf(error)}`)));
+  return await result.finally(() => clearTimeout(timer));
 }
 
-/** The connection ends with `over`. */
-async function read(
+/** Connects and sends the GET request. The connection is closed when `finished` resolves. */
+async function getJson(
   address: RemoteAddress,
   name: string,
   target: string,
-  over: Promise<unknown>,
+  finished: Promise<unknown>,
 ): Promise<RemoteAnswer> {
-  const connection = await connect(address);
-  void over.then(() => close(connection));
-  await connection.handshake();
-  const headers: Record<string, string> = address.key === undefined ? {} : { authorization: `Bearer ${address.key}` };
-  const incoming = await askOver(connection, name, { method: "GET", target, headers });
-  if ("why" in incoming) return absent(incoming.why);
-  const text = await readLimited(incoming.pieces, MAX_BODY_BYTES);
-  if (incoming.status !== 200) return absent(`${name} answers ${incoming.status}: ${detailOf(text)}`);
+  const socket = await connectTls(address);
+  const connection = new HttpConnection(socket, "epochd");
+  void finished.then(() => connection.close());
+  await socket.handshake();
+  const headers = address.key === undefined ? undefined : { authorization: `Bearer ${address.key}` };
+  const { status, body } = await connection.send({ method: "GET", target, headers });
+  const text = await readLimited(body, MAX_BODY_BYTES);
+  if (status !== 200) return failure(`${name} returned status ${status}: ${extractErrorDetail(text)}`);
   return { kind: "ok", value: JSON.parse(text) };
 }
 
-function absent(why: string): RemoteAnswer {
+function failure(why: string): RemoteAnswer {
   return { kind: "absent", why };
 }
 
-async function connect({ host, port, serverName, authority, certificate }: RemoteAddress): Promise<Deno.TlsConn> {
-  const trust = authority === undefined ? {} : { caCerts: [authority] };
-  // `startTls` takes no certificate of a client (2.9.8).
-  if (certificate !== undefined) return await Deno.connectTls({ hostname: host, port, ...trust, ...certificate });
-  const plain = await Deno.connect({ hostname: host, port });
+async function connectTls({ host, port, serverName, authority, certificate }: RemoteAddress): Promise<Deno.TlsConn> {
+  const caCerts = authority === undefined ? undefined : [authority];
+  // `Deno.startTls` does not accept a client certificate (Deno 2.9.8).
+  if (certificate !== undefined) return await Deno.connectTls({ hostname: host, port, caCerts, ...certificate });
+  const tcp = await Deno.connect({ hostname: host, port });
   try {
-    // `close` does not end a handshake that waits (2.9.8): the kernel has to find out that the node is gone.
-    plain.setKeepAlive(true);
-    return await Deno.startTls(plain, { hostname: serverName, ...trust });
+    // `close` does not abort a pending TLS handshake (Deno 2.9.8), so TCP keepalive has to detect a dead node.
+    tcp.setKeepAlive(true);
+    return await Deno.startTls(tcp, { hostname: serverName, caCerts });
   } catch (error) {
-    close(plain);
+    try {
+      tcp.close();
+    } catch { /* `startTls` has already consumed the socket. */ }
     throw error;
   }
 }
 
-function detailOf(text: string): string {
+function extractErrorDetail(body: string): string {
   try {
-    return String(JSON.parse(text).detail).slice(0, 200);
+    return String(JSON.parse(body).detail).slice(0, 200);
   } catch {
-    return text.slice(0, 200);
+    return body.slice(0, 200);
   }
 }

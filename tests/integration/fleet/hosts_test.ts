@@ -61,7 +61,7 @@ Deno.test({
     );
     const reported = (await by(alice)).stdout;
     assert.match(reported, new RegExp(`${names[0]} +current +1\\.\\d+\\.\\d+ +${members[0].bootstrap}`));
-    assert.match((await by(stranger)).stdout, new RegExp(`${names[0]} +silent .* answers 401`));
+    assert.match((await by(stranger)).stdout, new RegExp(`${names[0]} +silent .* returned status 401`));
     // A certificate from a CA that neither host trusts.
     makeAuthority(directory, "rogue");
     assert.match((await by(makeCertificate(directory, "forged", { by: "rogue" }))).stdout, /silent/);

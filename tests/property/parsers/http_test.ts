@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { parseReply } from "../../../lib/adapters/http/http_question.ts";
-import { readBodyPieces } from "../../../lib/adapters/http/http_body.ts";
+import { HttpConnection } from "../../../lib/adapters/http/http_client.ts";
+import { readLimited } from "../../../lib/base/limited_read.ts";
+import { readBody } from "../../../lib/adapters/http/http_body.ts";
 import { headEnd, normalTarget, parseHead } from "../../../lib/http/request_head.ts";
 import { certificateNames } from "../../../lib/api/auth/certificate.ts";
 import { parseKeys } from "../../../lib/api/auth/keys.ts";
@@ -87,13 +88,13 @@ async function chunksOf(bytes: Uint8Array, cuts: readonly number[], bodyBytes: n
   const [first = new Uint8Array(0), ...rest] = pieces.filter(({ length }) => length > 0).map((piece) => piece.slice());
   let text = "";
   try {
-    for await (const piece of readBodyPieces({ bodyBytes, isChunked }, first, () => Promise.resolve(rest.shift()))) {
+    for await (const piece of readBody({ bodyBytes, isChunked }, first, () => Promise.resolve(rest.shift()))) {
       assert.ok(piece.length > 0, "an empty piece would be an end");
       text += String.fromCharCode(...piece);
     }
     return { text };
   } catch (error) {
-    assert.match(String(error), / came|connection ended/);
+    assert.match(String(error), /chunk|connection ended/);
     return { text, broken: true };
   }
 }
@@ -125,19 +126,31 @@ const anyAnswer = fc.tuple(
   fc.oneof(anyChunked, anyBytes),
 ).map(([line, header, body]) => new Uint8Array([...encoder.encode(`${line}\r\n${header}\r\n`), ...body]));
 
-property(
-  "an answer of an admin + any bytes, an answer or none",
-  fc.oneof(anyAnswer, anyBytes),
-  { runs: 2_000 },
-  (bytes) => {
-    try {
-      const reply = parseReply(bytes);
-      assert.ok(reply.kind === "reply" && reply.body.length <= bytes.length);
-    } catch (error) {
-      assert.doesNotMatch(String(error), /RangeError|TypeError/);
-    }
-  },
-);
+Deno.test("the HTTP client turns any bytes into a response or a deliberate error", async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.oneof(anyAnswer, anyBytes), async (bytes) => {
+      let unread: Uint8Array = bytes;
+      const connection = new HttpConnection({
+        read(buffer) {
+          const part = unread.subarray(0, 16);
+          buffer.set(part);
+          unread = unread.subarray(part.length);
+          return Promise.resolve(part.length || null);
+        },
+        write: ({ length }) => Promise.resolve(length),
+        closeWrite: () => Promise.resolve(),
+        close() {},
+      }, "localhost");
+      try {
+        await readLimited((await connection.send({ method: "GET", target: "/" })).body, bytes.length);
+      } catch (error) {
+        assert.doesNotMatch(String(error), /RangeError|TypeError|larger than/);
+      }
+      assert.equal(connection.isOpen, false);
+    }),
+    parameters(2_000),
+  );
+});
 
 const anyCuts = fc.array(fc.nat({ max: 30 }), { maxLength: 10 });
 

@@ -65,7 +65,7 @@ Deno.test("client says that there is no supervisor, by what is at the path", asy
   await using dir = tempDir();
   assert.equal(why(await connectTo(dir.at("a.sock")).status()), `no supervisor: ${dir.at("a.sock")} does not exist`);
   Deno.symlinkSync("api-1.sock", dir.at("api.sock"));
-  const ended = (path: string) => `no supervisor: no process listens on ${path}, its supervisor has ended`;
+  const ended = (path: string) => `no supervisor: no process listens on ${path}; the supervisor has exited`;
   assert.equal(why(await connectTo(dir.at("api.sock")).status()), ended(dir.at("api.sock")));
   const listener = Deno.listen({ transport: "unix", path: dir.at("bound") });
   Deno.renameSync(dir.at("bound"), dir.at("dead.sock"));
@@ -78,10 +78,10 @@ Deno.test("client does not wait for ever for a supervisor that hangs", async () 
   await using dir = tempDir();
   await using silent = stub(dir, undefined);
   const client = connectTo(silent.path, { answerMs: 30 });
-  assert.match(why(await within("an answer", client.status())), /has not answered within 0.03 s/);
-  assert.match(why(await within("an answer", client.events())), /has not answered within 0.03 s/);
+  assert.match(why(await within("an answer", client.status())), /did not respond within 0.03 s/);
+  assert.match(why(await within("an answer", client.events())), /did not respond within 0.03 s/);
   const restart = client.restart("edge", { wait: "accepted", force: false });
-  assert.match(why(await within("an answer", restart)), /has not answered/);
+  assert.match(why(await within("an answer", restart)), /did not respond/);
 });
 
 Deno.test("client takes no answer that is no HTTP, no JSON or broken off", async () => {
@@ -90,6 +90,6 @@ Deno.test("client takes no answer that is no HTTP, no JSON or broken off", async
   ) {
     await using dir = tempDir();
     await using broken = stub(dir, text);
-    assert.match(why(await connectTo(broken.path).status()), /broke/, JSON.stringify(text));
+    assert.match(why(await connectTo(broken.path).status()), /the supervisor at \S+ failed: /, JSON.stringify(text));
   }
 });

@@ -20,7 +20,7 @@ for (const moment of ["before the handshake", "in the middle of the body"] as co
     const asked = readRemote(address, "/v1/status", 1_000);
     using connection = await within<Deno.Conn>("it connects", listener.accept());
     if (speaks) await connection.write(new TextEncoder().encode('HTTP/1.1 200 OK\r\n\r\n{"serv')).catch(() => {});
-    assert.match(JSON.stringify(await within("it gives up", asked)), /has not answered within/);
+    assert.match(JSON.stringify(await within("it gives up", asked)), /did not respond within/);
     if (!speaks) return;
     await until("it has closed", async () => await connection.read(new Uint8Array(4_096)).catch(() => null) === null);
   });

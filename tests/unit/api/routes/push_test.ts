@@ -91,7 +91,7 @@ Deno.test("push: what is no chunk breaks the body, and is told", async () => {
   for (const [at, body] of broken.entries()) {
     await sendRaw(api.path, put("", ["transfer-encoding: chunked"], body));
     await until("it is told", () => api.binaries.pushed.length === at + 1);
-    assert.match(String(api.binaries.pushed[at]!.broken), / came|connection ended/, body.slice(0, 20));
+    assert.match(String(api.binaries.pushed[at]!.broken), /chunk|connection ended/, body.slice(0, 20));
   }
 });
 

@@ -1,12 +1,12 @@
-import { deepStrictEqual, match, strictEqual, throws } from "node:assert/strict";
-import { ask, parseReply, type Question, type Reply } from "../../../../lib/adapters/http/http_question.ts";
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { type AdminRequest, type AdminResult, sendAdminRequest } from "../../../../lib/adapters/http/admin_request.ts";
 import type { AdminAddress } from "../../../../lib/core/model/epoch.ts";
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { addressText } from "../../../../lib/base/address.ts";
 
-const get: Question = { method: "GET", target: "/x?a=1", timeoutMs: 60_000, maxBytes: 100_000 };
+const get: AdminRequest = { method: "GET", target: "/x?a=1", timeoutMs: 60_000, maxBytes: 100_000 };
 const encode = (text: string) => new TextEncoder().encode(text);
 
 interface Server extends AsyncDisposable {
@@ -50,16 +50,16 @@ function serve(act: string | ((connection: Deno.Conn) => Promise<void>)): Server
   };
 }
 
-const summary = (reply: Reply) => reply.kind === "reply" ? `${reply.status} ${reply.body}` : reply.why;
+const summary = (reply: AdminResult) => reply.kind === "reply" ? `${reply.status} ${reply.body}` : reply.why;
 
 Deno.test("ask: sends one request that asks to close, and takes a plain and a chunked answer", async () => {
   await using plain = serve("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nok\n");
-  strictEqual(summary(await ask(plain.address, get)), "200 ok\n");
+  strictEqual(summary(await sendAdminRequest(plain.address, get)), "200 ok\n");
   match(plain.requests[0] ?? "", /^GET \/x\?a=1 HTTP\/1\.1\r\nhost: 127\.0\.0\.1:\d+\r\nconnection: close\r\n/);
   await using chunked = serve(
     "HTTP/1.1 503 No\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\nA;x=y\r\n0123456789\r\n0\r\n\r\n",
   );
-  strictEqual(summary(await ask(chunked.address, { ...get, method: "POST" })), "503 abc0123456789");
+  strictEqual(summary(await sendAdminRequest(chunked.address, { ...get, method: "POST" })), "503 abc0123456789");
   match(chunked.requests[0] ?? "", /^POST .*content-length: 0\r\n/s);
 });
 
@@ -70,7 +70,7 @@ Deno.test("ask: opens a connection of its own each time", async () => {
     await connection.write(encode("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"));
     connection.close();
   });
-  for (let i = 0; i < 3; i++) await ask(server.address, get);
+  for (let i = 0; i < 3; i++) await sendAdminRequest(server.address, get);
   strictEqual(peers.size, 3);
 });
 
@@ -78,10 +78,10 @@ Deno.test("ask: does not obey HTTP_PROXY", async () => {
   await using server = serve("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\na");
   // In a process of its own: a client may read these variables only once, at its start.
   const program = `
-    const { ask } = await import(${
-    JSON.stringify(import.meta.resolve("../../../../lib/adapters/http/http_question.ts"))
+    const { sendAdminRequest } = await import(${
+    JSON.stringify(import.meta.resolve("../../../../lib/adapters/http/admin_request.ts"))
   });
-    console.log(JSON.stringify(await ask(${JSON.stringify(server.address)}, ${JSON.stringify(get)})));`;
+    console.log(JSON.stringify(await sendAdminRequest(${JSON.stringify(server.address)}, ${JSON.stringify(get)})));`;
   const proxy = `http://127.0.0.1:${freePort()}`;
   const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["eval", program],
@@ -94,23 +94,23 @@ Deno.test("ask: does not obey HTTP_PROXY", async () => {
 Deno.test("ask: over a unix socket, also when its file is stale or missing", async () => {
   await using dir = tempDir();
   const address = { kind: "unix", path: dir.at("admin.sock") } as const;
-  strictEqual(summary(await ask(address, get)), "refused");
+  strictEqual(summary(await sendAdminRequest(address, get)), "refused");
   const listener = Deno.listen({ transport: "unix", path: address.path });
   const serving = (async () => {
     using connection = await listener.accept();
     await connection.read(new Uint8Array(4096));
     await connection.write(encode("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nunix"));
   })();
-  strictEqual(summary(await ask(address, get)), "200 unix");
+  strictEqual(summary(await sendAdminRequest(address, get)), "200 unix");
   await serving;
   const stale = dir.at("stale.sock");
   Deno.renameSync(address.path, stale);
   listener.close();
-  strictEqual(summary(await ask({ kind: "unix", path: stale }, get)), "refused");
+  strictEqual(summary(await sendAdminRequest({ kind: "unix", path: stale }, get)), "refused");
 });
 
 Deno.test("ask: no listener is refused", async () => {
-  const reply = await ask({ kind: "tcp", host: "127.0.0.1", port: freePort() }, get);
+  const reply = await sendAdminRequest({ kind: "tcp", host: "127.0.0.1", port: freePort() }, get);
   strictEqual(summary(reply), "refused");
   if (reply.kind === "none") match(reply.detail, /^GET \/x\?a=1 of 127\.0\.0\.1:\d+: connection refused$/);
 });
@@ -121,30 +121,33 @@ const silence = /^(timeout|unasked)$/;
 Deno.test("ask: a listener that never accepts is a timeout, within its bound", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const address = { kind: "tcp", host: "127.0.0.1", port: listener.addr.port } as const;
-  const reply = await within("the timeout", ask(address, { ...get, timeoutMs: 60 }));
+  const reply = await within("the timeout", sendAdminRequest(address, { ...get, timeoutMs: 60 }));
   match(summary(reply), silence);
 });
 
 Deno.test("ask: a process that had no time itself does not blame the other one", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  const asked = ask({ kind: "tcp", host: "127.0.0.1", port: listener.addr.port }, { ...get, timeoutMs: 20 });
+  const asked = sendAdminRequest({ kind: "tcp", host: "127.0.0.1", port: listener.addr.port }, {
+    ...get,
+    timeoutMs: 20,
+  });
   // As after SIGSTOP, or a machine that was paused.
   for (const untilMs = performance.now() + 700; performance.now() < untilMs;);
   const reply = await asked;
   strictEqual(reply.kind === "none" && reply.why, "unasked");
-  if (reply.kind === "none") match(reply.detail, /this process was stopped, or too busy/);
+  if (reply.kind === "none") match(reply.detail, /epochd itself was suspended or overloaded/);
 });
 
 Deno.test("ask: an answer that stops half-way is a timeout", async () => {
   await using server = serve(async (connection) => {
     await connection.write(encode("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabc"));
   });
-  match(summary(await ask(server.address, { ...get, timeoutMs: 80 })), silence);
+  match(summary(await sendAdminRequest(server.address, { ...get, timeoutMs: 80 })), silence);
 });
 
 Deno.test("ask: a listener that closes what waits in its backlog is refused", async () => {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  const asked = ask({ kind: "tcp", host: "127.0.0.1", port: listener.addr.port }, get);
+  const asked = sendAdminRequest({ kind: "tcp", host: "127.0.0.1", port: listener.addr.port }, get);
   // The kernel has completed the connection; no process accepts it.
   await new Promise((resolve) => setTimeout(resolve, 50));
   listener.close();
@@ -153,16 +156,18 @@ Deno.test("ask: a listener that closes what waits in its backlog is refused", as
 
 Deno.test("ask: nonsense, half an answer, nothing and too much are garbage", async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
-    ["SSH-2.0-x\r\n", /no HTTP answer but "SSH-2\.0-x/],
-    ["", /closed without an answer/],
-    ["HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabc", /3 of 10 bytes/],
-    ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab", /cut in a chunk/],
-    ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nabcde\r\n", /cut in a chunk/],
-    [`HTTP/1.1 200 OK\r\n\r\n${"x".repeat(200_000)}`, /more than 100000 bytes/],
+    ["SSH-2.0-x\r\n", /invalid HTTP response: "SSH-2\.0-x/],
+    ["", /closed without a response/],
+    ["HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabc", /middle of the body/],
+    ["HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n", /invalid Content-Length/],
+    [`HTTP/1.1 200 OK\r\nx: ${"x".repeat(70_000)}\r\n\r\n`, /invalid HTTP response/],
+    ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab", /middle of the body/],
+    ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nabcde\r\n", /middle of the body/],
+    [`HTTP/1.1 200 OK\r\n\r\n${"x".repeat(200_000)}`, /larger than 100000 bytes/],
   ];
   for (const [answer, detail] of cases) {
     await using server = serve(answer);
-    const reply = await ask(server.address, get);
+    const reply = await sendAdminRequest(server.address, get);
     strictEqual(summary(reply), "garbage", answer.slice(0, 60));
     if (reply.kind === "none") match(reply.detail, detail);
   }
@@ -172,10 +177,10 @@ Deno.test("ask: never leaves a socket open", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = listener.addr;
   const silent = { kind: "tcp", host: "127.0.0.1", port } as const;
-  await Promise.all(Array.from({ length: 20 }, () => ask(silent, { ...get, timeoutMs: 50 })));
+  await Promise.all(Array.from({ length: 20 }, () => sendAdminRequest(silent, { ...get, timeoutMs: 50 })));
   await until("they are closed", () => socketsTo(port).length === 0);
   const closedPort = freePort();
-  await ask({ kind: "tcp", host: "127.0.0.1", port: closedPort }, get);
+  await sendAdminRequest({ kind: "tcp", host: "127.0.0.1", port: closedPort }, get);
   await until("it is closed", () => socketsTo(closedPort).length === 0);
 });
 
@@ -200,8 +205,10 @@ Deno.test("ask: a connection that comes after its time is closed", async () => {
     return slow;
   }) as typeof Deno.connect;
   try {
-    match(summary(await ask(server.address, { ...get, timeoutMs: 20 })), silence);
+    match(summary(await sendAdminRequest(server.address, { ...get, timeoutMs: 20 })), silence);
     const connection = await late[0];
+    // Let the client see the connection before the probe below writes to it.
+    await new Promise((resolve) => setTimeout(resolve));
     await until("it is closed", () => connection?.write(new Uint8Array(1)).then(() => false, () => true));
     strictEqual(server.requests.join(""), "");
   } finally {
@@ -209,8 +216,9 @@ Deno.test("ask: a connection that comes after its time is closed", async () => {
   }
 });
 
-Deno.test("parseReply: an answer without a length ends with its connection", () => {
-  deepStrictEqual(parseReply(encode("HTTP/1.0 200\r\n\r\nall of it")), {
+Deno.test("a response without a length ends when the connection closes", async () => {
+  await using server = serve("HTTP/1.0 200\r\n\r\nall of it");
+  deepStrictEqual(await sendAdminRequest(server.address, get), {
     kind: "reply",
     status: 200,
     body: "all of it",
@@ -233,21 +241,9 @@ Deno.test("a question while the answer to another one is half read + each gets i
     await connection.write(encode("ow"));
     connection.close();
   });
-  // It leaves its buffer to the next question.
-  await ask(quick.address, get);
-  const first = ask(slow.address, get);
+  const first = sendAdminRequest(slow.address, get);
   await half.promise;
-  deepStrictEqual(await ask(quick.address, get), { kind: "reply", status: 404, body: "quick" });
+  deepStrictEqual(await sendAdminRequest(quick.address, get), { kind: "reply", status: 404, body: "quick" });
   rest.resolve();
   deepStrictEqual(await first, { kind: "reply", status: 200, body: "slow" });
-});
-
-Deno.test("parseReply: a long body is cut only behind an early `upTo`, and still has to be whole", () => {
-  const filler = "x".repeat(10_000);
-  const parse = (body: string, length = body.length) =>
-    parseReply(new TextEncoder().encode(`HTTP/1.1 200 OK\r\ncontent-length: ${length}\r\n\r\n${body}`), "node");
-  const [early, late] = [`node${filler}`, `${filler}node${filler}`];
-  deepStrictEqual(parse(early), { kind: "reply", status: 200, body: early.slice(0, 4_096) });
-  deepStrictEqual(parse(late), { kind: "reply", status: 200, body: late });
-  throws(() => parse(early, 20_000), /10004 of 20000 bytes/);
 });

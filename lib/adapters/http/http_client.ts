@@ -1,0 +1,234 @@
+/**
+ * The HTTP/1.1 client for Envoy's admin interface and for epochd's own API.
+ *
+ * The caller opens the connection, and requests go to that connection only: there is no pool, proxy, redirect or
+ * reconnect. Neither `fetch` nor `node:http` can do this on Deno 2.6.10 (ADR 2).
+ *
+ * @module
+ */
+
+import { Buffer } from "node:buffer";
+import { addressText } from "../../base/address.ts";
+import type { AdminAddress } from "../../core/model/epoch.ts";
+import { encodeChunk, readBody } from "./http_body.ts";
+
+/** A request body that is sent while it is being produced. */
+export interface Upload {
+  readonly chunks: AsyncIterable<Uint8Array>;
+  /** The Content-Length. Without it, the body is sent with chunked transfer encoding. */
+  readonly sizeBytes?: number;
+}
+
+/** An HTTP request. `target` and `headers` are sent verbatim, so the caller must escape them. */
+export interface HttpRequest {
+  readonly method: "GET" | "POST" | "PUT" | "PATCH";
+  /** The URL path and query string. */
+  readonly target: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string | Upload;
+  /** Keeps the connection open for another request. By default it is closed after the response. */
+  readonly keepAlive?: boolean;
+}
+
+/** An HTTP response whose body has not been read yet. */
+export interface HttpResponse {
+  readonly status: number;
+  /**
+   * The chunks of the body, without a size limit (see `readLimited`). Each chunk is valid only until the next one is
+   * requested, because they share a buffer. An error or an early exit from the loop closes the connection.
+   */
+  readonly body: AsyncGenerator<Uint8Array, void, void>;
+}
+
+/** Thrown when the server does not respond in time. The connection has been closed. */
+export class ResponseTimeout extends Error {
+  constructor(timeoutMs: number) {
+    super(`no response within ${timeoutMs} ms`);
+  }
+}
+
+/** The size of the read buffer, which also limits the size of the response headers. */
+const BUFFER_BYTES = 65_536;
+
+const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
+
+/** The client side of one HTTP/1.1 connection. A response must be read to its end before the next request is sent. */
+export class HttpConnection {
+  readonly #buffer = new Uint8Array(BUFFER_BYTES);
+  #isOpen = true;
+  #keepAlive = false;
+  #hasReceivedData = false;
+
+  /** @param host The value of the Host header. */
+  constructor(
+    private readonly socket: Pick<Deno.Conn, "read" | "write" | "close" | "closeWrite">,
+    private readonly host: string,
+  ) {}
+
+  /**
+   * Connects to a TCP address or a unix socket, without TLS.
+   *
+   * @throws Deno's error if the connection cannot be established.
+   */
+  static async open(address: AdminAddress, host?: string): Promise<HttpConnection> {
+    const socket = address.kind === "tcp"
+      ? await Deno.connect({ hostname: address.host, port: address.port })
+      : await Deno.connect({ transport: "unix", path: address.path });
+    return new HttpConnection(socket, host ?? (address.kind === "tcp" ? addressText(address) : "localhost"));
+  }
+
+  /** False once this side has closed the connection. A close by the server is only noticed during a request. */
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /** Whether the server has sent at least one byte on this connection. */
+  get hasReceivedData(): boolean {
+    return this.#hasReceivedData;
+  }
+
+  /**
+   * Sends a request and resolves when the response headers have arrived. Any error closes the connection.
+   *
+   * @param timeoutMs How long to wait for the response headers. The time of an upload does not count.
+   * @throws {ResponseTimeout} If the timeout expires.
+   */
+  async send(request: HttpRequest, timeoutMs?: number): Promise<HttpResponse> {
+    try {
+      const written = this.writeRequest(request);
+      if (typeof request.body !== "object") {
+        return await this.#withTimeout(written.then(() => this.readResponse()), timeoutMs);
+      }
+      await written;
+      const response = this.readResponse();
+      await this.#upload(request.body, response);
+      return await this.#withTimeout(response, timeoutMs);
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+  }
+
+  /** Sends a request without waiting for the response, which `readResponse` reads later. Uploads need `send`. */
+  async writeRequest({ method, target, headers, body = "", keepAlive = false }: HttpRequest): Promise<void> {
+    this.#keepAlive = keepAlive;
+    const text = typeof body === "string" ? body : "";
+    const sizeBytes = typeof body === "string" ? Buffer.byteLength(body) : body.sizeBytes;
+    const lines = [
+      `${method} ${target} HTTP/1.1`,
+      `host: ${this.host}`,
+      `connection: ${keepAlive ? "keep-alive" : "close"}`,
+      sizeBytes === undefined ? "transfer-encoding: chunked" : `content-length: ${sizeBytes}`,
+      ...Object.entries(headers ?? {}).map(([name, value]) => `${name}: ${value}`),
+    ];
+    await this.#write(encoder.encode(`${lines.join("\r\n")}\r\n\r\n${text}`));
+  }
+
+  /**
+   * Reads the status line and the headers of the next response. The caller closes the connection if this fails.
+   *
+   * @param idleTimeoutMs How long each read from the socket may take, including the reads of the body.
+   * @throws {Error} If the server closes the connection, times out or sends something other than HTTP.
+   */
+  async readResponse(idleTimeoutMs?: number): Promise<HttpResponse> {
+    for (let length = 0;;) {
+      const chunk = length < BUFFER_BYTES ? await this.#read(idleTimeoutMs, length) : undefined;
+      length += chunk?.length ?? 0;
+      const received = Buffer.from(this.#buffer.buffer, 0, length);
+      const end = received.indexOf("\r\n\r\n");
+      if (end >= 0) {
+        const { status, headers } = parseResponseHead(received.subarray(0, end));
+        return { status, body: this.#readBody(headers, this.#buffer.subarray(end + 4, length), idleTimeoutMs) };
+      }
+      if (length === 0) throw new Error("the connection was closed without a response");
+      if (chunk === undefined) throw invalidResponseError(received);
+    }
+  }
+
+  /** Closes the connection, which fails a pending read. Calling it again has no effect. */
+  close(): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.socket.close();
+  }
+
+  /** Sends the body of an upload. Stops early if the server responds first, as it does to reject the request. */
+  async #upload({ chunks, sizeBytes }: Upload, response: Promise<HttpResponse>): Promise<void> {
+    let hasResponded = false;
+    const onResponse = () => hasResponded = true;
+    response.then(onResponse, onResponse);
+    // A write fails if the server has rejected the request. Its response explains more than the write error would.
+    const tryWrite = (bytes: Uint8Array) => this.#write(bytes).then(() => true, () => false);
+    for await (const chunk of chunks) {
+      if (hasResponded) break;
+      if (chunk.length > 0 && !await tryWrite(sizeBytes === undefined ? encodeChunk(chunk) : chunk)) return;
+    }
+    // Half-close after an early response, or each side would wait for the other to close.
+    if (hasResponded) await this.socket.closeWrite().catch(() => {});
+    else if (sizeBytes === undefined) await tryWrite(encodeChunk(new Uint8Array(0)));
+  }
+
+  async *#readBody(
+    headers: ReadonlyMap<string, string>,
+    alreadyRead: Uint8Array,
+    idleTimeoutMs: number | undefined,
+  ): AsyncGenerator<Uint8Array, void, void> {
+    const read = () => this.#read(idleTimeoutMs);
+    const isChunked = headers.get("transfer-encoding") === "chunked";
+    const contentLength = headers.get("content-length");
+    let isReusable = false;
+    try {
+      if (!isChunked && contentLength === undefined) {
+        // Without framing, the body ends when the server closes the connection.
+        for (let chunk: Uint8Array | undefined = alreadyRead; chunk !== undefined; chunk = await read()) yield chunk;
+        return;
+      }
+      if (!isChunked && !/^\d+$/.test(contentLength!)) throw new Error("the response has an invalid Content-Length");
+      yield* readBody({ bodyBytes: Number(contentLength), isChunked }, alreadyRead, read);
+      isReusable = this.#keepAlive && headers.get("connection") !== "close";
+      // Let the server close first. Otherwise every request would leave an ephemeral port in TIME_WAIT.
+      if (!this.#keepAlive) await read().catch(() => {});
+    } finally {
+      if (!isReusable) this.close();
+    }
+  }
+
+  /** Reads from the socket into the buffer at `offset`. Returns undefined if the server has closed the connection. */
+  async #read(timeoutMs: number | undefined, offset = 0): Promise<Uint8Array | undefined> {
+    const count = await this.#withTimeout(this.socket.read(this.#buffer.subarray(offset)), timeoutMs);
+    if (count === null) return undefined;
+    this.#hasReceivedData = true;
+    return this.#buffer.subarray(offset, offset + count);
+  }
+
+  async #write(bytes: Uint8Array): Promise<void> {
+    for (let sent = 0; sent < bytes.length;) sent += await this.socket.write(bytes.subarray(sent));
+  }
+
+  #withTimeout<T>(operation: Promise<T>, timeoutMs: number | undefined): Promise<T> {
+    if (timeoutMs === undefined) return operation;
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => {
+        reject(new ResponseTimeout(timeoutMs));
+        this.close();
+      }, timeoutMs);
+      operation.finally(() => clearTimeout(timer)).then(resolve, reject);
+    });
+  }
+}
+
+/** Parses the status line and the headers of a response. Header names and values are converted to lower case. */
+function parseResponseHead(bytes: Uint8Array): { status: number; headers: ReadonlyMap<string, string> } {
+  const [statusLine, ...lines] = decoder.decode(bytes).split("\r\n");
+  const status = /^HTTP\/1\.[01] (\d{3})(?: |$)/.exec(statusLine!)?.[1];
+  if (status === undefined) throw invalidResponseError(bytes);
+  const headers = new Map(lines.map((line) => {
+    const colon = line.indexOf(":");
+    return [line.slice(0, colon).toLowerCase(), line.slice(colon + 1).trim().toLowerCase()] as const;
+  }));
+  return { status: Number(status), headers };
+}
+
+function invalidResponseError(bytes: Uint8Array): Error {
+  return new Error(`invalid HTTP response: ${JSON.stringify(decoder.decode(bytes.subarray(0, 200)).slice(0, 60))}`);
+}
