@@ -87,7 +87,7 @@ Deno.test("a connection flood leaves enough file descriptors for a handoff", asy
 function isAccepted(link: string): boolean {
   const path = Deno.realPathSync(link);
   const lines = Deno.readTextFileSync("/proc/net/unix").split("\n").map((line) => line.trim().split(/\s+/));
-  return lines.some(([, , , , , state, , findEvents]) => findEvents === path && state === "03");
+  return lines.some(([, , , , , state, , socketPath]) => socketPath === path && state === "03");
 }
 
 /** Connects three clients while epochd has no free file descriptors, then restores its limit. */

@@ -18,9 +18,9 @@ const disguises = [
   ["a line separator", "alice\u2028"],
 ] as const;
 
-for (const [what, name] of disguises) {
+for (const [character, name] of disguises) {
   Deno.test({
-    name: `a client certificate is rejected if its subject or alternative name contains ${what}`,
+    name: `a client certificate is rejected if its subject or alternative name contains ${character}`,
     ignore: !hasOpenssl,
     fn: async () => {
       await using dir = tempDir();

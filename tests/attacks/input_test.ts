@@ -15,7 +15,7 @@ Deno.test("an epochd.yaml with thousands of keys is rejected in linear time, lis
   const many = fixture.directory.write("many.yaml", `services:\n  a:\n${fields}`);
   const wide = fixture.directory.write("wide.yaml", `services:\n  a: {${"k".repeat(200_000)}: 1}\n`);
   const large = fixture.directory.write("large.yaml", `# ${"x".repeat(300_000)}\n`);
-  const ask = async (file: string) => {
+  const validateConfig = async (file: string) => {
     // The CPU limit is 12 times the normal cost. A quadratic implementation took 25 s.
     const limited = withWrapper(["sh", "-c", 'ulimit -t 20; exec "$@"', "sh"], epochdCommand());
     const { code, stdout, stderr } = await runEpochd(["config", "validate", file], limited);
@@ -26,12 +26,12 @@ Deno.test("an epochd.yaml with thousands of keys is rejected in linear time, lis
   const services = Array.from({ length: 3_000 }, (_, i) => `  a${i}: {envoy_config: /no/such, base_id: ${i}}\n`).join(
     "",
   );
-  const missing = await ask(fixture.directory.write("missing.yaml", `services:\n${services}`));
+  const missing = await validateConfig(fixture.directory.write("missing.yaml", `services:\n${services}`));
   assert.match(missing, /services\.a0\.envoy_config[\s\S]*the first 50 of \d{4} problems/);
   assert.equal(missing.trim().split("\n").length, 51);
-  assert.match(await ask(many), /field0[\s\S]*the first 50 of 14001 problems/);
-  assert.match(await ask(wide), /unknown field/);
-  assert.match(await ask(large), /is larger than 262144 bytes/);
+  assert.match(await validateConfig(many), /field0[\s\S]*the first 50 of 14001 problems/);
+  assert.match(await validateConfig(wide), /unknown field/);
+  assert.match(await validateConfig(large), /is larger than 262144 bytes/);
 });
 
 Deno.test("a header with 12,000 spaces from an unauthenticated client does not block the event loop", async () => {

@@ -29,20 +29,20 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
     stdin: "null",
     stdout: "null",
   }).spawn();
-  const command = (...args: string[]) => runEpochd([...args, "--api-socket", apiSocket]);
-  const service = async () => JSON.parse((await command("status", "--json")).stdout).services.envoy;
+  const runCommand = (...args: string[]) => runEpochd([...args, "--api-socket", apiSocket]);
+  const fetchServiceStatus = async () => JSON.parse((await runCommand("status", "--json")).stdout).services.envoy;
   try {
-    await until("the epoch is LIVE", async () => (await service())?.ready === true);
+    await until("the epoch is LIVE", async () => (await fetchServiceStatus())?.ready === true);
     // Shorten live_timeout only now, because the first epoch may need longer on a busy machine.
-    const short = await command("config", "set", "services.envoy.live_timeout=3s", "--no-persist");
+    const short = await runCommand("config", "set", "services.envoy.live_timeout=3s", "--no-persist");
     assert.equal(short.code, 0, short.stderr);
     const traffic = fixture.startTraffic();
     await fillPipe(fifo);
-    const restart = await command("restart", "--wait");
+    const restart = await runCommand("restart", "--wait");
     assert.notEqual(restart.code, 0);
     assert.match(restart.stdout + restart.stderr, /process \d+ waits to write to its stderr, which is not read/);
     // The serving epoch's admin has also been unresponsive for longer than the watchdog timeout.
-    const { ready, lastRefusal } = await service();
+    const { ready, lastRefusal } = await fetchServiceStatus();
     assert.equal(ready, true, JSON.stringify(lastRefusal));
     assert.equal((await runProbe({ readyMarker })).code, 0);
     assertNoFailures(await traffic.stop());

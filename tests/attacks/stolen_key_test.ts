@@ -159,13 +159,13 @@ Deno.test("a rollback aborts a slow binary upload", async () => {
   socket.write(formatRequest("PUT /v1/services/envoy/binary", { key: keys.admin, headers }));
   const trickle = setInterval(() => socket.write("x"), 20);
   try {
-    const incoming = () =>
+    const hasPartialUpload = () =>
       [...Deno.readDirSync(fixture.directory.at("slots/envoy"))].some(({ name }) => /incoming/.test(name));
-    await until("the upload has started", incoming);
+    await until("the upload has started", hasPartialUpload);
     const rolled = await sendRequest({ path: epochd.apiSocket }, "POST /v1/services/envoy/binary/rollback");
     assert.doesNotMatch(rolled.body, /push_busy/);
     assert.match(rolled.body, /none before this one/);
-    assert.equal(incoming(), false, "the partial upload must be deleted");
+    assert.equal(hasPartialUpload(), false, "the partial upload must be deleted");
     assert.match(await within("the upload connection to close", closed), /a rollback ended the push/);
   } finally {
     clearInterval(trickle);

@@ -23,10 +23,10 @@ for (const form of forms) {
     await using table = probeCases();
     for (const probeCase of table.cases) {
       const { name, exitCode, line, isBeyondDeno } = probeCase;
-      const isOut = needsMissingRoot(probeCase);
+      const isSkipped = needsMissingRoot(probeCase);
       await test.step({
-        name: `${name}${isOut ? " (needs root)" : ""}`,
-        ignore: isOut,
+        name: `${name}${isSkipped ? " (needs root)" : ""}`,
+        ignore: isSkipped,
         async fn() {
           table.refresh();
           const { code, stdout, stderr } = await runProbe(copy.at(form), probeCase);

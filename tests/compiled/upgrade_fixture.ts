@@ -40,12 +40,12 @@ export interface UpgradeFixture extends AsyncDisposable {
   readonly other: string;
   readonly bootstrapPath: string;
   /** Rewrites the bootstrap with `changes` applied to the fixture's initial options. */
-  edit(changes: Partial<BootstrapOptions>): void;
+  editBootstrap(changes: Partial<BootstrapOptions>): void;
   start(options?: Partial<EpochdOptions>): Promise<Epochd>;
-  traffic(options?: Partial<TrafficOptions>): Traffic;
+  startTraffic(options?: Partial<TrafficOptions>): Traffic;
   upgrade(to: string, ...args: string[]): Promise<CommandResult>;
   /** Returns the pids of this fixture's running supervisors. */
-  supervisors(): number[];
+  findSupervisors(): number[];
   /** Sends SIGTERM to every supervisor and waits for them to exit. */
   stop(): Promise<void>;
 }
@@ -84,10 +84,10 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
   const started: Epochd[] = [];
   const traffics: Traffic[] = [];
   const apiSocket = directory.at("run/api.sock");
-  const supervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunningSupervisor);
+  const findSupervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunningSupervisor);
   const stop = async () => {
-    for (const pid of supervisors()) Deno.kill(pid, "SIGTERM");
-    await until("every supervisor has exited", () => supervisors().length === 0);
+    for (const pid of findSupervisors()) Deno.kill(pid, "SIGTERM");
+    await until("every supervisor has exited", () => findSupervisors().length === 0);
   };
   return {
     directory,
@@ -95,8 +95,8 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     previous: `${installed}.previous`,
     other,
     bootstrapPath,
-    edit,
-    supervisors,
+    editBootstrap: edit,
+    findSupervisors,
     stop,
     async start(options = {}) {
       const epochd = startEpochd({
@@ -112,7 +112,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
       await epochd.waitForEvent("api_listening");
       return epochd;
     },
-    traffic(options = {}) {
+    startTraffic(options = {}) {
       const traffic = startTraffic({ port: listenPort, ...options });
       traffics.push(traffic);
       return traffic;
@@ -128,7 +128,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     async [Symbol.asyncDispose]() {
       for (const traffic of traffics) await traffic.stop();
       await stop().catch(() => {
-        for (const pid of supervisors()) Deno.kill(pid, "SIGKILL");
+        for (const pid of findSupervisors()) Deno.kill(pid, "SIGKILL");
       });
       for (const epochd of started) await epochd[Symbol.asyncDispose]();
       await upstream[Symbol.asyncDispose]();

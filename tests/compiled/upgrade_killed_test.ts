@@ -22,10 +22,10 @@ for (const moment of STEPS_BEFORE_LIVE) {
   Deno.test(`if the new supervisor is killed at ${moment}, the old one keeps serving and a later upgrade succeeds`, async () => {
     await using fixture = await createUpgradeFixture();
     const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
-    const traffic = fixture.traffic();
+    const traffic = fixture.startTraffic();
     const old = await fetchStatus(epochd);
     await using controlPlane = blackHole(freePort());
-    fixture.edit(blockOnControlPlane(controlPlane));
+    fixture.editBootstrap(blockOnControlPlane(controlPlane));
     const since = epochd.log.events.length;
     const command = fixture.upgrade(fixture.other);
     const began = await epochd.waitForEvent("upgrade_began");
@@ -43,7 +43,7 @@ for (const moment of STEPS_BEFORE_LIVE) {
     const now = await fetchStatus(epochd);
     assert.deepEqual([now.pid, now.upgrade?.phase], [old.pid, "failed"]);
     assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
-    fixture.edit({});
+    fixture.editBootstrap({});
     await until("a second upgrade succeeds", async () => (await fixture.upgrade(fixture.other)).code === 0);
     assertNoFailures(await traffic.stop());
     await fixture.stop();
@@ -53,7 +53,7 @@ for (const moment of STEPS_BEFORE_LIVE) {
 Deno.test("with --on-supervisor-death serve, killing the new supervisor while its Envoy starts drops no request", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ extraArguments: ["--on-supervisor-death", "serve"] });
-  const traffic = fixture.traffic();
+  const traffic = fixture.startTraffic();
   const old = await fetchStatus(epochd);
   const since = epochd.log.events.length;
   const command = fixture.upgrade(fixture.other);
@@ -77,7 +77,7 @@ Deno.test("with --on-supervisor-death serve, killing the new supervisor while it
 Deno.test("if the new supervisor is killed after taking over, the old one resumes and its streams complete", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
-  const traffic = fixture.traffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  const traffic = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
   const held = traffic.hold({ chunks: 60, everyMs: 50 });
   await held.opened;
   const old = await fetchStatus(epochd);
@@ -100,7 +100,7 @@ Deno.test("if the new supervisor is killed after taking over, the old one resume
     "the old supervisor is serving",
     async () => (await fetchServiceStatus()).phase === "serving" && (await fetchServiceStatus()).ready,
   );
-  assert.deepEqual([(await fetchStatus(epochd)).pid, fixture.supervisors()], [old.pid, [old.pid]]);
+  assert.deepEqual([(await fetchStatus(epochd)).pid, fixture.findSupervisors()], [old.pid, [old.pid]]);
   const { stdout } = await new Deno.Command(fixture.installed, { args: ["--version"] }).output();
   assert.equal(new TextDecoder().decode(stdout).split(" ")[1], version);
   await fixture.stop();
@@ -114,7 +114,7 @@ const FAILURES_AFTER_LIVE = ["refused", "reset", "closed_early"];
 Deno.test("after the new supervisor is killed at LIVE, the old one accepts connections again", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
-  const during = fixture.traffic();
+  const during = fixture.startTraffic();
   const command = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_began");
   await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
@@ -124,7 +124,7 @@ Deno.test("after the new supervisor is killed at LIVE, the old one accepts conne
   await epochd.waitForEvent("epoch_live", undefined, { since });
   const { failuresByKind } = await during.stop();
   assert.deepEqual(Object.keys(failuresByKind).filter((kind) => !FAILURES_AFTER_LIVE.includes(kind)), []);
-  const afterwards = fixture.traffic();
+  const afterwards = fixture.startTraffic();
   await until("100 requests", () => afterwards.snapshot().requests >= 100);
   assertNoFailures(await afterwards.stop());
 });
@@ -146,7 +146,7 @@ Deno.test("the upgrade completes if the old supervisor is killed while its epoch
 Deno.test("if the upgrade command is killed, the new supervisor serves and later upgrades remove the leftover files", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start();
-  const traffic = fixture.traffic();
+  const traffic = fixture.startTraffic();
   const child = new Deno.Command(fixture.installed, {
     args: ["upgrade", "--to", fixture.other, "--api-socket", epochd.apiSocket],
     stdin: "null",
@@ -178,7 +178,7 @@ Deno.test("SIGTERM to the old supervisor during an upgrade makes both supervisor
   await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGTERM");
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
-  assert.deepEqual(fixture.supervisors(), []);
+  assert.deepEqual(fixture.findSupervisors(), []);
   const listExitCodes = () =>
     epochd.log.events.filter(({ event }) => event === "supervisor_ended").map(({ exitCode }) => exitCode);
   await until("both supervisors have logged their exit", () => listExitCodes().length >= 2);

@@ -34,26 +34,35 @@ Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on proba
 Deno.test("an unusable upgrade target is refused with a specific reason and nothing changes", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ extraArguments: [] });
-  const refused = async (to: string) => {
+  const expectRefusal = async (to: string) => {
     const { code, stderr } = await fixture.upgrade(to);
     assert.equal(code, 1, stderr);
     return stderr.trim();
   };
-  assert.match(await refused(fixture.other), /^error: refused \(not_cross_pod\): service envoy runs without cross_pod/);
-  assert.match(await refused(fixture.directory.at("nowhere")), /\(executable_missing\): .*nowhere does not exist$/);
-  assert.match(await refused(fixture.directory.path), /\(executable_wrong\): .* is not a regular file$/);
+  assert.match(
+    await expectRefusal(fixture.other),
+    /^error: refused \(not_cross_pod\): service envoy runs without cross_pod/,
+  );
+  assert.match(
+    await expectRefusal(fixture.directory.at("nowhere")),
+    /\(executable_missing\): .*nowhere does not exist$/,
+  );
+  assert.match(await expectRefusal(fixture.directory.path), /\(executable_wrong\): .* is not a regular file$/);
   const script = fixture.directory.write("script", "#!/bin/sh\necho epochd 9.9.9 '(deno 2)'\n");
-  assert.match(await refused(script), /\(executable_not_executable\): .* may not be executed by uid \d+/);
+  assert.match(await expectRefusal(script), /\(executable_not_executable\): .* may not be executed by uid \d+/);
   Deno.chmodSync(script, 0o755);
-  assert.match(await refused(script), /\(executable_wrong\): .*: a script, not an executable$/);
-  assert.match(await refused(envoyPath()), /\(executable_wrong\): .* --version says ".*", expected `epochd VERSION/);
-  assert.match(await refused("/bin/false"), /\(executable_fails\): \/bin\/false --version ended with 1/);
+  assert.match(await expectRefusal(script), /\(executable_wrong\): .*: a script, not an executable$/);
+  assert.match(
+    await expectRefusal(envoyPath()),
+    /\(executable_wrong\): .* --version says ".*", expected `epochd VERSION/,
+  );
+  assert.match(await expectRefusal("/bin/false"), /\(executable_fails\): \/bin\/false --version ended with 1/);
   const cut = fixture.directory.at("cut");
   Deno.writeFileSync(cut, Deno.readFileSync(fixture.other).subarray(0, 1_000_000), { mode: 0o755 });
-  assert.match(await refused(cut), /\(executable_wrong\): .* is cut short: 1000000 bytes, expected \d+ or more$/);
+  assert.match(await expectRefusal(cut), /\(executable_wrong\): .* is cut short: 1000000 bytes, expected \d+ or more$/);
   assert.equal((await fixture.upgrade("")).code, 2);
   assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
-  assert.deepEqual(fixture.supervisors(), [epochd.pid]);
+  assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
 });
 
 Deno.test("--upgrade-public-key accepts only binaries signed by that key, including the previous binary", async () => {
@@ -90,7 +99,7 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
 });
 
 for (
-  const [what, options, expected] of [
+  const [description, options, expected] of [
     ["in a pod", { environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } }, /would_restart_container.*expected a roll/],
     [
       "with --when-superseded wait",
@@ -99,13 +108,13 @@ for (
     ],
   ] as const
 ) {
-  Deno.test(`a supervisor ${what} refuses to upgrade and explains why`, async () => {
+  Deno.test(`a supervisor ${description} refuses to upgrade and explains why`, async () => {
     await using fixture = await createUpgradeFixture();
     const epochd = await fixture.start(options);
     const { code, stderr } = await fixture.upgrade(fixture.other);
     assert.equal(code, 1);
     assert.match(stderr, expected);
-    assert.deepEqual(fixture.supervisors(), [epochd.pid]);
+    assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
   });
 }
 
@@ -124,7 +133,7 @@ Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor start
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /refused \(preflight_refused\): service envoy would not start \(bootstrap_invalid\)/);
-  assert.deepEqual(fixture.supervisors(), [epochd.pid]);
+  assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
 });
 
 Deno.test({
@@ -158,6 +167,6 @@ Deno.test({
     const decoder = new TextDecoder();
     assert.match(decoder.decode(stderr), /refused \(install_failed\): copy .*: no space left on device/);
     assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nlibgcc_s\.so\.1\n$/);
-    assert.deepEqual(fixture.supervisors(), [epochd.pid]);
+    assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
   },
 });

@@ -18,7 +18,7 @@ import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./u
 Deno.test("four upgrades and downgrades in a row drop no request and update the installed binary", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start();
-  const traffic = fixture.traffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
+  const traffic = fixture.startTraffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   let before = await fetchStatus(epochd);
   assert.deepEqual([before.version, before.executable], [version, fixture.installed]);
   for (
@@ -42,7 +42,7 @@ Deno.test("four upgrades and downgrades in a row drop no request and update the 
     ]);
     const now = await fetchStatus(epochd);
     assert.deepEqual([now.pid, now.version, now.executable], [result.to.pid, expected, fixture.installed]);
-    assert.deepEqual(fixture.supervisors(), [now.pid]);
+    assert.deepEqual(fixture.findSupervisors(), [now.pid]);
     assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 40 });
     before = now;
   }
@@ -56,7 +56,7 @@ Deno.test("four upgrades and downgrades in a row drop no request and update the 
 Deno.test("upgrade --no-install runs the new binary in place, and upgrading to it again copies nothing", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start();
-  const traffic = fixture.traffic();
+  const traffic = fixture.startTraffic();
   const first = await fixture.upgrade(fixture.other, "--no-install");
   assert.equal(first.code, 0, first.stderr);
   const [, to, from] = /done: epochd (\S+) \(pid \d+\) serves, (\S+) \(pid \d+\) has ended\n$/.exec(first.stdout) ?? [];
@@ -72,11 +72,15 @@ Deno.test("upgrade --no-install runs the new binary in place, and upgrading to i
 Deno.test("a service that fails to start under the new supervisor stays with the old one until the next upgrade", async () => {
   await using fixture = await createUpgradeFixture();
   const [aAdmin, aListen, bAdmin, bListen] = freePorts(4) as [number, number, number, number];
-  const bootstrap = (name: string, adminPort: number, listenPort: number, changes: Partial<BootstrapOptions> = {}) =>
-    writeBootstrap(fixture.directory.at(name), { adminPort, listenPort, generation: name, ...changes });
-  const b = bootstrap("b.yaml", bAdmin, bListen);
+  const writeServiceBootstrap = (
+    name: string,
+    adminPort: number,
+    listenPort: number,
+    changes: Partial<BootstrapOptions> = {},
+  ) => writeBootstrap(fixture.directory.at(name), { adminPort, listenPort, generation: name, ...changes });
+  const b = writeServiceBootstrap("b.yaml", bAdmin, bListen);
   const [aBase, bBase] = [freeBaseId(), freeBaseId()];
-  const service = (path: string, baseId: number, dir: string) => ({
+  const buildService = (path: string, baseId: number, dir: string) => ({
     envoy_path: envoyPath(),
     envoy_config: path,
     base_id: baseId,
@@ -89,8 +93,8 @@ Deno.test("a service that fails to start under the new supervisor stays with the
     retry_limit: 0,
   });
   const services = {
-    a: service(bootstrap("a.yaml", aAdmin, aListen), aBase, "state-a"),
-    b: service(b, bBase, "state-b"),
+    a: buildService(writeServiceBootstrap("a.yaml", aAdmin, aListen), aBase, "state-a"),
+    b: buildService(b, bBase, "state-b"),
   };
   const configPath = fixture.directory.write("epochd.yaml", JSON.stringify({ services }));
   const epochd = await fixture.start({ configPath, baseId: aBase, extraArguments: [] });
@@ -98,19 +102,19 @@ Deno.test("a service that fails to start under the new supervisor stays with the
     await epochd.waitForEvent("ready_changed", ({ service, ready }) => service === name && ready === true);
   }
   const traffics = [aListen, bListen].map((port) => startTraffic({ port }));
-  bootstrap("b.yaml", bAdmin, bListen, unbindable());
+  writeServiceBootstrap("b.yaml", bAdmin, bListen, unbindable());
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /upgrade_failed\): service b was not taken over \(.*\); it keeps serving the others/);
-  assert.equal(fixture.supervisors().length, 2);
-  bootstrap("b.yaml", bAdmin, bListen);
+  assert.equal(fixture.findSupervisors().length, 2);
+  writeServiceBootstrap("b.yaml", bAdmin, bListen);
   await until("the old supervisor serves b and has released a", async () => {
     const { services } = await fetchStatus(epochd);
     return services.b!.phase === "serving" && services.b!.ready && services.a!.phase === "ended";
   });
   const again = await fixture.upgrade(fixture.other);
   assert.equal(again.code, 0, again.stderr);
-  await until("one supervisor is left", () => fixture.supervisors().length === 1);
+  await until("one supervisor is left", () => fixture.findSupervisors().length === 1);
   const now = await fetchStatus(epochd);
   assert.deepEqual([now.version, now.services.a!.phase, now.services.b!.phase], [OTHER_VERSION, "serving", "serving"]);
   for (const traffic of traffics) assertNoFailures(await traffic.stop());
@@ -121,11 +125,11 @@ Deno.test("a service that fails to start under the new supervisor stays with the
 Deno.test("of two concurrent upgrades, one succeeds and the other is refused as busy", async () => {
   await using fixture = await createUpgradeFixture();
   await fixture.start();
-  const traffic = fixture.traffic();
+  const traffic = fixture.startTraffic();
   const both = await Promise.all([fixture.upgrade(fixture.other), fixture.upgrade(fixture.other)]);
   assert.equal(both.filter(({ code }) => code === 0).length, 1, JSON.stringify(both));
   assert.match(both.find(({ code }) => code !== 0)!.stderr, /refused \(busy\): another upgrade .* wait for its end\n$/);
-  assert.equal(fixture.supervisors().length, 1);
+  assert.equal(fixture.findSupervisors().length, 1);
   const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
   assertNoFailures(await traffic.stop());
@@ -154,7 +158,7 @@ Deno.test("the new supervisor refuses another upgrade until the old one has exit
 Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort it", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start();
-  const traffic = fixture.traffic();
+  const traffic = fixture.startTraffic();
   const command = fixture.upgrade(fixture.other);
   await epochd.waitForEvent("upgrade_began");
   const storm = setInterval(() => epochd.signal("SIGHUP"), 50);
@@ -165,7 +169,7 @@ Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort i
     clearInterval(storm);
   }
   assert.equal((await fetchStatus(epochd)).version, OTHER_VERSION);
-  assert.equal(fixture.supervisors().length, 1);
+  assert.equal(fixture.findSupervisors().length, 1);
   assertNoFailures(await traffic.stop());
   await fixture.stop();
 });

@@ -78,7 +78,7 @@ Deno.test("compiled: Envoy keeps serving through an invalid bootstrap and a SIGS
   epochd.signal("SIGSTOP");
   try {
     const traffic = fixture.startTraffic({ path: "/direct/while-stopped" });
-    await until("requests", () => traffic.snapshot().requests > 100);
+    await until("100 requests are sent", () => traffic.snapshot().requests > 100);
     await until("the request appears in the access log", () => epochd.stdout().includes("/direct/while-stopped"));
     assertNoFailures(await traffic.stop());
   } finally {

@@ -45,7 +45,7 @@ function createEnvoyFixture() {
   };
 }
 
-async function validate(bootstrapPath: string): Promise<{ code: number; stderr: string }> {
+async function validateBootstrap(bootstrapPath: string): Promise<{ code: number; stderr: string }> {
   const output = await new Deno.Command(envoyPath(), { args: ["--mode", "validate", "-c", bootstrapPath] }).output();
   return { code: output.code, stderr: new TextDecoder().decode(output.stderr) };
 }
@@ -206,17 +206,17 @@ Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising
 Deno.test("Envoy's validation rejects the invalid test bootstraps but does not detect a port in use", async () => {
   await using fixture = createEnvoyFixture();
   const missing = { port: freePort(), certificatePath: "/none/cert.pem", privateKeyPath: "/none/key.pem" };
-  assert.equal((await validate(fixture.write())).code, 0);
-  assert.match((await validate(fixture.write({ tls: missing }))).stderr, /\/none\/(cert|key)\.pem/);
+  assert.equal((await validateBootstrap(fixture.write())).code, 0);
+  assert.match((await validateBootstrap(fixture.write({ tls: missing }))).stderr, /\/none\/(cert|key)\.pem/);
   const unknown = fixture.write({ change: (bootstrap) => bootstrap.no_such_field = 1 });
-  assert.match((await validate(unknown)).stderr, /no_such_field/);
+  assert.match((await validateBootstrap(unknown)).stderr, /no_such_field/);
 
   const heldPort = freePort();
   using _held = Deno.listen({ hostname: "127.0.0.1", port: heldPort });
   const parent = fixture.start(fixture.write());
   await parent.untilLive(fixture.admin);
   const path = fixture.write({ extraListenPorts: [heldPort] });
-  assert.equal((await validate(path)).code, 0);
+  assert.equal((await validateBootstrap(path)).code, 0);
   const child = fixture.start(path, { epoch: 1 });
   assert.equal((await child.exit).code, 1);
   await until("the child has logged the bind error", () => child.log().includes("Address already in use"));

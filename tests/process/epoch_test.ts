@@ -19,7 +19,7 @@ Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with c
 });
 
 for (
-  const [what, behaviours, reasonPattern] of [
+  const [description, behaviours, reasonPattern] of [
     ["never becomes LIVE", { liveAfterMs: "never" }, /its admin said \w+/],
     ["has an admin that never responds", { admin: "hang" }, /its admin never answered/],
     ["has an admin that refuses connections", { admin: "refuse" }, /its admin never answered/],
@@ -33,7 +33,7 @@ for (
     }, /its admin never answered/],
   ] as const
 ) {
-  Deno.test(`epochd exits with 4 at live_timeout if the first epoch ${what}`, async () => {
+  Deno.test(`epochd exits with 4 at live_timeout if the first epoch ${description}`, async () => {
     await using fixture = createFakeEnvoyFixture(behaviours);
     const epochd = fixture.start({ extraArguments: ["--live-timeout", "3s"] });
     assert.equal((await within("epochd's exit", epochd.exit)).code, 4);
@@ -68,7 +68,7 @@ Deno.test("a successor that is not LIVE by live_timeout is killed, and the next 
 });
 
 for (
-  const [what, behaviours] of [
+  const [description, behaviours] of [
     ["returns invalid JSON", { serverInfo: "<html>not Envoy</html>" }],
     ["hangs", { admin: "hang" }],
     ["reports another epoch number", {
@@ -76,7 +76,7 @@ for (
     }],
   ] as const
 ) {
-  Deno.test(`a serving epoch whose admin ${what} is not ready until it recovers, and is not signalled`, async () => {
+  Deno.test(`a serving epoch whose admin ${description} is not ready until it recovers, and is not signalled`, async () => {
     await using fixture = createFakeEnvoyFixture();
     const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms"] });
     await epochd.waitForEvent("epoch_live");

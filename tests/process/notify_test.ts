@@ -15,12 +15,12 @@ const dropPeriodicMessages = (lines: readonly string[]) =>
 const filterStatusMessages = (lines: readonly string[]) => lines.filter((line) => line.startsWith("STATUS="));
 
 for (
-  const [what, toAddress] of [
+  const [description, toAddress] of [
     ["a path", (path: string) => `${path}/notify`],
     ["an abstract name", (path: string) => `@${path}/notify`],
   ] as const
 ) {
-  Deno.test(`epochd reports start, reload, refusal and stop to a NOTIFY_SOCKET that is ${what}`, async () => {
+  Deno.test(`epochd reports start, reload, refusal and stop to a NOTIFY_SOCKET that is ${description}`, async () => {
     await using fixture = createFakeEnvoyFixture();
     await using peer = await notifyPeer(toAddress(fixture.directory.path));
     const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address } });
@@ -65,18 +65,18 @@ Deno.test("WATCHDOG=1 is sent only while epochd is running, not while it is paus
   await using fixture = createFakeEnvoyFixture();
   await using peer = await notifyPeer(`${fixture.directory.path}/notify`);
   const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "200000" } });
-  const count = () => peer.lines().filter((line) => line === "WATCHDOG=1").length;
-  await until("five watchdog pings have arrived", () => count() >= 5);
+  const countPings = () => peer.lines().filter((line) => line === "WATCHDOG=1").length;
+  await until("five watchdog pings have arrived", () => countPings() >= 5);
   epochd.signal("SIGSTOP");
   await until("epochd is paused", () => /\nState:\tT/.test(Deno.readTextFileSync(`/proc/${epochd.pid}/status`)));
-  let [before, quietPolls] = [count(), 0];
+  let [before, quietPolls] = [countPings(), 0];
   await until("no ping has arrived for ten intervals", () => {
-    quietPolls = count() === before ? quietPolls + 1 : 0;
-    before = count();
+    quietPolls = countPings() === before ? quietPolls + 1 : 0;
+    before = countPings();
     return quietPolls >= 20;
   }, { everyMs: 50 });
   epochd.signal("SIGCONT");
-  await until("the pings have resumed", () => count() >= before + 3);
+  await until("the pings have resumed", () => countPings() >= before + 3);
 });
 
 Deno.test("no WATCHDOG=1 is sent if WATCHDOG_PID names another process", async () => {

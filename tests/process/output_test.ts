@@ -22,15 +22,15 @@ const OUTPUTS = {
   "a stderr pipe that is full and never read": '"$@" 2>"$0"',
 } as const;
 
-for (const [what, redirection] of Object.entries(OUTPUTS)) {
-  Deno.test(`epochd starts, hands off and exits with 0 with ${what}`, async () => {
+for (const [description, redirection] of Object.entries(OUTPUTS)) {
+  Deno.test(`epochd starts, hands off and exits with 0 with ${description}`, async () => {
     await using pipes = tempDir();
     using pipe = await openPipe(pipes.at("stderr"));
-    if (what.includes("full and never")) await pipe.fill();
+    if (description.includes("full and never")) await pipe.fill();
     await using fixture = createFakeEnvoyFixture();
     const epochd = fixture.start({ program: withOutput(redirection, pipe.path), envoyPath: writeQuietEnvoy(fixture) });
     await fixture.envoy.untilRecord("live", 0);
-    if (what.includes("has gone")) pipe.close();
+    if (description.includes("has gone")) pipe.close();
     // Poll the API, because epochd's log is unavailable.
     await waitForServingEpoch(epochd.apiSocket, 0);
     epochd.signal("SIGHUP");

@@ -43,14 +43,14 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(0);
     const { admin } = envoy.plan;
     if (admin.kind !== "tcp") throw new Error("expected a TCP admin address");
-    const count = () => envoy.admin.connections(admin);
-    deepStrictEqual(await count(), { active: 0, total: 0 });
+    const countConnections = () => envoy.admin.connections(admin);
+    deepStrictEqual(await countConnections(), { active: 0, total: 0 });
     using scraper = await HttpConnection.open({ port: admin.port });
     await scraper.request({ path: "/ready" });
     const held = await Promise.all([1, 2, 3].map(() => openKeepAliveConnection(envoy.listenPort)));
     try {
-      await until("Envoy reports three connections", async () => (await count())?.active === 3);
-      strictEqual((await count())?.total, 3);
+      await until("Envoy reports three connections", async () => (await countConnections())?.active === 3);
+      strictEqual((await countConnections())?.total, 3);
       strictEqual((await envoy.admin.drain(admin, "listeners")).ok, true);
       // Envoy closes the listener when the drain time ends. The three connections stay open.
       await until(
@@ -59,14 +59,14 @@ for (const version of ENVOY_VERSIONS) {
       );
       // Envoy may take a moment to close the last connection made by the polling above.
       await until("the kernel reports three connections", () => countEstablishedConnections(envoy.listenPort) === 3);
-      await until("Envoy reports three connections", async () => (await count())?.active === 3);
+      await until("Envoy reports three connections", async () => (await countConnections())?.active === 3);
       held.shift()?.close();
-      await until("Envoy reports two connections", async () => (await count())?.active === 2);
+      await until("Envoy reports two connections", async () => (await countConnections())?.active === 2);
       await until("the kernel reports two connections", () => countEstablishedConnections(envoy.listenPort) === 2);
     } finally {
       for (const connection of held) connection.close();
     }
-    await until("Envoy reports no connections", async () => (await count())?.active === 0);
+    await until("Envoy reports no connections", async () => (await countConnections())?.active === 0);
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: the successor reports its parent's connections until the parent exits`, async () => {
@@ -132,35 +132,35 @@ for (const version of ENVOY_VERSIONS) {
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a unix admin socket responds only while Envoy is running`, async () => {
     await using envoy = new RealEnvoy(version, { adminOnUnix: true });
-    const why = async () => {
+    const probeIdentity = async () => {
       const response = await envoy.admin.identity(envoy.plan.admin);
       return response.kind === "silent" ? response.why : response.identity.epoch;
     };
-    strictEqual(await why(), "refused");
+    strictEqual(await probeIdentity(), "refused");
     const child = await envoy.startLive(0);
-    strictEqual(await why(), 0);
+    strictEqual(await probeIdentity(), 0);
     child.signal("SIGKILL");
     await child.exit;
-    strictEqual(await why(), "refused");
+    strictEqual(await probeIdentity(), "refused");
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a stopped Envoy times out and a dead one refuses the connection`, async () => {
     await using envoy = new RealEnvoy(version);
     const child = await envoy.startLive(0);
     const admin = new EnvoyAdmin({ timeoutMs: 150 });
-    const why = async () => {
+    const probeIdentity = async () => {
       const response = await admin.identity(envoy.plan.admin);
       return response.kind === "silent" ? response.why : "answered";
     };
     Deno.kill(child.pid, "SIGSTOP");
-    strictEqual(await why(), "timeout");
+    strictEqual(await probeIdentity(), "timeout");
     strictEqual(await admin.inventory(envoy.plan.admin), undefined);
     strictEqual(await admin.connections(envoy.plan.admin), undefined);
     Deno.kill(child.pid, "SIGCONT");
-    await until("the admin responds again", async () => await why() === "answered");
+    await until("the admin responds again", async () => await probeIdentity() === "answered");
     child.signal("SIGKILL");
     await child.exit;
-    strictEqual(await why(), "refused");
+    strictEqual(await probeIdentity(), "refused");
     match(
       (await admin.drain(envoy.plan.admin, "listeners")).detail,
       /^POST \/drain_listeners\?graceful of .*: connection refused$/,

@@ -67,7 +67,7 @@ for (const version of ENVOY_VERSIONS) {
         ),
         /^bootstrap_invalid: Proto .* failed \(StaticResources\.Listeners\[0\]\.Address\.SocketAddress\.PortValue: /,
       );
-      const tls = (it: Record<string, unknown>) => {
+      const addMissingCertificate = (it: Record<string, unknown>) => {
         const certificate = {
           certificate_chain: { filename: "/nowhere/cert.pem" },
           private_key: { filename: "/nowhere/key.pem" },
@@ -81,7 +81,7 @@ for (const version of ENVOY_VERSIONS) {
           },
         };
       };
-      match(describeRefusal(await run(tls)), /^bootstrap_invalid: .*\/nowhere\/key\.pem$/);
+      match(describeRefusal(await run(addMissingCertificate)), /^bootstrap_invalid: .*\/nowhere\/key\.pem$/);
       match(
         describeRefusal(
           await run((
@@ -112,16 +112,16 @@ Deno.test("BinaryDigests: different Envoy versions have different digests, and a
   await using dir = tempDir();
   const digests = new BinaryDigests();
   try {
-    const digestOf = async (path: string) => {
+    const hashBinary = async (path: string) => {
       const look = await digests.look(path);
       return look.kind === "usable" ? look.digest : look.problem;
     };
     const known = new Set<string>();
-    for (const version of ENVOY_VERSIONS) known.add(await digestOf(envoyPath(version)));
+    for (const version of ENVOY_VERSIONS) known.add(await hashBinary(envoyPath(version)));
     strictEqual(known.size, 3);
     const copy = dir.at("envoy");
     Deno.copyFileSync(envoyPath("1.39.3"), copy);
-    strictEqual(await digestOf(copy), await digestOf(envoyPath("1.39.3")));
+    strictEqual(await hashBinary(copy), await hashBinary(envoyPath("1.39.3")));
   } finally {
     digests.close();
   }

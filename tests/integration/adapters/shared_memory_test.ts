@@ -26,25 +26,25 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: only a running, unpaused process of the given epoch counts as alive`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
-    const alive = async (pid: number, epoch: number) => (await envoy.segment.vitals(pid, epoch)).alive;
-    strictEqual(await alive(first.pid, 0), true);
-    strictEqual(await alive(first.pid, 1), false);
+    const isEpochAlive = async (pid: number, epoch: number) => (await envoy.segment.vitals(pid, epoch)).alive;
+    strictEqual(await isEpochAlive(first.pid, 0), true);
+    strictEqual(await isEpochAlive(first.pid, 1), false);
     Deno.kill(first.pid, "SIGSTOP");
     const stopped = `process ${first.pid} is stopped`;
     await until(
       "Envoy is reported as stopped",
       async () => (await envoy.segment.vitals(first.pid, 0)).detail === stopped,
     );
-    strictEqual(await alive(first.pid, 0), false);
+    strictEqual(await isEpochAlive(first.pid, 0), false);
     Deno.kill(first.pid, "SIGCONT");
     const second = await envoy.startLive(1);
-    strictEqual(await alive(second.pid, 1), true);
+    strictEqual(await isEpochAlive(second.pid, 1), true);
     await first.exit;
-    strictEqual(await alive(first.pid, 0), false);
-    strictEqual(await alive(second.pid, 1), true);
+    strictEqual(await isEpochAlive(first.pid, 0), false);
+    strictEqual(await isEpochAlive(second.pid, 1), true);
     second.signal("SIGKILL");
     await second.exit;
-    strictEqual(await alive(second.pid, 1), false);
+    strictEqual(await isEpochAlive(second.pid, 1), false);
   });
 
   Deno.test(`SharedMemory, Envoy ${version}: a running Envoy blocks its base id, but its leftover segment does not`, async () => {

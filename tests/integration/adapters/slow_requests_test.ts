@@ -18,9 +18,9 @@ for (const version of ENVOY_VERSIONS) {
     await using upstream = startUpstream(upstreamPort);
     await using envoy = new RealEnvoy(version, { upstreamPort, flags: { parentShutdownTimeMs: 600_000 } });
     const target = { port: envoy.listenPort };
-    const traffic = async (slowRequestMs: number) =>
+    const fetchTrafficStats = async (slowRequestMs: number) =>
       (await envoy.admin.traffic(envoy.plan.admin, undefined, { slowRequestMs }))!;
-    const slowEpoch = async (connection: HttpConnection) =>
+    const sendSlowRequest = async (connection: HttpConnection) =>
       (await connection.request({ path: "/slow?ms=300" })).headers.get("x-epoch");
 
     await envoy.startLive(0);
@@ -29,23 +29,26 @@ for (const version of ENVOY_VERSIONS) {
     leaving.abandon();
     await until("the upstream has seen the client disconnect", () => upstream.openStreams === 0);
     using old = await HttpConnection.open(target);
-    strictEqual(await slowEpoch(old), "0");
+    strictEqual(await sendSlowRequest(old), "0");
     await until(
       "the parent's slow request is in the histogram",
-      async () => (await traffic(250)).slowRequests!.all > 0,
+      async () => (await fetchTrafficStats(250)).slowRequests!.all > 0,
     );
-    deepStrictEqual((await traffic(250)).slowRequests, { boundMs: 250, all: 1, bad: 1 });
-    deepStrictEqual((await traffic(60_000)).slowRequests, { boundMs: 60_000, all: 1, bad: 0 });
+    deepStrictEqual((await fetchTrafficStats(250)).slowRequests, { boundMs: 250, all: 1, bad: 1 });
+    deepStrictEqual((await fetchTrafficStats(60_000)).slowRequests, { boundMs: 60_000, all: 1, bad: 0 });
 
     await envoy.startLive(1);
-    strictEqual(await slowEpoch(old), "0");
+    strictEqual(await sendSlowRequest(old), "0");
     for (const which of ["first", "second"]) {
-      const { flush } = await traffic(250);
-      await until(`the ${which} stats flush`, async () => (await traffic(250)).flush! > flush!);
+      const { flush } = await fetchTrafficStats(250);
+      await until(`the ${which} stats flush`, async () => (await fetchTrafficStats(250)).flush! > flush!);
     }
     using own = await HttpConnection.open(target);
-    strictEqual(await slowEpoch(own), "1");
-    await until("the child's slow request is in the histogram", async () => (await traffic(250)).slowRequests!.all > 0);
-    strictEqual((await traffic(250)).slowRequests!.all, 1);
+    strictEqual(await sendSlowRequest(own), "1");
+    await until(
+      "the child's slow request is in the histogram",
+      async () => (await fetchTrafficStats(250)).slowRequests!.all > 0,
+    );
+    strictEqual((await fetchTrafficStats(250)).slowRequests!.all, 1);
   });
 }

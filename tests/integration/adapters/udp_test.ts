@@ -14,7 +14,7 @@ import { within } from "../../support/until.ts";
 const types = "type.googleapis.com/envoy.extensions.filters.udp.udp_proxy.v3";
 
 function buildUdpProxyBootstrap(listenPort: number, adminPort: number, upstreamPort: number): string {
-  const at = (port: number, protocol?: string) => ({
+  const buildAddress = (port: number, protocol?: string) => ({
     socket_address: { address: "127.0.0.1", port_value: port, ...(protocol && { protocol }) },
   });
   const route = { "@type": `${types}.Route`, cluster: "echo" };
@@ -24,11 +24,11 @@ function buildUdpProxyBootstrap(listenPort: number, adminPort: number, upstreamP
     matcher: { on_no_match: { action: { name: "route", typed_config: route } } },
   };
   return JSON.stringify({
-    admin: { address: at(adminPort) },
+    admin: { address: buildAddress(adminPort) },
     static_resources: {
       listeners: [{
         name: "udp",
-        address: at(listenPort, "UDP"),
+        address: buildAddress(listenPort, "UDP"),
         listener_filters: [{ name: "envoy.filters.udp_listener.udp_proxy", typed_config: proxy }],
       }],
       clusters: [{
@@ -36,7 +36,7 @@ function buildUdpProxyBootstrap(listenPort: number, adminPort: number, upstreamP
         type: "STATIC",
         load_assignment: {
           cluster_name: "echo",
-          endpoints: [{ lb_endpoints: [{ endpoint: { address: at(upstreamPort) } }] }],
+          endpoints: [{ lb_endpoints: [{ endpoint: { address: buildAddress(upstreamPort) } }] }],
         },
       }],
     },

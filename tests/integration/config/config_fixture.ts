@@ -20,8 +20,8 @@ export interface FixtureService {
   readonly baseId: number;
   readonly bootstrapPath: string;
   /** Returns the pids of the running Envoys with this service's base id. */
-  pids(): number[];
-  edit(generation: string, changes?: Partial<BootstrapOptions>): void;
+  findPids(): number[];
+  editBootstrap(generation: string, changes?: Partial<BootstrapOptions>): void;
 }
 
 export interface ConfigFixture extends AsyncDisposable {
@@ -35,9 +35,9 @@ export interface ConfigFixture extends AsyncDisposable {
   buildSettings(service: FixtureService): Record<string, unknown>;
   readConfig(): string;
   /** Replaces text in epochd.yaml and renames the result into place. Throws if `from` does not match. */
-  edit(from: string | RegExp, to: string): void;
+  editConfig(from: string | RegExp, to: string): void;
   start(extraArguments?: readonly string[]): Promise<Epochd>;
-  traffic(service: FixtureService): Traffic;
+  startTraffic(service: FixtureService): Traffic;
 }
 
 export interface ApiResponse {
@@ -88,7 +88,7 @@ export function createConfigFixture(): ConfigFixture {
       void writeBootstrap(bootstrapPath, { listenPort: port, adminPort, generation, ...changes });
     edit("first");
     const pids = () => processesWithArgument("--base-id", String(baseId)).filter((pid) => pid !== Deno.pid);
-    return { name, port, baseId, bootstrapPath, pids, edit };
+    return { name, port, baseId, bootstrapPath, findPids: pids, editBootstrap: edit };
   });
   const [edge, core, extra] = services as [FixtureService, FixtureService, FixtureService];
   const buildSettings = ({ name, baseId, bootstrapPath }: FixtureService) => ({
@@ -117,7 +117,7 @@ export function createConfigFixture(): ConfigFixture {
     extra,
     buildSettings,
     readConfig: () => Deno.readTextFileSync(configPath),
-    edit(from, to) {
+    editConfig(from, to) {
       const before = Deno.readTextFileSync(configPath);
       const after = before.replace(from, to);
       if (after === before) throw new Error(`${from} is not in ${before}`);
@@ -139,7 +139,7 @@ export function createConfigFixture(): ConfigFixture {
       await epochd.waitForEvent("api_listening");
       return epochd;
     },
-    traffic({ port }) {
+    startTraffic({ port }) {
       const traffic = startTraffic({ port, requestsPerSecond: 200 });
       traffics.push(traffic);
       return traffic;
@@ -147,8 +147,8 @@ export function createConfigFixture(): ConfigFixture {
     async [Symbol.asyncDispose]() {
       for (const traffic of traffics) await traffic.stop();
       for (const epochd of started.toReversed()) await epochd[Symbol.asyncDispose]();
-      for (const { name, pids, baseId } of services) {
-        await until(`no Envoy of ${name} is left`, () => pids().length === 0);
+      for (const { name, findPids, baseId } of services) {
+        await until(`no Envoy of ${name} is left`, () => findPids().length === 0);
         await until(`the sockets of ${name} are gone`, () => domainSockets(baseId).length === 0);
         removeSegment(baseId);
       }

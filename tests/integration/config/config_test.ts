@@ -12,20 +12,20 @@ import { assertNoFailures, findEvents } from "../fixture.ts";
 
 /** Asserts that the service has exactly one Envoy and returns its pid. */
 function getOnlyPid(service: FixtureService): number {
-  const pids = service.pids();
+  const pids = service.findPids();
   assert.equal(pids.length, 1, `${service.name}: ${pids.join(", ")}`);
   return pids[0]!;
 }
 
 async function waitForOnlyPid(service: FixtureService): Promise<number> {
-  await until(`${service.name} has exactly one Envoy`, () => service.pids().length === 1);
+  await until(`${service.name} has exactly one Envoy`, () => service.findPids().length === 1);
   return getOnlyPid(service);
 }
 
 Deno.test("a PATCH of one service hot restarts only that service and drops no request", async () => {
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
-  const [edge, core] = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const [edge, core] = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
   const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
   const dynamic = await callApi(epochd, "PATCH", "/v1/config/services/edge", { watchdog: "5s" });
   assert.deepEqual([dynamic.status, dynamic.body.verdict], [200, "dynamic"]);
@@ -50,7 +50,7 @@ Deno.test("a PATCH of one service hot restarts only that service and drops no re
 Deno.test("a service is added and removed by the API under traffic, and the others keep their processes", async () => {
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
-  const traffic = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const traffic = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
   const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
   const added = await callApi(epochd, "PATCH", "/v1/config?wait=live", {
     services: { extra: fixture.buildSettings(fixture.extra) },
@@ -64,13 +64,13 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
     "the added service's ready marker exists",
     () => Deno.statSync(fixture.directory.at("ready-extra")).isFile,
   );
-  const extra = fixture.traffic(fixture.extra);
+  const extra = fixture.startTraffic(fixture.extra);
   await until("the added service serves requests", () => extra.snapshot().requests > 20);
   assertNoFailures(await extra.stop());
   const removed = await callApi(epochd, "PATCH", "/v1/config", { services: { extra: null } });
   assert.deepEqual([removed.status, removed.body.services.extra.action], [200, "remove"]);
   await epochd.waitForEvent("ended", ({ service }) => service === "extra");
-  await until("the removed service's Envoy has exited", () => fixture.extra.pids().length === 0);
+  await until("the removed service's Envoy has exited", () => fixture.extra.findPids().length === 0);
   assert.equal((await callApi(epochd, "GET", "/v1/services/extra/epochs")).status, 404);
   assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
   for (const one of traffic) assertNoFailures(await one.stop());
@@ -93,7 +93,7 @@ Deno.test("an added service that cannot start does not affect the other services
   assert.match(refused.body.detail, /service extra would not start: .*nonsense/);
   assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()], before);
   // This bootstrap passes validation, but Envoy exits at startup.
-  fixture.extra.edit("first", unbindable());
+  fixture.extra.editBootstrap("first", unbindable());
   const taken = await callApi(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
   assert.deepEqual([taken.status, taken.body.type], [409, "urn:epochd:problem:handoff_failed"]);
   const ready = await callApi(epochd, "GET", "/readyz");
@@ -111,9 +111,9 @@ Deno.test("an added service that cannot start does not affect the other services
 Deno.test("a change to a static setting is refused by file watch, SIGHUP and reload alike, and restarts nothing", async () => {
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
-  const traffic = [fixture.traffic(fixture.edge), fixture.traffic(fixture.core)];
+  const traffic = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
   const [edge, core] = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
-  fixture.edit(`base_id: ${fixture.core.baseId}`, `base_id: ${fixture.extra.baseId}`);
+  fixture.editConfig(`base_id: ${fixture.core.baseId}`, `base_id: ${fixture.extra.baseId}`);
   await epochd.waitForEvent(
     "config_refused",
     ({ source, refusal }) => source === "file" && refusal === "static_parameter",
@@ -125,9 +125,9 @@ Deno.test("a change to a static setting is refused by file watch, SIGHUP and rel
   const status = await callApi(epochd, "GET", "/v1/status");
   assert.equal(status.body.config.refused.name, "static_parameter");
   assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], [edge, core]);
-  fixture.edit(`base_id: ${fixture.extra.baseId}`, `base_id: ${fixture.core.baseId}`);
+  fixture.editConfig(`base_id: ${fixture.extra.baseId}`, `base_id: ${fixture.core.baseId}`);
   // The file matches the running configuration again, so the watcher only has to clear the reported refusal.
-  fixture.edit(
+  fixture.editConfig(
     /(core:[^]*?)drain_time: 1s/,
     "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]",
   );
@@ -154,7 +154,7 @@ Deno.test("changing envoy_config through the API moves the file watch to the new
     min_gap: "0s",
   });
   assert.equal(changed.status, 200, JSON.stringify(changed.body));
-  fixture.edge.edit("not watched");
+  fixture.edge.editBootstrap("not watched");
   Deno.writeTextFileSync(second, Deno.readTextFileSync(second).replaceAll("first", "second"));
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "edge" && handoff === 2);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), ["api", "bootstrap"]);

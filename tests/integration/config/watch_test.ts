@@ -91,23 +91,23 @@ Deno.test("a ConfigMap update triggers a handoff only if the bootstrap's content
   await using fixture = createFixture();
   const volume = fixture.directory.at("config");
   const map = createConfigMapVolume(volume);
-  const content = (generation: string) =>
+  const renderBootstrap = (generation: string) =>
     Deno.readTextFileSync(fixture.editBootstrap({ generation }, fixture.directory.at(`${generation}.yaml`)));
-  map.publish({ "envoy.yaml": content("first"), "other.conf": "1" });
+  map.publish({ "envoy.yaml": renderBootstrap("first"), "other.conf": "1" });
   const epochd = await fixture.start({ ...SHORT_DRAIN, bootstrapPath: `${volume}/envoy.yaml` });
   await waitForFileWatch(epochd);
   const traffic = fixture.startTraffic();
   for (const [number, generation] of [[1, "second"], [2, "third"]] as const) {
-    map.publish({ "envoy.yaml": content(generation), "other.conf": "1" });
+    map.publish({ "envoy.yaml": renderBootstrap(generation), "other.conf": "1" });
     await waitForHandoff(epochd, number);
     await until("responses come from the new bootstrap", () => traffic.snapshot().generations.includes(generation));
     await waitForHandoff(epochd, number, "done");
   }
   // kubelet swaps the whole directory even if only another key of the ConfigMap changes.
-  map.publish({ "envoy.yaml": content("third"), "other.conf": "2" });
-  map.publish({ "envoy.yaml": content("fourth"), "other.conf": "2" });
+  map.publish({ "envoy.yaml": renderBootstrap("third"), "other.conf": "2" });
+  map.publish({ "envoy.yaml": renderBootstrap("fourth"), "other.conf": "2" });
   await epochd.waitForEvent("content_changed", undefined, { since: epochd.log.mark() });
-  map.publish({ "envoy.yaml": content("third"), "other.conf": "3" });
+  map.publish({ "envoy.yaml": renderBootstrap("third"), "other.conf": "3" });
   await epochd.waitForEvent("trigger_dropped", ({ refusal }) => refusal === "unchanged");
   assertNoFailures(await traffic.stop());
   assert.equal(findEvents(epochd, "handoff_began").length, 2);

@@ -35,7 +35,7 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
   const left = [...ports];
   const listeners: Json[] = [];
   const [targets, otherNetworkTargets]: [Target[], Target[]] = [[], []];
-  const tcp = (address: string, port: number, more: Json = {}) => ({
+  const buildTcpAddress = (address: string, port: number, more: Json = {}) => ({
     socket_address: { address, port_value: port, ...more },
   });
   const add = (name: string, address: Json, filters: Json[] = [], more: Json = {}, http: Json = {}) =>
@@ -53,7 +53,7 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
     http: Json = {},
   ) => {
     const port = left.pop()!;
-    add(name, tcp("127.0.0.1", port), filters, more, http);
+    add(name, buildTcpAddress("127.0.0.1", port), filters, more, http);
     targets.push({ name, address: "127.0.0.1", port, ...targetOptions });
   };
 
@@ -62,20 +62,20 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
   add("abstract socket", { pipe: { path: `@${directory}` } });
   targets.push({ name: "abstract socket", address: `@${directory}` });
   const [first, second] = [left.pop()!, left.pop()!];
-  add("additional address", tcp("127.0.0.1", first), [], {
-    listener: { additional_addresses: [{ address: tcp("127.0.0.2", second) }] },
+  add("additional address", buildTcpAddress("127.0.0.1", first), [], {
+    listener: { additional_addresses: [{ address: buildTcpAddress("127.0.0.2", second) }] },
   });
   targets.push({ name: "additional address", address: "127.0.0.2", port: second });
   if (hasIpv6) {
     const [six, both] = [left.pop()!, left.pop()!];
-    add("IPv6", tcp("::1", six));
+    add("IPv6", buildTcpAddress("::1", six));
     targets.push({ name: "IPv6", address: "::1", port: six });
-    add("dual stack", tcp("::", both, { ipv4_compat: true }));
+    add("dual stack", buildTcpAddress("::", both, { ipv4_compat: true }));
     targets.push({ name: "dual stack", address: "127.0.0.1", port: both });
   }
   if (otherNetwork !== undefined) {
     const port = left.pop()!;
-    add("network namespace", tcp("127.0.0.1", port, { network_namespace_filepath: otherNetwork }));
+    add("network namespace", buildTcpAddress("127.0.0.1", port, { network_namespace_filepath: otherNetwork }));
     otherNetworkTargets.push({ name: "network namespace", address: "127.0.0.1", port });
   }
   addPortListener("enable_reuse_port: false", [], { listener: { enable_reuse_port: false } });
@@ -100,7 +100,7 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
   addPortListener("ext_proc with an unreachable server", [
     buildFilter("http.ext_proc.v3.ExternalProcessor", { grpc_service: SINK, failure_mode_allow: true }),
   ]);
-  const hmac = (name: string) => ({
+  const buildSecretConfig = (name: string) => ({
     name,
     sds_config: { path_config_source: { path: `${directory}/${name}.yaml` }, resource_api_version: "V3" },
   });
@@ -110,7 +110,11 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
     redirect_uri: "http://any/callback",
     redirect_path_matcher: { path: { exact: "/callback" } },
     signout_path: { path: { exact: "/signout" } },
-    credentials: { client_id: "test", token_secret: hmac("token"), hmac_secret: hmac("hmac") },
+    credentials: {
+      client_id: "test",
+      token_secret: buildSecretConfig("token"),
+      hmac_secret: buildSecretConfig("hmac"),
+    },
   };
   addPortListener("OAuth2 with secrets", [buildFilter("http.oauth2.v3.OAuth2", { config: oauth2 })], {}, {
     status: 302,
@@ -138,7 +142,7 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
   const change = (bootstrap: Json) => {
     bootstrap.static_resources.listeners.push(...listeners);
     bootstrap.static_resources.clusters.push(
-      buildCluster("away", tcp("127.0.0.1", deadPort)),
+      buildCluster("away", buildTcpAddress("127.0.0.1", deadPort)),
       buildCluster("inner", { envoy_internal_address: { server_listener_name: "inner" } }),
     );
     const extension = { "@type": `${EXT}.bootstrap.internal_listener.v3.InternalListener` };
@@ -146,7 +150,7 @@ export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, ot
     bootstrap.layered_runtime = {
       layers: [{ name: "disk", disk_layer: { symlink_root: `${directory}/runtime`, subdirectory: "all" } }],
     };
-    const statsd = { "@type": `${API}.config.metrics.v3.StatsdSink`, address: tcp("127.0.0.1", deadPort) };
+    const statsd = { "@type": `${API}.config.metrics.v3.StatsdSink`, address: buildTcpAddress("127.0.0.1", deadPort) };
     bootstrap.stats_sinks = [
       { name: "envoy.stat_sinks.statsd", typed_config: statsd },
       buildTypedExtension("stat_sinks.open_telemetry.v3.SinkConfig", { grpc_service: SINK }),

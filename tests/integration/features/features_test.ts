@@ -32,11 +32,17 @@ for (const version of ENVOY_VERSIONS) {
       const { directory } = fixture;
       makeAuthority(directory);
       const { certPath, keyPath } = makeCertificate(directory, "server");
-      const secret = (name: string, value: object) => ({ "@type": SECRET, name, ...value });
-      const generic = (name: string) => secret(name, { generic_secret: { secret: { inline_string: "for tests" } } });
+      const buildSecret = (name: string, value: object) => ({ "@type": SECRET, name, ...value });
+      const buildGenericSecret = (name: string) =>
+        buildSecret(name, { generic_secret: { secret: { inline_string: "for tests" } } });
       const pair = { certificate_chain: { filename: certPath }, private_key: { filename: keyPath } };
-      directory.write("secrets/server.yaml", stringify({ resources: [secret("server", { tls_certificate: pair })] }));
-      for (const name of ["token", "hmac"]) directory.write(`${name}.yaml`, stringify({ resources: [generic(name)] }));
+      directory.write(
+        "secrets/server.yaml",
+        stringify({ resources: [buildSecret("server", { tls_certificate: pair })] }),
+      );
+      for (const name of ["token", "hmac"]) {
+        directory.write(`${name}.yaml`, stringify({ resources: [buildGenericSecret(name)] }));
+      }
       directory.write("runtime/all/some/key", "1");
       Deno.writeFileSync(directory.at("filter.wasm"), WASM);
       const { change, targets, otherNetworkTargets } = buildFeatures({

@@ -96,7 +96,7 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
   const fleetBootstrap = node.editBootstrap({ generation: "first" }, node.directory.at("fleets.yaml"));
   node.editBootstrap({ generation: "second" });
   const admitted = node.directory.write("admitted", "");
-  const generation = async () => {
+  const fetchGeneration = async () => {
     const response = await fetch(`http://127.0.0.1:${node.listener.port}/direct`, { headers: { connection: "close" } });
     await response.body?.cancel();
     return response.headers.get("x-generation");
@@ -108,12 +108,12 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
     "the edit is waiting for approval",
     async () => (await fetchServiceStatus(epochd)).waiting?.why,
   );
-  assert.equal(await generation(), "first");
+  assert.equal(await fetchGeneration(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   Deno.writeTextFileSync(admitted, `${digest}`);
   await waitForHandoff(epochd, 1);
   // The predecessor may still accept a connection right after LIVE.
-  await until("the edited bootstrap is served", async () => await generation() === "second");
+  await until("the edited bootstrap is served", async () => await fetchGeneration() === "second");
 });
 
 Deno.test("a node starts with its configured bootstrap and logs it if the fleet has no bootstrap yet", async () => {

@@ -38,13 +38,13 @@ Deno.test({
     }));
     const names = [`127.0.0.1:${ports[0]}`, `localhost:${ports[1]}`, "127.0.0.1:1"];
     const hosts = directory.write("hosts", `# of this test\n${names.join("\n")} # none listens\n`);
-    const by = ({ certPath, keyPath }: typeof ca, ...more: string[]) =>
+    const runStatusAs = ({ certPath, keyPath }: typeof ca, ...more: string[]) =>
       runEpochd([
         ...["fleet", "status", "--hosts", hosts, "--ca", ca.certPath, "--cert", certPath, "--cert-key", keyPath],
         ...more,
       ]);
 
-    const { code, stdout } = await by(alice, "--json");
+    const { code, stdout } = await runStatusAs(alice, "--json");
     assert.equal(code, 0);
     const [{ status: { members } }] = JSON.parse(stdout);
     // deno-lint-ignore no-explicit-any
@@ -59,12 +59,12 @@ Deno.test({
       members[1].bootstrap,
       "the digests must differ, because the bootstraps use different ports",
     );
-    const reported = (await by(alice)).stdout;
+    const reported = (await runStatusAs(alice)).stdout;
     assert.match(reported, new RegExp(`${names[0]} +current +1\\.\\d+\\.\\d+ +${members[0].bootstrap}`));
-    assert.match((await by(stranger)).stdout, new RegExp(`${names[0]} +silent .* returned status 401`));
+    assert.match((await runStatusAs(stranger)).stdout, new RegExp(`${names[0]} +silent .* returned status 401`));
     // A certificate from a CA that neither host trusts.
     makeAuthority(directory, "rogue");
-    assert.match((await by(makeCertificate(directory, "forged", { by: "rogue" }))).stdout, /silent/);
+    assert.match((await runStatusAs(makeCertificate(directory, "forged", { by: "rogue" }))).stdout, /silent/);
   },
 });
 
@@ -78,7 +78,7 @@ Deno.test({
     const server = makeCertificate(directory, "server", { alternatives: "IP:127.0.0.1" });
     const alice = makeCertificate(directory, "alice");
     const [apiPort, listenPort, adminPort] = freePorts(3) as [number, number, number];
-    const service = (name: string, envoy_config: string) => ({
+    const buildService = (name: string, envoy_config: string) => ({
       envoy_path: envoyPath(),
       envoy_config,
       base_id: freeBaseId(),
@@ -86,7 +86,7 @@ Deno.test({
       state_dir: directory.at(`state-${name}`),
     });
     const core = fixture.editBootstrap({ listenPort, adminPort }, directory.at("core.yaml"));
-    const services = { edge: service("edge", fixture.bootstrapPath), core: service("core", core) };
+    const services = { edge: buildService("edge", fixture.bootstrapPath), core: buildService("core", core) };
     const configPath = directory.write("epochd.yaml", JSON.stringify({ services }));
     await using epochd = startEpochd({
       envoyPath: "",
@@ -121,7 +121,7 @@ Deno.test("fleet status --hosts exits with 2 and names an invalid flag or file",
   const hosts = directory.write("hosts", "node-1:9902\n");
   const wrong = directory.write("wrong", "node-1\n");
   const pem = directory.write("pem", "-----BEGIN CERTIFICATE-----\n");
-  const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
+  const cases: readonly (readonly [args: readonly string[], stderrPattern: RegExp])[] = [
     [["--hosts", hosts], /--hosts: expected --key, or --cert and --cert-key/],
     [["--hosts", hosts, "--cert", pem], /--cert: expected --cert-key with it/],
     [["--hosts", hosts, "--cert-key", pem], /--cert-key: expected --cert with it/],

@@ -59,11 +59,11 @@ for (const tool of new Set(["deno", loadTool()] as const)) {
     const url = `http://127.0.0.1:${port}/`;
     const load = startLoad({ url, requestsPerSecond: 300, leave: false }, tool);
     try {
-      const served = () => servers.at(-1)!.requests;
-      await until("the first server has received requests", () => served() > 300);
+      const countServed = () => servers.at(-1)!.requests;
+      await until("the first server has received requests", () => countServed() > 300);
       await servers[0]![Symbol.asyncDispose]();
       servers.push(startUpstream(port));
-      await until("the second server has received requests", () => served() > 300);
+      await until("the second server has received requests", () => countServed() > 300);
     } finally {
       const report = await load.stop();
       await servers.at(-1)![Symbol.asyncDispose]();

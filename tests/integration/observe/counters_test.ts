@@ -21,7 +21,7 @@ const HANDOFFS = 3;
 const REQUEST_TIME_COUNT = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
 
 /** Scrapes Envoy's metrics through epochd and returns the value of each counter and histogram series. */
-async function scrape(target: Target): Promise<ReadonlyMap<string, number>> {
+async function scrapeCounters(target: Target): Promise<ReadonlyMap<string, number>> {
   const { status, body } = await fetchOnce(target, { path: "/v1/services/envoy/envoy/metrics" });
   assert.equal(status, 200, body);
   const counted = body.split(/^(?=# TYPE )/m).filter((metric) => /^# TYPE \S+ (?:counter|histogram)\n/.test(metric));
@@ -40,7 +40,7 @@ Deno.test(`counters include each request exactly once and never decrease across 
     });
     const seen = new Map<string, number>();
     const scrapeAndAssertMonotonic = async () => {
-      const counted = await scrape({ path: epochd.apiSocket });
+      const counted = await scrapeCounters({ path: epochd.apiSocket });
       for (const [series, value] of counted) {
         assert.ok(value >= (seen.get(series) ?? 0), `${series} decreased from ${seen.get(series)} to ${value}`);
         seen.set(series, value);
@@ -86,9 +86,9 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
   // Flush rarely, so that the burst just before each handoff is still unflushed.
   await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 2_000 } });
   const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 3_600_000 });
-  const count = async () => (await scrape({ path: epochd.apiSocket })).get(REQUESTS)!;
+  const readRequestCounter = async () => (await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS)!;
   let [sent, tolerance] = [0, 0];
-  assert.equal(await count().catch(() => 0), 0);
+  assert.equal(await readRequestCounter().catch(() => 0), 0);
   for (let number = 1; number <= HANDOFFS; number++) {
     const burst = fixture.startTraffic({ requestsPerSecond: Infinity });
     await until("the burst has sent 2,000 requests", () => burst.snapshot().requests >= 2_000);
@@ -97,16 +97,19 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, number);
     // This scrape blocks until epochd has carried the counters over to the new epoch.
-    await count();
+    await readRequestCounter();
     tolerance += traffic.snapshot().requests;
     const report = await traffic.stop();
     assertNoFailures(report);
     sent += report.requests;
-    await until("the predecessor's last requests are counted", async () => await count() >= sent - tolerance);
+    await until(
+      "the predecessor's last requests are counted",
+      async () => await readRequestCounter() >= sent - tolerance,
+    );
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
     await waitForHandoff(epochd, number, "done");
   }
-  const counted = await count();
+  const counted = await readRequestCounter();
   assert.ok(
     Math.abs(counted - sent) <= tolerance,
     `${counted} counted, ${sent} sent, ${tolerance} of them during a handoff`,
@@ -118,23 +121,23 @@ Deno.test("scrapes return the serving epoch's metrics while a successor holds th
   await using fixture = createFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 60_000 });
   let sent = 0;
-  const counted = async () => {
+  const sendAndCount = async () => {
     for (const until = sent + 5; sent < until; sent++) await fetchOnce(fixture.listener, { path: "/direct" });
-    return (await scrape({ path: epochd.apiSocket })).get(REQUESTS);
+    return (await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS);
   };
-  assert.equal(await counted(), sent);
+  assert.equal(await sendAndCount(), sent);
   fixture.editBootstrap({ xds: { kind: "rest", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } });
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("epoch_progress");
-  assert.equal(await counted(), sent);
+  assert.equal(await sendAndCount(), sent);
   const { pid } = await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
   Deno.kill(Number(pid), "SIGKILL");
   await epochd.waitForEvent("admin_lost");
-  assert.equal(await counted(), sent);
+  assert.equal(await sendAndCount(), sent);
   await epochd.waitForEvent("handoff_live");
   // This scrape blocks until epochd has carried the counters over to the new epoch.
-  assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), sent);
-  assert.equal(await counted(), sent);
+  assert.equal((await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS), sent);
+  assert.equal(await sendAndCount(), sent);
 });
 
 Deno.test("a HEAD request and clients that disconnect early do not block later scrapes", async () => {
@@ -147,5 +150,5 @@ Deno.test("a HEAD request and clients that disconnect early do not block later s
     if (method === "HEAD") await client.read(new Uint8Array(1));
   }
   await fetchOnce(fixture.listener, { path: "/direct" });
-  assert.equal((await scrape({ path: epochd.apiSocket })).get(REQUESTS), 1);
+  assert.equal((await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS), 1);
 });

@@ -87,9 +87,9 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   const epochd = await fixture.start(SHORT_DRAIN);
   const held = [0, 1].map(() => holdStream({ target: fixture.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
   await Promise.all(held.map(({ opened }) => opened));
-  const counted = async () =>
+  const readConnectionCount = async () =>
     (await stats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
-  await until("Envoy's stats include both streams", async () => await counted() === 2);
+  await until("Envoy's stats include both streams", async () => await readConnectionCount() === 2);
   const result = await epochd.command("restart", "--wait");
   assert.equal(result.code, 0, result.stderr);
   const past = await until("the handoff is in the history", async () => {

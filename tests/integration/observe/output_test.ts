@@ -21,7 +21,7 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
     await until("epochd is stopped", () => processFacts(epochd.pid)?.state === "T");
     const traffic = fixture.startTraffic({ requestsPerSecond: 1_000, path: `/direct/${"x".repeat(100)}` });
     // Produce more than a pipe buffer (64 kB), which would block Envoy if the paused epochd relayed its output.
-    await until("traffic", () => traffic.snapshot().requests >= 1_000);
+    await until("1,000 requests are sent", () => traffic.snapshot().requests >= 1_000);
     await fetchOnce(fixture.listener, { path: `/direct/${"x".repeat(4_000)}/last` });
     assertNoFailures(await traffic.stop());
     await until("the last request is in the access log", () => epochd.stdout().includes("/last"));
@@ -87,7 +87,10 @@ Deno.test("on a pipe, --log-format text prints text and --log-format auto prints
       assert.ok(!(epochd instanceof Error), String(epochd));
       continue;
     }
-    await until("ready", async () => (await fetchOnce(fixture.listener, { path: "/direct" })).status === 200);
+    await until(
+      "Envoy serves requests",
+      async () => (await fetchOnce(fixture.listener, { path: "/direct" })).status === 200,
+    );
     const [epochd] = fixture.started;
     assert.ok(epochd !== undefined);
     await until(

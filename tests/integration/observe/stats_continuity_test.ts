@@ -35,8 +35,8 @@ for (const version of ENVOY_VERSIONS) {
     assert.equal(run.failed, 0);
     assert.ok(run.sent > 0, "no requests were sent");
     assert.equal(run.counted, run.sent);
-    const last = (name: string) => run.envoy.series.get(name)?.at(-1)?.value;
-    assert.deepEqual([last(CONNECTIONS), last(SINK_CONNECTIONS), last(HELD)], [25, 25, 25]);
+    const getLastValue = (name: string) => run.envoy.series.get(name)?.at(-1)?.value;
+    assert.deepEqual([getLastValue(CONNECTIONS), getLastValue(SINK_CONNECTIONS), getLastValue(HELD)], [25, 25, 25]);
     assert.equal(total(run.epochd.series.get(HANDOFFS) ?? []), HANDOFF_COUNT);
     assert.ok(
       (run.continued.series.get(REQUESTS)?.length ?? 0) > 0,

@@ -114,14 +114,14 @@ export async function createHostFixture(
     supervisors.push(supervisor);
     return supervisor;
   };
-  const launchers = () => {
+  const findLaunchers = () => {
     const mine = new Set(supervisors.map(({ pid }) => pid));
     return [
       ...processesWithArgument("start", `${node.stateDir}/launched-0`),
       ...[...mine].flatMap((pid) => childrenOf(pid).map((child) => child.pid)),
     ].filter((pid) => isAlive(pid) && argvOf(pid)[0] === launcher);
   };
-  const envoys = () => {
+  const findEnvoys = () => {
     const found = new Map<number, number>();
     for (const pid of processesWithArgument("--base-id", String(node.baseId))) {
       const argv = argvOf(pid);
@@ -138,12 +138,12 @@ export async function createHostFixture(
       await supervisor.event("epoch_live");
       return supervisor;
     },
-    findEnvoys: envoys,
-    findLaunchers: launchers,
+    findEnvoys,
+    findLaunchers,
     async [Symbol.asyncDispose]() {
       for (const supervisor of supervisors) await supervisor.kill();
       await node[Symbol.asyncDispose]();
-      await until("no launcher is left", () => launchers().length === 0);
+      await until("no launcher is left", () => findLaunchers().length === 0);
       for (const { read } of supervisors) await within("the end of epochd's output", read);
       const logs = Deno.env.get("EPOCHD_TEST_LOGS");
       if (logs === undefined) return;

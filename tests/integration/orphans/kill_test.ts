@@ -55,18 +55,18 @@ Deno.test("Envoy's counters continue after epochd is killed and restarted", asyn
   // Give epochd enough time to read the predecessor's counters on a busy machine.
   const options = { flags: ["--parent-shutdown-time", "15s"] };
   let epochd = await host.startServing(options);
-  const ask = async (times: number) => {
+  const sendRequests = async (times: number) => {
     for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
   };
   const readRequestCounter = async () => {
     const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/services/envoy/envoy/metrics" });
     return parseExposition(body).get(REQUESTS);
   };
-  await ask(20);
+  await sendRequests(20);
   assert.equal(await readRequestCounter(), 20);
   for (const sent of [25, 30]) {
     await epochd.kill();
-    await ask(5);
+    await sendRequests(5);
     epochd = await host.startServing(options);
     assert.equal(await readRequestCounter(), sent);
   }

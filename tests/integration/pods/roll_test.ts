@@ -23,8 +23,8 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
   await until("the first pod's ready marker is fresh", () => isMarkerFresh(first.marker));
   const traffic = node.startTraffic({ requestsPerSecond: PER_SECOND });
   const readiness = watchReadiness(node.pods, node.listenPort);
-  const sent = () => traffic.snapshot().requests + readiness.samples.length;
-  const scraper = startCounterScraper(node.adminPort, "http.main.downstream_rq_total", sent);
+  const countSent = () => traffic.snapshot().requests + readiness.samples.length;
+  const scraper = startCounterScraper(node.adminPort, "http.main.downstream_rq_total", countSent);
   let old = first;
   for (let roll = 1; roll <= ROLLS; roll++) {
     const before = traffic.snapshot().requests;

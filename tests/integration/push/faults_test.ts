@@ -23,10 +23,10 @@ function writeEnvoyWrapper(fixture: Fixture, name: string, body: string): string
   return path;
 }
 
-async function assertPushRefused(epochd: Epochd, args: readonly string[], why: RegExp): Promise<void> {
+async function assertPushRefused(epochd: Epochd, args: readonly string[], stderrPattern: RegExp): Promise<void> {
   const { code, stdout, stderr } = await epochd.command("push", ...args);
   assert.equal(code, 1, `${stdout}${stderr}`);
-  assert.match(stderr, why);
+  assert.match(stderr, stderrPattern);
 }
 
 /** Pipes the first `bytes` bytes of a file into `epochd push -`, as with `kubectl exec -i`. */
@@ -71,7 +71,7 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
     [[writeEnvoyWrapper(fixture, "hangs", hangs)], /binary.hangs/],
     [["/bin/true"], /spawn.failed.*named no version/],
   ];
-  for (const [args, why] of cases) await assertPushRefused(epochd, args, why);
+  for (const [args, stderrPattern] of cases) await assertPushRefused(epochd, args, stderrPattern);
   assert.deepEqual(listStoreEntries(fixture), []);
   assert.deepEqual(findEvents(epochd, "handoff_began", "binary_switched"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=drained");
@@ -96,9 +96,9 @@ Deno.test("push and rollback --binary exit with 2 on invalid arguments without c
     [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 digits/],
     [["rollback", "--binary", "--list"], /--list/],
   ];
-  for (const [args, why] of cases) {
+  for (const [args, stderrPattern] of cases) {
     const { code, stderr } = await runEpochd([...args, "--api-socket", fixture.directory.at("no.sock")]);
-    assert.deepEqual([code, why.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
+    assert.deepEqual([code, stderrPattern.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
   }
 });
 
@@ -118,7 +118,7 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
     [["--binary-public-key", fixture.directory.at("key")], /holds no minisign public key/],
     [["--binary-trial", "soon"], /binary-trial.*expected a duration/],
   ];
-  for (const [args, why] of cases) {
+  for (const [args, stderrPattern] of cases) {
     const { code, stderr } = await runEpochd([
       "run",
       "--envoy-path",
@@ -131,7 +131,7 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
       fixture.directory.at("api.sock"),
       ...args,
     ]);
-    assert.deepEqual([code, why.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
+    assert.deepEqual([code, stderrPattern.test(stderr)], [2, true], `${args.join(" ")}: ${stderr}`);
   }
 });
 

@@ -43,7 +43,7 @@ async function openWebSocket(fixture: Fixture) {
   };
 }
 
-async function push(epochd: Epochd, file: string, ...more: string[]): Promise<Record<string, unknown>> {
+async function pushEnvoy(epochd: Epochd, file: string, ...more: string[]): Promise<Record<string, unknown>> {
   const { code, stdout, stderr } = await epochd.command("push", file, "--json", ...more);
   assert.equal(code, 0, stderr);
   return JSON.parse(stdout.trim());
@@ -62,7 +62,7 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or 
     await held.opened;
     const socket = await openWebSocket(fixture);
     await socket.assertEchoes("before");
-    const pushing = push(epochd, envoyPath(version), "--wait=live");
+    const pushing = pushEnvoy(epochd, envoyPath(version), "--wait=live");
     await waitForHandoff(epochd, at + 1);
     await socket.assertEchoes("after LIVE");
     await assertStreamCompletes(held);
@@ -90,12 +90,12 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or 
 Deno.test("pushing the current binary again starts no handoff without --force", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
-  await push(epochd, envoyPath("1.40.0"), "--wait=drained");
+  await pushEnvoy(epochd, envoyPath("1.40.0"), "--wait=drained");
   const again = await epochd.command("push", envoyPath("1.40.0"), "--wait");
   assert.equal(again.code, 0, again.stderr);
   assert.match(again.stdout, /^already current: service envoy runs [0-9a-f]{12}\n$/);
   assert.equal(findEvents(epochd, "handoff_began").length, 1);
-  const forced = await push(epochd, envoyPath("1.40.0"), "--force", "--wait=live");
+  const forced = await pushEnvoy(epochd, envoyPath("1.40.0"), "--force", "--wait=live");
   assert.deepEqual([forced.outcome, forced.to], ["live", 2]);
 });
 
@@ -105,8 +105,8 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
   const none = await epochd.command("rollback", "--binary");
   assert.deepEqual([none.code, /slot.unknown.*there is none before/.test(none.stderr)], [1, true], none.stderr);
   const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
-  const first = await push(epochd, envoyPath("1.39.3"), "--wait=drained");
-  await push(epochd, envoyPath("1.40.0"), "--wait=drained");
+  const first = await pushEnvoy(epochd, envoyPath("1.39.3"), "--wait=drained");
+  await pushEnvoy(epochd, envoyPath("1.40.0"), "--wait=drained");
   const seen: string[] = [];
   for (const more of [[], ["--to", "installed"], ["--to", String(first.digest).slice(0, 12)], []]) {
     const { code, stderr } = await epochd.command("rollback", "--binary", "--wait=drained", ...more);
@@ -122,7 +122,7 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
 Deno.test("a restarted supervisor runs the last pushed binary", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
-  await push(epochd, envoyPath("1.40.0"), "--wait=drained");
+  await pushEnvoy(epochd, envoyPath("1.40.0"), "--wait=drained");
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   const later = await startWithBinaryStore(fixture, {

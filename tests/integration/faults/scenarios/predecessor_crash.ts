@@ -51,8 +51,8 @@ async function killPredecessor(
 
 /** Waits until the stand-in of `epoch` has exited on its successor's normal Terminate request. */
 function waitForStandInTermination(fixture: ScenarioFixture, epoch: number, since = 0): Promise<unknown> {
-  const where = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
-  return fixture.waitForEvent("stand_in_ended", where, since);
+  const isTermination = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
+  return fixture.waitForEvent("stand_in_ended", isTermination, since);
 }
 
 interface TerminatingPredecessor {

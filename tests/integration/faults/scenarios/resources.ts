@@ -129,7 +129,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "an invalid RDS file blocks a restart",
   async run(context) {
     const directory = context.use(tempDir());
-    const routes = (action: Json) =>
+    const renderRdsFile = (action: Json) =>
       stringify({
         resources: [{
           "@type": "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
@@ -137,7 +137,7 @@ export const scenarios: readonly Scenario[] = [{
           virtual_hosts: [{ name: "all", domains: ["*"], routes: [{ match: { prefix: "/" }, ...action }] }],
         }],
       });
-    replaceAtomically(directory, "rds.yaml", routes({ route: { cluster: "upstream" } }));
+    replaceAtomically(directory, "rds.yaml", renderRdsFile({ route: { cluster: "upstream" } }));
     const fixture = await context.startServing({
       directory,
       bootstrap: {
@@ -151,11 +151,11 @@ export const scenarios: readonly Scenario[] = [{
         },
       },
     });
-    replaceAtomically(directory, "rds.yaml", routes({ route: { cluster: "upstream", timeout: "soon" } }));
+    replaceAtomically(directory, "rds.yaml", renderRdsFile({ route: { cluster: "upstream", timeout: "soon" } }));
     await assertRestartRefused(fixture, 0, /resource_invalid\): validate \S+rds\.yaml: .*(timeout|soon)/);
     replaceAtomically(directory, "rds.yaml", "nope: [");
     await assertRestartRefused(fixture, 0, /resource_invalid\): read \S+rds\.yaml: /);
-    replaceAtomically(directory, "rds.yaml", routes({ route: { cluster: "upstream" } }));
+    replaceAtomically(directory, "rds.yaml", renderRdsFile({ route: { cluster: "upstream" } }));
     assert.equal((await fixture.sighupAndWait()).to, 1);
     return "refused in preflight; requests kept working";
   },

@@ -94,7 +94,7 @@ export const scenarios: readonly Scenario[] = [{
     await until("the service is not ready", async () => !(await fixture.fetchStatus()).ready && !fixture.hasMarker());
     xds.serve(snapshot);
     await fixture.waitForEvent("epoch_restored", undefined, since);
-    await until("Ready", async () => (await fixture.fetchStatus()).ready && fixture.hasMarker());
+    await until("the service is ready", async () => (await fixture.fetchStatus()).ready && fixture.hasMarker());
     return "ready only while a listener exists";
   },
 }];

@@ -10,8 +10,8 @@ export interface SmallFileSystem {
 /** Mounts a tmpfs of `size` (as in mount(8)) that a test can fill. Returns undefined if this user may not mount. */
 export function mountSmallFileSystem(context: Pick<ScenarioContext, "use">, size = "64k"): SmallFileSystem | undefined {
   const { path } = context.use(tempDir());
-  if (!run("mount", "-t", "tmpfs", "-o", `size=${size},mode=0700`, "tmpfs", path)) return undefined;
-  context.use({ [Symbol.dispose]: () => void run("umount", "--lazy", path) });
+  if (!tryCommand("mount", "-t", "tmpfs", "-o", `size=${size},mode=0700`, "tmpfs", path)) return undefined;
+  context.use({ [Symbol.dispose]: () => void tryCommand("umount", "--lazy", path) });
   const ballast = `${path}/ballast`;
   return {
     path,
@@ -28,7 +28,7 @@ export function mountSmallFileSystem(context: Pick<ScenarioContext, "use">, size
   };
 }
 
-function run(command: string, ...args: string[]): boolean {
+function tryCommand(command: string, ...args: string[]): boolean {
   try {
     return new Deno.Command(command, { args, stdout: "null", stderr: "null" }).outputSync().success;
   } catch {

@@ -170,10 +170,10 @@ function buildRunArguments(options: PodOptions, apiSocket: string, marker: strin
 /** Kills the pods and every other process with this base id, then removes the shared memory segment. */
 export async function cleanUpPods(pods: readonly Pod[], baseId: number): Promise<void> {
   for (const pod of pods) await pod.killAndSaveLog();
-  const left = () => processesWithArgument("--base-id", String(baseId));
+  const findLeftovers = () => processesWithArgument("--base-id", String(baseId));
   await until(`no process of base id ${baseId} is left`, () => {
-    for (const pid of left()) Deno.kill(pid, "SIGKILL");
-    return left().length === 0 && domainSockets(baseId).length === 0;
+    for (const pid of findLeftovers()) Deno.kill(pid, "SIGKILL");
+    return findLeftovers().length === 0 && domainSockets(baseId).length === 0;
   });
   removeSegment(baseId);
 }

@@ -107,7 +107,7 @@ export const scenarios: readonly Scenario[] = [
       assert.equal(forced.code, 0, forced.stderr);
       await fixture.waitForEvent("handoff_done", undefined, 0);
       await fixture.assertHealthy(1);
-      return "forced";
+      return "the forced restart succeeded";
     },
   },
   {

@@ -149,9 +149,9 @@ export const scenarios: readonly Scenario[] = [
       await assertExitsWithZero(fixture);
       // A terminating Envoy first tells its parent to exit, so the two can be reaped in either order.
       const order = listSignalsAndExits(fixture, since);
-      const at = (what: string) => order.includes(what) ? order.indexOf(what) : Infinity;
+      const findPosition = (entry: string) => order.includes(entry) ? order.indexOf(entry) : Infinity;
       assert.equal(order[0], "ending newest 1", order.join(", "));
-      assert.ok(at("ending predecessor 0") > at("ended newest 1"), order.join(", "));
+      assert.ok(findPosition("ending predecessor 0") > findPosition("ended newest 1"), order.join(", "));
       assert.equal(wasSignalled(fixture, 0), false);
       return "the serving epoch was signalled and terminated its predecessor";
     },
