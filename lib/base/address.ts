@@ -1,11 +1,9 @@
-// Owns: the text of an address, as people write it. Must not: parse one, or connect.
-
-/** `127.0.0.1:9901`, `[::1]:9901`. */
+/** Formats a host and a port as `127.0.0.1:9901` or `[::1]:9901`. */
 export function hostPort(host: string, port: number): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The same, or `unix:/run/admin.sock`. */
+/** Formats a TCP or unix socket address as `127.0.0.1:9901` or `unix:/run/admin.sock`. */
 export function addressText(
   address: { readonly kind: "tcp"; readonly host: string; readonly port: number } | {
     readonly kind: "unix";

@@ -1,27 +1,34 @@
-// Owns: what this executable was built from, as tools/compile.ts wrote it down beside the code. Must not: be read where speed counts.
+/**
+ * Reads the build information that tools/compile.ts embeds in the executable.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 
-/** Named so in the executable's own files. */
+/** The name of the embedded file that holds the build information. */
 export const buildFile = "build.json";
 
+/** The source commit and the toolchain that an executable was built from. */
 export interface Build {
-  /** Of the last commit that changed what it is built from; ends with `+changes` where uncommitted changes are in it. */
+  /**
+   * The last commit that changed the executable's sources, with the suffix `+changes` if the working tree was dirty.
+   */
   readonly commit: string;
-  /** The Deno that bundled the code; the executable itself runs on `runtime`. */
+  /** The version of the Deno that bundled the code. It can differ from the runtime in the executable. */
   readonly bundler: string;
   /** The PyPI package that the substitute runtime was extracted from, as `name==version`. Absent for Deno's own. */
   readonly substitutePin?: string | undefined;
 }
 
-/** Says where the runtime inside an executable came from. The first word is `official` or `substitute`. */
+/** Describes where the Deno runtime in an executable came from. The first word is `official` or `substitute`. */
 export function describeRuntime({ substitutePin }: Pick<Build, "substitutePin">): string {
   return substitutePin === undefined
     ? "official"
     : `substitute (extracted from the third-party PyPI package ${substitutePin})`;
 }
 
-/** Undefined where epochd runs from source. */
+/** Reads the embedded build information. Returns undefined if epochd runs from source. */
 export function readBuild(directory: string | undefined = import.meta.dirname): Build | undefined {
   try {
     const { commit, bundler, substitutePin } = JSON.parse(Deno.readTextFileSync(join(directory ?? "", buildFile)));

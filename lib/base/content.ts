@@ -1,15 +1,23 @@
-// Owns: reading a small file whole and naming its content. Must not: watch, or judge what it holds.
+/**
+ * Reads small regular files safely, and identifies their content by SHA-256 or by stat.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { isMissing, reason } from "./errors.ts";
 
+/** A file's content and its SHA-256 in hex, or the reason why the file cannot be used. */
 export type Read =
   | { readonly kind: "read"; readonly bytes: Uint8Array<ArrayBuffer>; readonly digest: string }
   | { readonly kind: "unusable"; readonly why: "missing" | "unreadable" | "empty"; readonly problem: string };
 
-/** More is no bootstrap; Envoy keeps its whole bootstrap in memory several times. */
+/**
+ * The default file size limit, 256 MiB. No real bootstrap is larger, since Envoy holds several copies of it in memory.
+ */
 const MAX_BYTES = 268_435_456;
 
+/** Reads and hashes a regular file. Never rejects: a missing, unreadable or empty file is returned as `unusable`. */
 export async function readContent(path: string): Promise<Read> {
   const unusable = (why: "missing" | "unreadable" | "empty", text: string): Read => {
     return { kind: "unusable", why, problem: `read ${path}: ${text}` };
@@ -27,8 +35,10 @@ export async function readContent(path: string): Promise<Read> {
 }
 
 /**
- * A text that a setting names, whole and at once. Throws as Deno does, and where it is no file: a FIFO would wait for a writer, and /dev/zero has
- * no end.
+ * Synchronously reads a regular file of at most `maxBytes` as UTF-8. Other file types are rejected, because a FIFO
+ * would block and /dev/zero never ends.
+ *
+ * @throws Deno's errors, or an Error for anything but a regular file within the limit.
  */
 export function readTextNow(path: string, maxBytes = MAX_BYTES): string {
   const wrong = notReadable(Deno.statSync(path), maxBytes);
@@ -48,25 +58,26 @@ export async function readBytes(path: string, maxBytes = MAX_BYTES): Promise<Uin
   return await Deno.readFile(path);
 }
 
-/** {@link readBytes}, decoded as UTF-8. A byte order mark is kept, as by `Deno.readTextFile`. */
+/** Like {@link readBytes}, but decodes the file as UTF-8. A byte order mark is kept, as `Deno.readTextFile` does. */
 export async function readText(path: string, maxBytes = MAX_BYTES): Promise<string> {
   return new TextDecoder("utf-8", { ignoreBOM: true }).decode(await readBytes(path, maxBytes));
 }
 
-/** Before it is opened. */
+/** Returns why a file must not be read (it is not a regular file, or is too large), or undefined if it may be. */
 export function notReadable({ isFile, isDirectory, size }: Deno.FileInfo, maxBytes = MAX_BYTES): string | undefined {
   if (isDirectory) return "is a directory, expected a file";
   if (!isFile) return "is not a regular file";
   return size > maxBytes ? `has ${size} bytes, more than ${maxBytes}` : undefined;
 }
 
+/** Returns the SHA-256 of the content in lower-case hex. */
 export function sha256(content: Uint8Array | string): string {
   return createHash("sha256").update(content).digest("hex");
 }
 
 /**
- * A file's state as stat tells it: equal texts are equal content, unless the file is written right now. Deno's ctime has whole
- * seconds only (2.9.8), so that a chmod shows in the mode.
+ * Builds a key from a file's stat. Equal keys imply equal content, unless the file is being written at that moment. The
+ * mode is included to detect a chmod, because Deno's ctime has only whole seconds (2.9.8).
  */
 export function statKey(info: Deno.FileInfo): string {
   return [info.dev, info.ino, info.mode, info.size, info.mtime?.getTime(), info.ctime?.getTime()].join("-");

@@ -1,17 +1,27 @@
-// Owns: durations as people write them (`500ms`, `10s`, `1m30s`) and as programs count them (milliseconds).
-// Must not: know which setting a duration belongs to, or import a library (the probe uses it too).
+/**
+ * Parses and formats durations such as `500ms`, `10s` and `1m30s`.
+ *
+ * @module
+ */
 
 const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 const wholePattern = /^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$/;
 const partPattern = /(\d+(?:\.\d+)?)(ms|s|m|h)/g;
 
-/** For JSON Schema and messages. */
+/** The syntax of a duration, for the JSON Schema and for error messages. */
 export const durationPattern = wholePattern;
+/** Examples of valid durations, for help and error messages. */
 export const durationExamples = "500ms, 10s or 1m30s";
-/** A longer timer would fire at once. */
+/**
+ * The longest duration that a setting may have, 24 hours. It keeps timers from overflowing, which makes them fire
+ * immediately.
+ */
 export const longestMs = 24 * unitMs.h!;
 
-/** Whole milliseconds, or undefined where the text is no duration. A unit stands once, larger ones first. */
+/**
+ * Parses a duration into whole milliseconds, or returns undefined if it is invalid. Each unit may appear once, in
+ * descending order.
+ */
 export function parseDurationMs(text: string): number | undefined {
   if (text === "0") return 0;
   if (!wholePattern.test(text)) return undefined;
@@ -24,11 +34,11 @@ export function parseDurationMs(text: string): number | undefined {
     totalMs += Number(amount) * partUnitMs;
   }
   const rounded = Math.round(totalMs);
-  // 0.1 + 0.2 is no reason to refuse; half a millisecond is.
+  // Tolerate floating-point error, but reject real fractions of a millisecond.
   return Math.abs(rounded - totalMs) < 1e-6 ? rounded : undefined;
 }
 
-/** The shortest text that parses to the same: `90000` is `1m30s`. */
+/** Formats milliseconds as a duration that `parseDurationMs` accepts. For example, `90000` becomes `1m30s`. */
 export function formatDuration(ms: number): string {
   if (ms === 0) return "0s";
   let rest = ms;

@@ -1,12 +1,19 @@
-// Owns: the bytes of a numeric IP address, in the network's order. Must not: resolve names.
+/**
+ * Parses numeric IP addresses into bytes in network order.
+ *
+ * @module
+ */
 
-/** Undefined for what is no dotted IPv4 address. */
+/** Parses a dotted IPv4 address into 4 bytes. Returns undefined if it is invalid. */
 export function ipv4Bytes(host: string): Uint8Array | undefined {
   const parts = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/.exec(host)?.slice(1).map(Number);
   return parts === undefined || parts.some((part) => part > 255) ? undefined : Uint8Array.from(parts);
 }
 
-/** The eight groups, `::` filled up; an IPv4 tail counts as two. */
+/**
+ * Parses an IPv6 address into 16 bytes, with support for `::` and a trailing IPv4 part. Returns undefined if it is
+ * invalid.
+ */
 export function ipv6Bytes(host: string): Uint8Array | undefined {
   const tail = /^(.*:)(\d+\.\d+\.\d+\.\d+)$/.exec(host);
   const v4 = tail === null ? undefined : ipv4Bytes(tail[2]!);

@@ -1,5 +1,6 @@
 import { Buffer } from "node:buffer";
 
+/** Thrown by `readLimited` when a response body exceeds its size limit. */
 export class BodyTooLarge extends Error {
   constructor(maxBytes: number) {
     super(`the response is larger than ${maxBytes} bytes`);
@@ -18,7 +19,7 @@ export async function readLimited(body: AsyncIterable<Uint8Array> | null, maxByt
   for await (const chunk of body ?? []) {
     bytes += chunk.length;
     if (bytes > maxBytes) throw new BodyTooLarge(maxBytes);
-    // A copy, because some sources reuse their buffer.
+    // Copy the chunk, because the HTTP client reuses its read buffer.
     chunks.push(chunk.slice());
   }
   return Buffer.concat(chunks).toString();

@@ -1,39 +1,52 @@
-// Owns: minisign's public keys and signatures: reading both, and whether a signature is one of a key over a content.
-// Must not: read files, or decide what must be signed.
+/**
+ * Parses minisign public keys and signatures, and verifies signatures.
+ *
+ * @module
+ */
 
 import { createPublicKey, type KeyObject, verify } from "node:crypto";
 import { decodeBase64 } from "./base64.ts";
 
+/** An Ed25519 public key in minisign's format. */
 export interface MinisignKey {
-  /** Hex of its eight bytes, as minisign shows it. */
+  /** The 8-byte key id in upper-case hex, as minisign prints it. */
   readonly id: string;
   readonly key: KeyObject;
 }
 
+/** A parsed `.minisig` file. */
 export interface Signature {
   readonly keyId: string;
-  /** `whole`: over the content itself (minisign's `Ed`). `digest`: over its BLAKE2b-512 (`ED`). */
+  /** What was signed: the `whole` content (minisign's algorithm `Ed`) or its BLAKE2b-512 `digest` (`ED`). */
   readonly over: "whole" | "digest";
   readonly signature: Uint8Array;
   readonly trustedComment: string;
   readonly globalSignature: Uint8Array;
 }
 
-/** What is signed; the whole of it is asked for only where the signature is over that. */
+/**
+ * The content to verify. `readAll` is called only for a legacy signature, which covers the content instead of its
+ * digest.
+ */
 export interface Signed {
   readonly blake2b512: Uint8Array;
   readonly sizeBytes: number;
   readonly whole: () => Promise<Uint8Array>;
 }
 
-/** DER of an Ed25519 public key up to its 32 bytes (RFC 8410). */
+/** The DER bytes that precede the 32 key bytes in an Ed25519 SubjectPublicKeyInfo (RFC 8410). */
 const spkiPrefix = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 const KEY_BYTES = 42;
 const SIGNATURE_BYTES = 74;
-/** Read whole into memory; running out of it would end epochd, and Envoy with it. */
+/**
+ * The size limit for content with a legacy signature, which must be read into memory. Running out of memory would kill
+ * epochd, and Envoy with it.
+ */
 const MOST_WHOLE_BYTES = 268_435_456;
 
-/** Base64 alone, or a key file's text with its comment; undefined where it is neither. */
+/**
+ * Parses a minisign public key, given as bare base64 or as the text of a key file. Returns undefined if it is invalid.
+ */
 export function parsePublicKey(text: string): MinisignKey | undefined {
   const lines = text.trim().split(/\r?\n/);
   const encoded = lines.length === 2 && lines[0]!.startsWith("untrusted comment:") ? lines[1]! : lines[0]!;
@@ -49,7 +62,7 @@ export function parsePublicKey(text: string): MinisignKey | undefined {
   }
 }
 
-/** The text of a `.minisig` file; undefined where it is none. */
+/** Parses the text of a `.minisig` file. Returns undefined if it is invalid. */
 export function parseSignature(text: string): Signature | undefined {
   const [untrusted = "", encoded = "", trusted = "", global = "", ...rest] = text.replace(/\r?\n$/, "").split(/\r?\n/);
   if (!untrusted.startsWith("untrusted comment:") || !trusted.startsWith("trusted comment: ") || rest.length > 0) {
@@ -69,7 +82,10 @@ export function parseSignature(text: string): Signature | undefined {
   };
 }
 
-/** What is wrong with it, or undefined where one of the keys has signed this content. */
+/**
+ * Verifies a signature against the trusted keys. Returns undefined if it is valid, or else the problem as a phrase that
+ * follows "the signature".
+ */
 export async function signatureProblem(
   { keyId, over, signature, trustedComment, globalSignature }: Signature,
   keys: readonly MinisignKey[],
@@ -78,15 +94,16 @@ export async function signatureProblem(
   const known = keys.filter(({ id }) => id === keyId);
   if (known.length === 0) {
     const ids = keys.map(({ id }) => id).join(", ");
-    return `is by key ${keyId}, expected one of ${ids}`;
+    return `was made with key ${keyId}, expected one of ${ids}`;
   }
   if (over === "whole" && signed.sizeBytes > MOST_WHOLE_BYTES) {
-    return `is over the content itself, which has ${signed.sizeBytes} bytes: expected one over its digest, as minisign makes without -l, for more than ${MOST_WHOLE_BYTES}`;
+    return `is a legacy signature, which is supported only up to ${MOST_WHOLE_BYTES} bytes, but the file has ${signed.sizeBytes}; ` +
+      "sign it again without minisign's -l flag";
   }
   const content = over === "digest" ? signed.blake2b512 : await signed.whole();
   const signer = known.find(({ key }) => isBy(key, content, signature));
-  if (signer === undefined) return "does not belong to this content";
-  // Else the comment, which people read, could be another's.
+  if (signer === undefined) return "does not match the content";
+  // Verify the trusted comment too. People rely on it, and it could have been copied from another signature.
   const withComment = new Uint8Array([...signature, ...new TextEncoder().encode(trustedComment)]);
   return isBy(signer.key, withComment, globalSignature)
     ? undefined
@@ -101,12 +118,12 @@ function isBy(key: KeyObject, content: Uint8Array, signature: Uint8Array): boole
   }
 }
 
-/** Eight bytes, the last one first. */
+/** Extracts the key id, which is stored as 8 little-endian bytes, as upper-case hex. */
 function keyIdOf(bytes: Uint8Array): string {
   return [...bytes.subarray(2, 10)].reverse().map((byte) => byte.toString(16).padStart(2, "0")).join("").toUpperCase();
 }
 
-/** Strict: what a decoder would skip is no signature of minisign's. */
+/** Decodes base64 strictly. Returns undefined for whitespace or missing padding, which minisign never produces. */
 function fromBase64(text: string): Uint8Array | undefined {
   return /^[A-Za-z0-9+/]+={0,2}$/.test(text) && text.length % 4 === 0 ? decodeBase64(text) : undefined;
 }

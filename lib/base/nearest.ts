@@ -1,10 +1,16 @@
-// Owns: "did you mean". Must not: decide what is right.
+/**
+ * Suggests a correction for a misspelled name ("did you mean").
+ *
+ * @module
+ */
 
 const LONGEST_WORD = 64;
 
-/** The candidate with the fewest typing errors between it and `word`, if few enough to be meant. */
+/**
+ * Returns the candidate closest to `word` by edit distance, or undefined if none is close enough to be a likely typo.
+ */
 export function nearest(word: string, candidates: readonly string[]): string | undefined {
-  // The distance costs the product of both lengths, and no field or command is nearly as long.
+  // Skip very long input: the edit distance takes quadratic time, and no setting or command name is that long.
   if (word.length > LONGEST_WORD) return undefined;
   const bound = Math.max(1, Math.floor(word.length / 3));
   let best: string | undefined;
@@ -16,7 +22,7 @@ export function nearest(word: string, candidates: readonly string[]): string | u
   return best;
 }
 
-/** Insertions, deletions, replacements, and neighbours swapped. */
+/** Counts the insertions, deletions, substitutions and swaps of adjacent characters that turn `a` into `b`. */
 function typingErrors(a: string, b: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: b.length + 1 }, (_, column) => column);

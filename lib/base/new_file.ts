@@ -1,17 +1,18 @@
 import { open } from "node:fs/promises";
 
+/** The mode and the owner of a file that `writeNewFile` creates. */
 export interface NewFileOptions {
-  /** The exact mode, regardless of the umask. */
+  /** The exact file mode, regardless of the umask. */
   readonly mode: number;
-  /** Default: this process's user and group. */
+  /** The file's owner. Default: the user and group of this process. */
   readonly owner?: { readonly uid: number; readonly gid: number };
 }
 
 /**
  * Creates a file with the given content, owner and mode, and syncs it to disk.
  *
- * Owner and mode are set through the descriptor. By then the path may be a symbolic link that another user has put
- * there, and root would give away the link's target.
+ * Owner and mode are set through the descriptor. Another user could replace the path with a symbolic link in the
+ * meantime, and a chown by path would then change the link's target.
  *
  * @throws If the path exists or the file cannot be written. The caller removes a partial file.
  */

@@ -1,18 +1,23 @@
-// Owns: reading a tree of JSON or YAML as protobuf's JSON mapping does. Must not: know a message.
+/**
+ * Helpers for reading parsed JSON or YAML that follows protobuf's JSON mapping, such as an Envoy bootstrap.
+ *
+ * @module
+ */
 
-/** An object; not a list. */
+/** A parsed JSON or YAML object. */
 export type Tree = Record<string, unknown>;
 
+/** Returns the value if it is an object other than an array, else undefined. */
 export function asTree(value: unknown): Tree | undefined {
   return typeof value === "object" && value !== null && !Array.isArray(value) ? value as Tree : undefined;
 }
 
-/** The objects of a repeated field; empty where it is none. */
+/** Returns the objects in a repeated field, or an empty list if the value is not an array. */
 export function list(value: unknown): readonly Tree[] {
   return (Array.isArray(value) ? value : []).map(asTree).filter((tree) => tree !== undefined);
 }
 
-/** Proto JSON takes both spellings of a name. */
+/** Reads a field by its snake_case name or the camelCase equivalent, since proto JSON accepts both. */
 export function field(tree: Tree | undefined, name: string): unknown {
   return tree?.[name] ?? tree?.[name.replace(/_(\w)/g, (_, letter: string) => letter.toUpperCase())];
 }

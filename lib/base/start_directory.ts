@@ -1,6 +1,9 @@
-// Owns: the directory that this process was started in, which relative paths are meant from. Must not: change the working directory.
-// A release directory may be removed while epochd runs: then Deno can't start a child without a `cwd` of its own, and no relative path leads
-// anywhere.
+/**
+ * Remembers the working directory that epochd was started in.
+ *
+ * That directory may be removed while epochd runs, for example by a deployment. Deno then cannot resolve relative
+ * paths, or spawn a child without an explicit `cwd`. @module
+ */
 
 import { resolve } from "node:path";
 
@@ -14,12 +17,15 @@ function directory(): string {
   }
 }
 
-/** The path as it was meant at the start. */
+/** Resolves a path relative to the directory that epochd was started in. */
 export function absolutePath(path: string): string {
   return resolve(startedIn, path);
 }
 
-/** Where children start: a bootstrap may name files by relative paths. `/` where the directory is gone. */
+/**
+ * Returns the working directory for child processes: epochd's start directory, or `/` if that is gone. It matters
+ * because a bootstrap may contain relative paths.
+ */
 export function childDirectory(): string {
   try {
     return Deno.statSync(startedIn).isDirectory ? startedIn : "/";
@@ -29,8 +35,8 @@ export function childDirectory(): string {
 }
 
 /**
- * How a child starts there that must not share the fate of this process' terminal: in a session of its own, so that Ctrl-C reaches this process
- * alone. It writes where this process does.
+ * Returns `Deno.Command` options that start a child in its own session, so that Ctrl-C in the terminal reaches only
+ * epochd. The child inherits stdout and stderr.
  */
 export function ownSession() {
   return { cwd: childDirectory(), detached: true, stdin: "null", stdout: "inherit", stderr: "inherit" } as const;

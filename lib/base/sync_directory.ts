@@ -1,11 +1,19 @@
-// Owns: small files and names that outlive a power failure. Must not: keep the owner and mode of a file that it replaces.
+/**
+ * Writes files and directory entries so that they survive a power failure.
+ *
+ * @module
+ */
 
 import { errnoOf } from "./errors.ts";
 import { temporaryFor } from "./temporary_name.ts";
 
 const EINVAL = 22;
 
-/** A rename is on disk when its directory is. Throws where the disk fails; a file system without it has nothing to sync. */
+/**
+ * Calls fsync on a directory, which makes renames in it durable. Does nothing if the file system does not support that.
+ *
+ * @throws If the directory cannot be opened or the sync fails.
+ */
 export async function syncDirectory(path: string): Promise<void> {
   using directory = await Deno.open(path);
   try {
@@ -15,7 +23,12 @@ export async function syncDirectory(path: string): Promise<void> {
   }
 }
 
-/** For this user alone (mode 600). On disk when its directory is synced. Rejects where it can't be written; the old file stays then. */
+/**
+ * Atomically replaces a file with a new one of mode 0600. The content is synced, but the rename is durable only after
+ * `syncDirectory`.
+ *
+ * @throws If the file cannot be written. The old file is then unchanged.
+ */
 export async function replaceFile(path: string, text: string): Promise<void> {
   const temporary = temporaryFor(path);
   try {

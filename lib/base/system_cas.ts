@@ -2,8 +2,8 @@ import { accessSync, constants } from "node:fs";
 
 /**
  * Makes every TLS client of this process trust the machine's certificate authorities, or those in `SSL_CERT_FILE`. By
- * default Deno trusts only its built-in copy of Mozilla's. Deno reads the variable at the first request, so call this
- * before.
+ * default Deno trusts only its built-in copy of Mozilla's. Call this before the first request, which is when Deno reads
+ * DENO_TLS_CA_STORE.
  */
 export function trustSystemCas(): void {
   if (Deno.env.get("DENO_TLS_CA_STORE")) return;

@@ -1,9 +1,9 @@
-// Owns: names of files on their way to their own name. Must not: create or remove any.
-
-/** Drawn once: pids repeat across PID namespaces, and two supervisors may write one directory. */
+/**
+ * A random id for this process. A pid would not do: two supervisors in different PID namespaces may share a directory.
+ */
 const own = crypto.randomUUID().slice(0, 8);
 
-/** A name beside `path` that no other process uses. */
+/** Returns a temporary path next to `path` that is unique to this process, for writing a file and then renaming it. */
 export function temporaryFor(path: string): string {
   return `${path}.${own}.tmp`;
 }

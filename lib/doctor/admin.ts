@@ -1,5 +1,8 @@
-// Owns: whether the serving epoch's admin answers, and whether another user could answer in its place; which updates of its control plane that
-// epoch has rejected. Must not: ask it.
+/**
+ * `epochd doctor` checks of the serving Envoy's admin interface and of the xDS updates that it has rejected.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
@@ -7,57 +10,63 @@ import { addressText } from "../base/address.ts";
 import type { CheckedService, Serving } from "./checked_service.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 
+/**
+ * Checks that the serving epoch responds on its admin address, and that no other user can take over its admin socket.
+ */
 export async function checkAdmin({ serving, root }: CheckedService): Promise<Found> {
-  if (serving === undefined) return unknown("no serving Envoy is known that could be asked");
+  if (serving === undefined) return unknown("no serving Envoy was found, so its admin cannot be checked");
   const { identity, epoch, admin, pid } = serving;
   const holder = await new AdminHolder({ procDir: `${root}/proc` }).look(admin, pid);
   if (holder.kind === "other") {
     return warn(
       `admin of epoch ${epoch}, ${addressText(admin)}: ${holder.detail}`,
-      "see `epochd status`: an epoch without admin serves, and is replaced; end what else listens there",
+      "see `epochd status`, and stop the other process that listens there; an epoch that has lost its admin keeps serving until epochd replaces it",
     );
   }
   if (identity === undefined) {
     return warn(
-      `admin of epoch ${epoch} does not answer here`,
-      "see `epochd status`: an epoch without admin serves, and is replaced",
+      `the admin of epoch ${epoch} does not respond`,
+      "see `epochd status`; an epoch that has lost its admin keeps serving until epochd replaces it",
     );
   }
   if (identity.epoch !== epoch) {
     return warn(
-      `admin answers as epoch ${identity.epoch}, epoch ${epoch} serves`,
-      "look again when the handoff is over",
+      `the admin reports epoch ${identity.epoch}, but epoch ${epoch} is serving`,
+      "run doctor again after the handoff has finished",
     );
   }
-  const said = `admin answers as epoch ${epoch}, ${identity.state}; ${proven(holder, serving)}`;
+  const said = `the admin reports epoch ${epoch}, ${identity.state}; ${proven(holder, serving)}`;
   if (admin.kind === "tcp") {
-    return ok(`${said}; on a unix socket in a directory of mode 0700 no other user could take its address`);
+    return ok(`${said}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
   }
   const directory = dirname(admin.path);
   if (isPrivate(directory)) return ok(said);
   return warn(
-    `${said}; other users may change ${directory}, where its socket is`,
-    `move it into a directory of mode 0700 of uid ${Deno.uid()}: who takes its path keeps the next epoch from it`,
+    `${said}; other users can modify ${directory}, which contains the admin socket`,
+    `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can take its path and block the next epoch`,
   );
 }
 
 type Proven = Exclude<Awaited<ReturnType<AdminHolder["look"]>>, { kind: "other" }>;
 
 function proven(holder: Proven, { pid }: Serving): string {
-  if (holder.kind === "unseen") return `whose socket that is can't be seen (${holder.why}), so any answer is taken`;
+  if (holder.kind === "unseen") {
+    return `the owner of its socket cannot be determined (${holder.why}), so any response is trusted`;
+  }
   return holder.by === "descriptor"
-    ? `its socket is a descriptor of process ${pid}`
-    : `its socket is of Envoy's user, whose process can't be seen`;
+    ? `its socket belongs to process ${pid}`
+    : `its socket belongs to Envoy's user, but the process is not visible`;
 }
 
+/** Checks whether the serving epoch rejected its latest xDS update, which a new epoch would reject too. */
 export function checkUpdates({ supervisor }: CheckedService): Found {
   const loaded = supervisor?.loaded;
-  if (loaded === undefined) return unknown("no supervisor runs that could say which updates its epoch has rejected");
-  if (loaded.rejected.length === 0) return ok("the serving epoch has rejected no update that it still lacks");
+  if (loaded === undefined) return unknown("no supervisor is running, so rejected xDS updates cannot be checked");
+  if (loaded.rejected.length === 0) return ok("the serving epoch has no outstanding rejected xDS update");
   return fail(
     `the serving epoch rejected the last update of ${
       loaded.rejected.join(", ")
-    }: a new one can't have what it serves with`,
-    "correct what the control plane sends, Envoy's log has the reason; until then handoffs are refused",
+    }: a new epoch would start without those resources`,
+    "fix the configuration that the control plane sends (Envoy's log has the reason); until then handoffs are refused",
   );
 }

@@ -1,4 +1,8 @@
-// Owns: who holds the hot restart sockets of the base id, and whether they can be seen at all. Must not: connect to them.
+/**
+ * `epochd doctor` checks of the base id, its hot restart sockets and the network namespace that they are in.
+ *
+ * @module
+ */
 
 import {
   holders,
@@ -13,6 +17,7 @@ import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
 
+/** Checks that the base id is free or used only by this supervisor's Envoys, unless `--cross-pod` is set. */
 export async function checkBaseId(
   { root, config: { baseId, crossPod, stateDir }, supervisor }: CheckedService,
 ): Promise<Found> {
@@ -20,7 +25,7 @@ export async function checkBaseId(
   try {
     sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, path: socketPathIn(stateDir) });
   } catch (error) {
-    return unknown(`/proc/net/unix can't be read: ${reason(error)}`);
+    return unknown(`cannot read /proc/net/unix: ${reason(error)}`);
   }
   const slots = slotsOf(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
@@ -29,11 +34,11 @@ export async function checkBaseId(
     const pids = await holders(sockets.filter(({ slot }) => foreign.includes(slot)), `${root}/proc`);
     const who = pids.length > 0
       ? `process ${pids.map((pid) => nameOf(root, pid)).join(" and ")}`
-      : "a process that can't be seen from here (another user or container)";
+      : "a process that is not visible to epochd (another user or container)";
     const found = `base id ${baseId} is held by ${who}`;
     if (crossPod) return ok(`${found}: another supervisor's Envoy, which this one takes over from (--cross-pod)`);
     return fail(
-      supervisor === undefined ? found : `${found}, beside this supervisor's own epochs`,
+      supervisor === undefined ? found : `${found}, in addition to this supervisor's own epochs`,
       "stop it, or use another --base-id",
     );
   }
@@ -41,15 +46,18 @@ export async function checkBaseId(
   const missing = supervisor.epochs.filter(({ role, epoch }) => role === "newest" && !slots.includes(epoch % 3));
   if (missing.length > 0) {
     return fail(
-      `epoch ${missing[0]!.epoch} serves and its sockets can't be seen from here`,
-      "look from the network namespace of Envoy; if that is what the supervisor does, Envoy was started without hot restart",
+      `epoch ${missing[0]!.epoch} is serving, but its hot restart sockets are not visible`,
+      "run doctor in Envoy's network namespace; if it already is, Envoy was started without hot restart",
     );
   }
   const epochs = supervisor.epochs.map(({ epoch }) => epoch).join(" and ");
   return ok(`base id ${baseId} is held by this supervisor's epoch ${epochs}`);
 }
 
-/** Which processes could speak to Envoy as if they were its next epoch. */
+/**
+ * Reports whether the hot restart sockets are private files or abstract sockets, and warns if that differs from the
+ * configuration.
+ */
 export function checkHotRestartSockets({ config, serving }: CheckedService): Found {
   const { baseId, stateDir } = config;
   const asked = hotRestartSockets(config);
@@ -59,38 +67,39 @@ export function checkHotRestartSockets({ config, serving }: CheckedService): Fou
     ? "files"
     : "abstract";
   const found = has === "files"
-    ? `files in ${stateDir}, closed to other users`
-    : "abstract names: each process of this network namespace can end Envoy by them, or take its listen sockets";
+    ? `socket files in ${stateDir}, not accessible to other users`
+    : "abstract sockets: any process in this network namespace can use them to terminate Envoy or take its listen sockets";
   if (has === asked) return ok(found);
-  const where = serving === undefined ? "" : `epoch ${serving.epoch} was joined with `;
+  const where = serving === undefined ? "" : `epoch ${serving.epoch} inherited `;
   return warn(
-    `${where}${found}; asked for: ${asked}`,
-    "epochd restart --drained changes them, and ends its connections",
+    `${where}${found}; configured: ${asked}`,
+    "run `epochd restart --drained` to switch; it closes the open connections",
   );
 }
 
+/** Checks that epochd and Envoy share a network namespace, which a hot restart requires. */
 export function checkNetworkNamespace({ root, supervisor, serving, config: { crossPod } }: CheckedService): Found {
   const own = namespaceOf(root, "self");
-  if (own === undefined) return unknown("this process's network namespace can't be seen");
+  if (own === undefined) return unknown("cannot determine the network namespace of this process");
   if (supervisor === undefined || serving === undefined) {
     return crossPod
       ? warn(
-        `network namespace ${own}; whether the other pod shares it shows only when it runs`,
-        "--cross-pod needs hostNetwork in both pods, or another way to one network namespace",
+        `network namespace ${own}; whether the other pod shares it cannot be checked until that pod runs`,
+        "--cross-pod needs hostNetwork in both pods, or another way to share a network namespace",
       )
       : ok(`network namespace ${own}, for epochd and Envoy`);
   }
   const [theirs, envoys] = [namespaceOf(root, String(supervisor.pid)), namespaceOf(root, String(serving.pid))];
   if (theirs === undefined || envoys === undefined) {
-    return unknown("Envoy's or epochd's network namespace can't be seen from here");
+    return unknown("cannot determine the network namespace of Envoy or epochd");
   }
   if (theirs !== envoys) {
     return fail(
       `epochd is in network namespace ${theirs} and epoch ${serving.epoch} in ${envoys}: a successor would not find it`,
-      "start Envoy through epochd alone, without a wrapper that changes the namespace",
+      "let epochd start Envoy directly, without a wrapper that changes the namespace",
     );
   }
-  if (own !== theirs) return unknown(`doctor looks from network namespace ${own}, epochd and Envoy are in ${theirs}`);
+  if (own !== theirs) return unknown(`doctor runs in network namespace ${own}, but epochd and Envoy are in ${theirs}`);
   return ok(`epochd and Envoy share network namespace ${own}`);
 }
 
@@ -106,7 +115,7 @@ function namespaceOf(root: string, process: string): string | undefined {
   }
 }
 
-/** `812 (envoy)`. */
+/** Formats a process as `812 (envoy)`, or as its pid alone if its name cannot be read. */
 function nameOf(root: string, pid: number): string {
   const name = readText(`${root}/proc/${pid}/comm`)?.trim();
   return name === undefined ? String(pid) : `${pid} (${name})`;

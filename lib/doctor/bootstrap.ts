@@ -1,5 +1,8 @@
-// Owns: what in a bootstrap breaks a hot restart that Envoy itself accepts: raw UDP listeners, control planes that are not waited for, a
-// missing admin. Must not: validate the rest (preflight does).
+/**
+ * `epochd doctor` checks for bootstrap settings that Envoy accepts but that lose traffic in a hot restart.
+ *
+ * @module
+ */
 
 import { flagValue } from "../config/rules/envoy_args.ts";
 import { runBounded } from "../adapters/processes/bounded_run.ts";
@@ -12,14 +15,19 @@ import { fail, type Finding, type Found, ok, unknown, warn } from "./finding.ts"
 import type { CheckedService } from "./checked_service.ts";
 import { asTree, field, list, type Tree } from "../base/proto_json.ts";
 
+/**
+ * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
+ * LIVE without its configuration.
+ */
 export async function checkBootstrap({ config, serving }: CheckedService): Promise<readonly Finding[]> {
   const trees = readTrees(config.envoyConfig, flagValue(config.envoyArgs, "--config-yaml"));
   if (trees === undefined) {
-    const not = unknown(`${config.envoyConfig} can't be read here; see preflight`);
+    const not = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
     return [{ check: "udp", ...not }, { check: "control_plane", ...not }];
   }
   const raw = rawUdp(trees);
-  // The parent of the next handoff: what serves, or what would be started.
+  // What matters is the version of the next handoff's parent: the serving Envoy, or else the binary that would be
+  // started.
   const version = raw.length === 0
     ? undefined
     : serving?.identity?.version ?? await versionOf(await executableOf(config));
@@ -51,7 +59,7 @@ function readTrees(path: string, more: string | undefined): readonly Tree[] | un
   }
 }
 
-/** Listeners of the bootstrap that speak UDP without QUIC. */
+/** Returns the static UDP listeners that do not use QUIC. */
 function rawUdp(trees: readonly Tree[]): readonly Tree[] {
   return staticListeners(trees).filter((listener) => isUdp(listener) && !isQuic(listener));
 }
@@ -61,9 +69,10 @@ function staticListeners(trees: readonly Tree[]): readonly Tree[] {
 }
 
 /**
- * Measured: where the parent is 1.38.3 or 1.39.3 (whatever the child is), new sessions of a UDP listener without QUIC get no answer from LIVE
- * until the parent has ended, and established ones none from a second later on; with a 1.40.0 as parent not a packet is lost. HTTP/3 goes on
- * in all of them: its packets are handed to the parent.
+ * The first Envoy version that loses no UDP packets as the parent of a hot restart. Measured with 1.38.3 or 1.39.3 as
+ * the parent and any child: on a UDP listener without QUIC, new sessions get no response from LIVE until the parent
+ * exits, and established ones none from a second later. HTTP/3 works in all versions, because its packets are forwarded
+ * to the parent.
  */
 const unbrokenSince = [1, 40] as const;
 
@@ -74,24 +83,28 @@ function udp(
   parentShutdownTimeMs: number,
 ): Found {
   const dynamic = trees.some((tree) => field(asTree(field(tree, "dynamic_resources")), "lds_config") !== undefined);
-  const unseen = dynamic ? "; those of a control plane are not looked at" : "";
+  const unseen = dynamic ? "; listeners from a control plane were not checked" : "";
   if (raw.length === 0) {
     const quic = staticListeners(trees).filter(isUdp).length;
     return ok(
-      quic === 0 ? `no UDP listener${unseen}` : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, which go on${unseen}`,
+      quic === 0
+        ? `no UDP listener${unseen}`
+        : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${unseen}`,
     );
   }
   const said = `UDP without QUIC: ${raw.map(nameOf).join(", ")}`;
   if (version === undefined) {
-    return unknown(`${said}; whether it goes on depends on Envoy's version, which can't be asked${unseen}`);
+    return unknown(
+      `${said}; whether a handoff interrupts it depends on the Envoy version, which could not be determined${unseen}`,
+    );
   }
   const shown = envoyVersion(version);
   if (isSince(shown)) return ok(`${said}: Envoy ${shown} serves it through a handoff${unseen}`);
   return fail(
-    `${said}: with Envoy ${shown} as the predecessor it gets no answers from LIVE until the predecessor ends (parent_shutdown_time ${
+    `${said}: with Envoy ${shown} as the predecessor, clients get no responses from LIVE until the predecessor exits (parent_shutdown_time ${
       formatDuration(parentShutdownTimeMs)
     })${unseen}`,
-    "upgrade to Envoy 1.40 (the handoff to it still has the gap), or serve UDP by an Envoy that is not hot restarted",
+    "upgrade to Envoy 1.40 (the handoff to it still has the gap), or serve UDP from an Envoy that is not hot restarted",
   );
 }
 
@@ -118,31 +131,38 @@ function nameOf(listener: Tree): string {
 
 const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
 
-/** A successor that does not wait for its control plane is LIVE without clusters and routes, and answers 404 and 503. */
+/**
+ * Checks `initial_fetch_timeout`. If it expires, a successor becomes LIVE without clusters or routes and responds with
+ * 404 and 503.
+ */
 function controlPlane(trees: readonly Tree[], liveTimeoutMs: number): Found {
   const sources = trees.flatMap((tree) => [...configSources(field(tree, "dynamic_resources"), "dynamic_resources")]);
-  if (sources.length === 0) return ok("everything is static");
+  if (sources.length === 0) return ok("the bootstrap uses no control plane");
   const hasty = sources.filter(({ timeoutMs }) => timeoutMs > 0);
   if (hasty.length === 0) {
-    const waits = "an epoch is LIVE only with what its control plane gives; the first start waits for it as well";
+    const waits =
+      "an epoch becomes LIVE only after the control plane has sent its configuration, also at the first start";
     return ok(`${namesOf(sources)}: ${waits}`);
   }
   const timeouts = [
     ...new Set(hasty.map(({ timeoutMs, isDefault }) => `${formatDuration(timeoutMs)}${isDefault ? " (default)" : ""}`)),
   ];
-  // One after the other, clusters before listeners: two of 2 s make an epoch LIVE after 4 s (1.38.3 and 1.40.0).
+  // The timeouts add up, because Envoy waits for clusters and then for listeners: two of 2 s make it LIVE after 4 s
+  // (1.38.3 and 1.40.0).
   const wholeMs = hasty.reduce((sum, { timeoutMs }) => sum + timeoutMs, 0);
   const said = `initial_fetch_timeout of ${namesOf(hasty)} is ${timeouts.join(" and ")}`;
   if (wholeMs >= liveTimeoutMs) {
     return ok(
-      `${said}: live_timeout ${formatDuration(liveTimeoutMs)} gives a successor up before it is LIVE without them`,
+      `${said}: live_timeout ${
+        formatDuration(liveTimeoutMs)
+      } expires first, so a successor never becomes LIVE without its configuration`,
     );
   }
   return warn(
-    `${said}: after ${formatDuration(wholeMs)} a successor is LIVE without what it waited for`,
-    `set initial_fetch_timeout: 0s there: a control plane that is slow then costs the handoff (live_timeout ${
+    `${said}: after ${formatDuration(wholeMs)} a successor becomes LIVE without its configuration`,
+    `set initial_fetch_timeout: 0s there; a slow control plane then fails the handoff (live_timeout ${
       formatDuration(liveTimeoutMs)
-    }), not the traffic`,
+    }) instead of client requests`,
   );
 }
 
@@ -152,7 +172,10 @@ interface Source {
   readonly isDefault: boolean;
 }
 
-/** Whatever asks a server; a file (path_config_source) is there or is not. */
+/**
+ * Yields the config sources that use a control plane. File-based sources are skipped, because Envoy does not wait for
+ * them.
+ */
 function* configSources(value: unknown, name: string): Generator<Source> {
   const tree = asTree(value);
   if (tree === undefined) return;
@@ -166,7 +189,7 @@ function* configSources(value: unknown, name: string): Generator<Source> {
   for (const [key, inner] of Object.entries(tree)) yield* configSources(inner, key);
 }
 
-/** Of protobuf: `15s`, `0.5s`, `0s`. */
+/** Parses a protobuf JSON duration such as `15s` or `0.5s` into milliseconds. */
 function durationMs(text: string): number | undefined {
   const seconds = /^(\d+(?:\.\d+)?)s$/.exec(text)?.[1];
   return seconds === undefined ? undefined : Number(seconds) * 1000;

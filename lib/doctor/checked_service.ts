@@ -1,36 +1,43 @@
-// Owns: what the doctor looks at: one service's settings, where the machine's files are, and the supervisor that runs it, if one does.
-// Must not: look.
+/**
+ * The input and the result of an `epochd doctor` check, and helpers that the checks share.
+ *
+ * @module
+ */
 
 import { readTextNow } from "../base/content.ts";
 import type { ServiceConfig } from "../config/fields/service_config.ts";
 import type { AdminAddress, Identity } from "../core/model/epoch.ts";
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 
-/** The epoch that serves now. */
+/** The Envoy process that is currently serving. */
 export interface Serving {
   readonly pid: number;
   readonly epoch: number;
   readonly admin: AdminAddress;
-  /** Absent where its admin does not answer. */
+  /** The parsed /server_info. Absent if the admin does not respond. */
   readonly identity?: Identity;
 }
 
+/** The service that `epochd doctor` examines: its settings, and its supervisor and Envoy if they are running. */
 export interface CheckedService {
   readonly service: string;
   readonly config: ServiceConfig;
-  /** Absent: no supervisor runs it, the settings are those of flags and file. */
+  /**
+   * The supervisor that runs the service. If there is none, `config` comes from the flags and the configuration file.
+   */
   readonly supervisor?: {
     readonly pid: number;
     readonly epochs: readonly EpochStatus[];
     readonly loaded?: ServiceStatus["loaded"];
   };
   readonly serving?: Serving;
-  /** In a Kubernetes pod. */
+  /** Whether doctor runs in a Kubernetes pod. */
   readonly inPod: boolean;
-  /** Stands before every path of the machine, for tests. */
+  /** A prefix for system paths such as /proc and /dev/shm. It is empty except in tests. */
   readonly root: string;
 }
 
+/** Reads a text file. Returns undefined on any error. */
 export function readText(path: string): string | undefined {
   try {
     return readTextNow(path);
@@ -39,6 +46,7 @@ export function readText(path: string): string | undefined {
   }
 }
 
+/** Formats a size as `512 MiB` or `1.5 GiB`. */
 export function showBytes(bytes: number): string {
   const mebi = bytes / 1_048_576;
   return mebi >= 1024 ? `${(mebi / 1024).toFixed(1)} GiB` : `${mebi.toFixed(0)} MiB`;

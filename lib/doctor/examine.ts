@@ -1,4 +1,8 @@
-// Owns: which checks there are and in which order they are told. Must not: check itself, or print.
+/**
+ * Lists the checks of `epochd doctor` in the order of its report, and runs them.
+ *
+ * @module
+ */
 
 import { checkAdmin, checkUpdates } from "./admin.ts";
 import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "./base_id.ts";
@@ -39,7 +43,7 @@ const checks: Readonly<Record<string, Check>> = {
   ready_marker: checkMarker,
 };
 
-/** Every name that a finding may have, as docs/observability.md lists them; the last ones are those of bootstrap and executable. */
+/** The names of all checks, as documented in docs/observability.md. */
 export const checkNames: readonly string[] = [
   ...Object.keys(checks),
   "udp",
@@ -48,7 +52,7 @@ export const checkNames: readonly string[] = [
   "preflight",
 ];
 
-/** A check that can't be carried out costs its own answer alone. */
+/** Runs all checks on a service. A check that throws is reported as `unknown`, and the others still run. */
 export async function examine(service: CheckedService): Promise<readonly Finding[]> {
   const findings: Finding[] = [];
   for (const [check, look] of Object.entries(checks)) {
@@ -64,7 +68,7 @@ async function guarded<T extends Found>(look: () => Promise<readonly T[]>, check
   try {
     return await look();
   } catch (error) {
-    const found = unknown(`could not be looked at: ${reason(error)}`);
+    const found = unknown(`the check could not run: ${reason(error)}`);
     return [(check === undefined ? found : { check, ...found }) as T];
   }
 }

@@ -1,5 +1,8 @@
-// Owns: whether the files and directories that epochd works with can be used: watched files, state directory, marker, descriptors.
-// Must not: create what is missing.
+/**
+ * `epochd doctor` checks of the watched files, the state directory, the ready marker and the open file limit.
+ *
+ * @module
+ */
 
 import { hearOf } from "../adapters/system/directory_news.ts";
 import { dirname } from "node:path";
@@ -10,18 +13,19 @@ import { reason } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
 
+/** Checks that epochd can detect changes to the bootstrap and the binary that it is configured to watch. */
 export function checkWatch({ root, config }: CheckedService): readonly Found[] {
   const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir } = config;
   const slots = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
   const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...slots] : [])];
-  if (watched.length === 0) return [ok("nothing is watched")];
+  if (watched.length === 0) return [ok("no files are watched")];
   const findings: Found[] = [];
-  // kubelet swaps a ConfigMap's directory; a single file of it (subPath) is mounted once and stays what it was.
+  // kubelet updates a ConfigMap by swapping its directory. A single file mounted with subPath is never updated.
   const mountInfo = readText(`${root}/proc/self/mountinfo`) ?? "";
   for (const path of watched) {
     if (!isMountPoint(path, mountInfo)) continue;
     findings.push(warn(
-      `${path} is a mount of its own: what replaces it outside is never seen here (a ConfigMap's file by subPath)`,
+      `${path} is a mount point, so epochd never sees it being replaced (as with a ConfigMap mounted by subPath)`,
       "mount its directory instead: a ConfigMap without subPath",
     ));
   }
@@ -31,9 +35,7 @@ export function checkWatch({ root, config }: CheckedService): readonly Found[] {
       hearOf([directory], () => {}).close();
     } catch (error) {
       findings.push(warn(
-        `${directory} can't be watched (${reason(error)}): epochd looks at its files every ${
-          FILE_POLL_MS / 1000
-        } s instead`,
+        `cannot watch ${directory} (${reason(error)}): epochd polls its files every ${FILE_POLL_MS / 1000} s instead`,
         "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches, or check the directory's permissions",
       ));
     }
@@ -41,18 +43,19 @@ export function checkWatch({ root, config }: CheckedService): readonly Found[] {
   return findings.length > 0 ? findings : [ok(`${[...directories].join(" and ")} can be watched`)];
 }
 
+/** Checks that the state directory is writable or can be created, and that other users cannot modify it. */
 export function checkStateDir({ root, supervisor, config: { stateDir } }: CheckedService): Found {
   const info = infoOf(stateDir);
   if (info === undefined) {
     const above = nearestAbove(stateDir);
     const wrong = writeProblem(above);
-    if (wrong === undefined) return ok(`${stateDir} does not exist, epochd makes it`);
+    if (wrong === undefined) return ok(`${stateDir} does not exist; epochd will create it`);
     return fail(
-      `${stateDir} does not exist and can't be made: ${wrong}`,
-      `make it with mode 0700, owned by uid ${Deno.uid()}`,
+      `${stateDir} does not exist and cannot be created: ${wrong}`,
+      `create it with mode 0700, owned by uid ${Deno.uid()}`,
     );
   }
-  if (!info.isDirectory) return fail(`${stateDir} is no directory`, "remove it, or use another --state-dir");
+  if (!info.isDirectory) return fail(`${stateDir} is not a directory`, "remove it, or use another --state-dir");
   const running = supervisor === undefined ? undefined : infoOf(`${root}/proc/${supervisor.pid}`);
   const uid = running?.uid ?? Deno.uid();
   if (info.uid !== null && info.uid !== uid) {
@@ -61,53 +64,55 @@ export function checkStateDir({ root, supervisor, config: { stateDir } }: Checke
   const foreign = distrust(stateDir, { ...thisTrust(), uid });
   if (foreign !== undefined) {
     return fail(
-      `${foreign}: other users could choose what runs`,
+      `${foreign}: other users could control what epochd runs`,
       "use a --state-dir that only epochd's user can change",
     );
   }
   const wrong = writeProblem(stateDir);
-  if (wrong !== undefined) return fail(wrong, "make room there, mount it writable, or use another --state-dir");
-  return ok(`${stateDir} can be written`);
+  if (wrong !== undefined) return fail(wrong, "free some space, mount it writable, or use another --state-dir");
+  return ok(`${stateDir} is writable`);
 }
 
+/** Checks that the ready marker file can be written, and that one is configured when running in a pod. */
 export function checkMarker({ config: { readyMarker }, inPod }: CheckedService): Found {
   if (readyMarker === undefined) {
     return inPod
       ? warn(
-        "no ready marker in a pod: kubelet can't see that the service is ready",
+        "no ready marker is configured in this pod, so kubelet cannot tell when the service is ready",
         "set --ready-marker, and probe it with epochd-probe",
       )
-      : ok("no ready marker is asked for");
+      : ok("no ready marker is configured");
   }
   const info = infoOf(readyMarker);
   if (info?.isSymlink === true || info?.isDirectory === true) {
     return fail(
       `${readyMarker} is a ${info.isSymlink ? "symbolic link" : "directory"}`,
-      "remove it: epochd makes a file there",
+      "remove it; epochd needs to create a regular file there",
     );
   }
   const directory = dirname(readyMarker);
   if (infoOf(directory) === undefined) {
-    return fail(`${directory} does not exist`, `make it, writable by uid ${Deno.uid()}`);
+    return fail(`${directory} does not exist`, `create it, writable by uid ${Deno.uid()}`);
   }
   const wrong = writeProblem(directory);
   return wrong === undefined
-    ? ok(`${readyMarker} can be written`)
+    ? ok(`${readyMarker} is writable`)
     : fail(wrong, "mount it writable, or use another --ready-marker");
 }
 
-/** A soft limit this low is a shell's default, not a proxy's. */
+/** An open file limit below this is probably a shell's default, and too low for a proxy. */
 const FEW_DESCRIPTORS = 4_096;
 
+/** Checks that the per-process and system-wide open file limits leave room for a second Envoy. */
 export function checkDescriptors({ root, supervisor, serving }: CheckedService): Found {
   const limits = readText(`${root}/proc/${supervisor?.pid ?? "self"}/limits`);
   const soft = /^Max open files\s+(\S+)\s+(\S+)/m.exec(limits ?? "")?.[1];
-  if (soft === undefined) return unknown("the limit of open files can't be seen");
+  if (soft === undefined) return unknown("cannot read the open file limit");
   const limit = soft === "unlimited" ? Infinity : Number(soft);
   const used = serving === undefined ? undefined : openFiles(root, serving.pid);
   const raise = "raise it before epochd starts (systemd: LimitNOFILE, containers: the runtime's ulimit)";
   const said = `each epoch may open ${soft} files${used === undefined ? "" : `, epoch ${serving!.epoch} has ${used}`}`;
-  // Each generation has the limit for itself; what both open together counts for the machine.
+  // The soft limit applies to each Envoy separately, while fs.file-max must cover both together.
   if (used !== undefined && used > 0.8 * limit) return fail(`${said}: its successor would reach the limit too`, raise);
   const [allocated = NaN, , most = NaN] = (readText(`${root}/proc/sys/fs/file-nr`) ?? "").trim().split(/\s+/).map(
     Number,
@@ -149,10 +154,10 @@ function writeProblem(directory: string): string | undefined {
     Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });
     return undefined;
   } catch (error) {
-    return `${directory} can't be written: ${reason(error)}`;
+    return `${directory} is not writable: ${reason(error)}`;
   } finally {
     try {
       Deno.removeSync(probe);
-    } catch { /* It was not made. */ }
+    } catch { /* The probe file was not created. */ }
   }
 }

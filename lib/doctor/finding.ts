@@ -1,30 +1,36 @@
-// Owns: what a check of the doctor says. Must not: check.
-
+/** The result of one `epochd doctor` check. */
 export interface Finding {
-  /** Names are API: `shared_memory`, `base_id`, ... */
+  /** The name of the check, such as `shared_memory` or `base_id`. These names are part of the public API. */
   readonly check: string;
-  /** `fail`: the next hot restart breaks. `warn`: it may, or costs more than it should. `unknown`: can't be seen from here, or not yet. */
+  /**
+   * `fail`: the next hot restart will break. `warn`: it may break or be costly. `unknown`: the check could not be made.
+   */
   readonly verdict: "ok" | "warn" | "fail" | "unknown";
-  /** What was found, with its value. */
+  /** What the check found, including the measured values. */
   readonly found: string;
-  /** What to do; with every `warn` and `fail`. */
+  /** How to fix the problem. Present for every `warn` and `fail`. */
   readonly todo?: string;
 }
 
+/** A finding without the name of its check. */
 export type Found = Omit<Finding, "check">;
 
+/** Creates the result of a check that passed. */
 export function ok(found: string): Found {
   return { verdict: "ok", found };
 }
 
+/** Creates the result of a check that could not be made. */
 export function unknown(found: string): Found {
   return { verdict: "unknown", found };
 }
 
+/** Creates the result for a problem that may break a hot restart, with advice on fixing it. */
 export function warn(found: string, todo: string): Found {
   return { verdict: "warn", found, todo };
 }
 
+/** Creates the result for a problem that will break the next hot restart, with advice on fixing it. */
 export function fail(found: string, todo: string): Found {
   return { verdict: "fail", found, todo };
 }

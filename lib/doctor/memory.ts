@@ -1,18 +1,23 @@
-// Owns: whether two generations of Envoy fit into memory. Must not: predict a peak that was not measured.
-
 import { ancestry } from "../adapters/system/cpus.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText, showBytes } from "./checked_service.ts";
 
-/** Above this part of the limit a busy moment is one too many. */
+/**
+ * Doctor warns if two Envoys would use more than this fraction of the memory limit, since a load spike could then
+ * exceed it.
+ */
 const NEAR_PART = 0.85;
 
+/**
+ * Checks that two Envoys of the current size fit into the cgroup's memory limit, or into available memory if there is
+ * no limit.
+ */
 export function checkMemory({ root, serving, supervisor }: CheckedService): Found {
   if (serving === undefined || supervisor === undefined) {
-    return unknown("no serving Envoy is known whose memory could be measured");
+    return unknown("no serving Envoy was found, so its memory cannot be measured");
   }
   const envoyBytes = rssBytes(root, serving.pid);
-  if (envoyBytes === undefined) return unknown(`the memory of process ${serving.pid} can't be seen`);
+  if (envoyBytes === undefined) return unknown(`cannot read the memory usage of process ${serving.pid}`);
   const ownBytes = rssBytes(root, supervisor.pid) ?? 0;
   const needBytes = 2 * envoyBytes + ownBytes;
   const limit = memoryLimit(root, supervisor.pid);
@@ -20,12 +25,12 @@ export function checkMemory({ root, serving, supervisor }: CheckedService): Foun
   if (limit !== undefined) {
     const found = `${said} of ${showBytes(limit.bytes)} (${limit.dir})`;
     const todo = `raise the memory limit above ${showBytes(needBytes / NEAR_PART)}`;
-    if (needBytes > limit.bytes) return fail(`${found}: the next handoff would be killed`, todo);
+    if (needBytes > limit.bytes) return fail(`${found}: the next handoff would run out of memory`, todo);
     return needBytes > NEAR_PART * limit.bytes ? warn(found, todo) : ok(found);
   }
   const availableBytes =
     Number(/^MemAvailable:\s+(\d+) kB$/m.exec(readText(`${root}/proc/meminfo`) ?? "")?.[1] ?? NaN) * 1024;
-  if (Number.isNaN(availableBytes)) return unknown(`${said}; what is available can't be seen`);
+  if (Number.isNaN(availableBytes)) return unknown(`${said}; cannot read the available memory`);
   const isDraining = supervisor.epochs.some(({ role }) => role === "predecessor");
   const found = `${said}; no limit, ${showBytes(availableBytes)} available`;
   if (!isDraining && envoyBytes > availableBytes) return fail(found, "free memory before the next handoff");
@@ -37,10 +42,10 @@ function rssBytes(root: string, pid: number): number | undefined {
   return kib === undefined ? undefined : Number(kib) * 1024;
 }
 
-/** Version 1 writes "no limit" as the largest multiple of a page. */
+/** Limits above this mean "no limit", which cgroup v1 reports as the largest multiple of the page size. */
 const unlimited = 2 ** 60;
 
-/** The tightest of the supervisor's group and those above it. */
+/** Returns the lowest memory limit of the process's cgroup and its ancestors, or undefined if there is none. */
 function memoryLimit(root: string, pid: number): { readonly bytes: number; readonly dir: string } | undefined {
   const cgroups = readText(`${root}/proc/${pid}/cgroup`) ?? "";
   const mounts = readText(`${root}/proc/self/mountinfo`) ?? "";

@@ -1,6 +1,3 @@
-// Owns: whether what is on disk now would pass the checks of a handoff: executable, hot restart version, bootstrap, admin address.
-// Must not: start an epoch, or leave anything behind.
-
 import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
@@ -14,6 +11,7 @@ import type { RefusalName } from "../core/model/refusal.ts";
 import { fail, type Finding, type Found, ok, unknown } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 
+/** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
   const directory = await Deno.makeTempDir({ prefix: "epochd-doctor-" });
   const slots = slotsOf(config);
@@ -49,7 +47,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
     if (outcome.kind === "passed") return passed(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, wanted);
     const { name, detail } = outcome.refusal;
     const { check, todo } = aboutRefusal(name);
-    return [{ check, ...fail(detail.replaceAll(directory, "the copy"), todo) }];
+    return [{ check, ...fail(detail.replaceAll(directory, "the snapshot directory"), todo) }];
   } finally {
     await Deno.remove(directory, { recursive: true }).catch(() => {});
   }
@@ -57,11 +55,11 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
 
 function passed(bootstrapDigest: string, envoyPath: string, wanted: string | undefined): readonly Finding[] {
   const version: Found = wanted === undefined
-    ? unknown(`${envoyPath} runs and has hot restart; no serving Envoy is known whose version it must have`)
-    : ok(`${envoyPath} prints ${wanted}, as the serving epoch has it`);
+    ? unknown(`${envoyPath} runs and supports hot restart; there is no serving Envoy to compare its version with`)
+    : ok(`${envoyPath} has hot restart version ${wanted}, the same as the serving epoch`);
   return [
     { check: "hot_restart_version", ...version },
-    { check: "preflight", ...ok(`bootstrap ${shortDigest(bootstrapDigest)} passes, its admin can be asked`) },
+    { check: "preflight", ...ok(`bootstrap ${shortDigest(bootstrapDigest)} is valid and has a usable admin address`) },
   ];
 }
 
@@ -71,26 +69,26 @@ function aboutRefusal(name: RefusalName): { readonly check: string; readonly tod
       return {
         check: "hot_restart_version",
         todo:
-          "this executable can't take over: stop and start the service with it, or install one of the same hot restart version",
+          "this binary cannot take over: stop the service and start it with this binary, or install one with the same hot restart version",
       };
     case "address_in_use":
       return { check: "addresses", todo: "free the address, or give the listener another one" };
     case "address_unavailable":
-      return { check: "addresses", todo: "give the machine the address, or the listener one that the machine has" };
+      return { check: "addresses", todo: "add the address to this machine, or change the listener to a local address" };
     case "resource_invalid":
       return {
         check: "resources",
-        todo: "mend the file: the serving Envoy goes on with what it has, the next one would not have it",
+        todo: "fix the file: the serving Envoy keeps the old resource, but the next one would start without it",
       };
     case "admin_paths_missing":
       return {
         check: "admin",
-        todo: "allow these paths in admin.allow_paths: epochd tells epochs apart by admin's answers",
+        todo: "allow these paths in admin.allow_paths: epochd needs the admin to tell epochs apart",
       };
     case "admin_address_missing":
       return {
         check: "admin",
-        todo: "give the bootstrap an admin with a fixed address: epochd tells epochs apart by it",
+        todo: "give the bootstrap an admin with a fixed address: epochd needs the admin to tell epochs apart",
       };
     case "binary_hangs":
     case "binary_missing":
@@ -102,7 +100,7 @@ function aboutRefusal(name: RefusalName): { readonly check: string; readonly tod
     default:
       return {
         check: "preflight",
-        todo: "mend the bootstrap: the next handoff to it is refused, the serving epoch stays",
+        todo: "fix the bootstrap: until then handoffs are refused and the current epoch keeps serving",
       };
   }
 }

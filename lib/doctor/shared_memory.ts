@@ -1,43 +1,48 @@
-// Owns: whether Envoy's shared segment can be made, found and used by the next epoch. Must not: repair it.
+/**
+ * `epochd doctor` checks of /dev/shm and of Envoy's hot restart shared memory segment.
+ *
+ * @module
+ */
 
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
 
+/** Checks that /dev/shm is a writable tmpfs. */
 export function checkShmDir({ root }: CheckedService): Found {
   const path = `${root}/dev/shm`;
   const mount =
     "mount a tmpfs there (Kubernetes: an emptyDir with medium Memory), writable by the user of Envoy and epochd";
   try {
     const info = Deno.statSync(path);
-    if (!info.isDirectory) return fail(`${path} is no directory`, mount);
+    if (!info.isDirectory) return fail(`${path} is not a directory`, mount);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return fail(`${path} does not exist`, mount);
-    return fail(`${path} can't be looked at: ${reason(error)}`, mount);
+    return fail(`cannot access ${path}: ${reason(error)}`, mount);
   }
   const probe = `${path}/.epochd-doctor-${Deno.pid}`;
   try {
-    // A segment is one page.
+    // Write one page, which is what Envoy's segment occupies.
     Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });
   } catch (error) {
-    return fail(`${path} can't be written by uid ${Deno.uid()}: ${reason(error)}`, mount);
+    return fail(`${path} is not writable by uid ${Deno.uid()}: ${reason(error)}`, mount);
   } finally {
     try {
       Deno.removeSync(probe);
-    } catch { /* It was not made. */ }
+    } catch { /* The probe file was not created. */ }
   }
   const type = mountType(root);
   if (type !== undefined && type !== "tmpfs") {
     return warn(
       `${path} is writable, on ${type}`,
-      "a tmpfs is what Envoy expects: shared memory on a disk outlives a boot",
+      "mount a tmpfs there, as Envoy expects: shared memory on a disk survives a reboot",
     );
   }
   return ok(`${path} is writable${type === undefined ? "" : `, a ${type}`}`);
 }
 
-/** The last mount that covers /dev/shm. */
+/** Returns the file system type of the mount that contains /dev/shm. */
 function mountType(root: string): string | undefined {
   const lines = readText(`${root}/proc/self/mountinfo`)?.split("\n") ?? [];
   let best: { readonly point: string; readonly type: string } | undefined;
@@ -52,6 +57,7 @@ function mountType(root: string): string | undefined {
   return best?.type;
 }
 
+/** Checks that the next epoch can use the shared memory segment: its owner, its layout and its INITIALIZING flag. */
 export async function checkSegment(service: CheckedService): Promise<Found> {
   const { root, config: { baseId }, supervisor, serving } = service;
   const memory = new SharedMemory(baseId, { shmDir: `${root}/dev/shm`, procDir: `${root}/proc` });
@@ -60,51 +66,60 @@ export async function checkSegment(service: CheckedService): Promise<Found> {
   const remove = `remove ${path} if nothing uses it, or use another --base-id`;
   switch (look.kind) {
     case "absent":
-      if (serving === undefined) return ok(`${path} does not exist, epoch 0 makes it`);
+      if (serving === undefined) return ok(`${path} does not exist; epoch 0 will create it`);
       return fail(
-        `${path} does not exist while epoch ${serving.epoch} serves: no epoch can join it any more`,
-        "find out who removes files from /dev/shm, or who mounts over it; then start the supervisor again",
+        `${path} does not exist although epoch ${serving.epoch} is serving: a hot restart is no longer possible`,
+        "find out what removes files from /dev/shm or mounts over it, then restart the supervisor",
       );
     case "unreadable":
-      return fail(`${path} can't be used: ${look.why}`, remove);
+      return fail(`${path} cannot be used: ${look.why}`, remove);
     case "present":
   }
   if (!look.ours) {
     const found = `${path} belongs to uid ${look.uid}, Envoy and epochd run as uid ${Deno.uid()}`;
     if (Deno.uid() === 0) {
-      return serving === undefined ? ok(`${found}; root's epoch 0 replaces it`) : warn(found, remove);
+      return serving === undefined
+        ? ok(`${found}; epoch 0 will replace it, since it runs as root`)
+        : warn(found, remove);
     }
     return fail(found, `run as uid ${look.uid}, or ${remove}`);
   }
   if (look.header === undefined || look.header.sizeBytes !== look.sizeBytes) {
-    return fail(`${path} was not made by an Envoy with hot restart (${look.sizeBytes} bytes)`, remove);
+    return fail(`${path} was not created by an Envoy with hot restart (${look.sizeBytes} bytes)`, remove);
   }
   if (look.initializing === undefined) {
     const layout = `${look.header.layout}.${look.sizeBytes}`;
     return warn(
-      `${path} has layout ${layout}, which this epochd does not know: it can't mend it after a failed successor`,
-      "look for a newer epochd before you use this Envoy",
+      `${path} has layout ${layout}, which this epochd does not know: it cannot repair the segment after a failed successor`,
+      "upgrade epochd before you use this Envoy",
     );
   }
   const elsewhere = await seenElsewhere(service, path);
   if (elsewhere !== undefined) return elsewhere;
-  const said = `${path} is uid ${look.uid}'s, layout ${look.header.layout}.${look.sizeBytes}`;
-  if (!look.initializing) return ok(`${said}, no epoch initialises`);
-  if (supervisor?.epochs.some(({ role }) => role === "child") === true) return ok(`${said}, an epoch initialises now`);
+  const said = `${path} belongs to uid ${look.uid}, layout ${look.header.layout}.${look.sizeBytes}`;
+  if (!look.initializing) return ok(`${said}, no epoch is initializing`);
+  if (supervisor?.epochs.some(({ role }) => role === "child") === true) {
+    return ok(`${said}, an epoch is initializing now`);
+  }
   if (supervisor !== undefined) {
     return warn(
-      `${said}, and says that an epoch initialises while none does: a child died`,
-      "nothing: epochd clears the flag before its next handoff; `epochd restart --wait` does it now",
+      `${said}; its INITIALIZING flag was left set by a successor that died`,
+      "no action is needed: epochd clears the flag before its next handoff; `epochd restart --wait` does it now",
     );
   }
-  if ((await memory.sockets()).length === 0) return ok(`${said}, poisoned by a child that died; epoch 0 makes it anew`);
+  if ((await memory.sockets()).length === 0) {
+    return ok(`${said}; its INITIALIZING flag was left set by a successor that died, but epoch 0 will recreate it`);
+  }
   return fail(
-    `${said}, poisoned: it says that an epoch initialises, and each further one ends at once`,
-    "let `epochd run` supervise that Envoy, or stop it and start afresh",
+    `${said}; its INITIALIZING flag is set, so every new epoch exits immediately`,
+    "let `epochd run` supervise that Envoy, or stop it and start it again",
   );
 }
 
-/** Envoy's own /dev/shm may be another mount than this one (a sidecar, another container). */
+/**
+ * Returns a finding if the serving Envoy sees a different segment than doctor does, as when it runs in another
+ * container.
+ */
 async function seenElsewhere({ root, serving }: CheckedService, path: string): Promise<Found | undefined> {
   if (serving === undefined) return undefined;
   const theirs = `${root}/proc/${serving.pid}/root${path.slice(root.length)}`;
@@ -113,15 +128,17 @@ async function seenElsewhere({ root, serving }: CheckedService, path: string): P
     if (own.ino === other.ino && own.dev === other.dev) return undefined;
     return fail(
       `${path} is not the file that epoch ${serving.epoch} (pid ${serving.pid}) uses`,
-      "run supervisor, Envoy and doctor with one /dev/shm",
+      "run the supervisor, Envoy and doctor with the same /dev/shm",
     );
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) {
       return fail(
-        `epoch ${serving.epoch} (pid ${serving.pid}) has no ${path} of its own`,
+        `epoch ${serving.epoch} (pid ${serving.pid}) does not see ${path}`,
         "share /dev/shm between both containers",
       );
     }
-    return unknown(`${path} is there; whether epoch ${serving.epoch} uses the same can't be seen: ${reason(error)}`);
+    return unknown(
+      `${path} exists, but doctor cannot tell whether epoch ${serving.epoch} uses the same file: ${reason(error)}`,
+    );
   }
 }

@@ -1,10 +1,11 @@
-// Owns: whether there is what stands in for a predecessor that dies while it drains. Must not: start it.
-
 import { accessSync, constants } from "node:fs";
 import { standInProgram } from "../native/stand_in/location.ts";
 import { type Found, ok, warn } from "./finding.ts";
 
-/** Looks beside this executable, which is the supervisor's own where both were installed together. */
+/**
+ * Checks that the stand-in program, which replaces a predecessor that dies while draining, is installed next to this
+ * executable.
+ */
 export function checkStandIn(program: string = standInProgram()): Found {
   try {
     accessSync(program, constants.X_OK);

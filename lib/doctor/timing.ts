@@ -1,11 +1,11 @@
-// Owns: whether the times of a handoff and of a stop fit into each other. Must not: hold a rule of its own
-// (lib/config/rules/timing.ts has them).
-
 import { formatDuration } from "../base/duration.ts";
 import { leastGraceMs, type Times, timingProblems } from "../config/rules/timing.ts";
 import { fail, type Found, ok, warn } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 
+/**
+ * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
+ */
 export function checkTiming({ config, inPod }: CheckedService): readonly Found[] {
   const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs, preDrainDelayMs, minGapMs } = config;
   const times = {
@@ -23,17 +23,17 @@ export function checkTiming({ config, inPod }: CheckedService): readonly Found[]
   );
   if (gracePeriodMs === 0 && inPod) {
     findings.push(warn(
-      "grace_period is not set in a pod: epochd can't know when kubelet kills it",
+      "grace_period is not set in this pod, so epochd does not know when kubelet will kill it",
       `set --grace-period to the pod's terminationGracePeriodSeconds, more than ${formatDuration(leastGraceMs(times))}`,
     ));
   }
   if (minGapMs === 0) {
     findings.push(warn(
-      "min_gap is 0: a second handoff while the first drains ends its predecessor at once, with what it holds",
-      "set min_gap to parent_shutdown_time, unless that is meant",
+      "min_gap is 0: a second handoff during a drain terminates the draining epoch immediately and drops its connections",
+      "set min_gap to parent_shutdown_time, unless this is intended",
     ));
   }
   if (findings.length > 0) return findings;
-  const grace = gracePeriodMs === 0 ? "nothing bounds a stop" : `grace_period ${formatDuration(gracePeriodMs)}`;
+  const grace = gracePeriodMs === 0 ? "shutdown has no deadline" : `grace_period ${formatDuration(gracePeriodMs)}`;
   return [ok(`drain_time ${drain} < parent_shutdown_time ${parent}, ${grace}`)];
 }

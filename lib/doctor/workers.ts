@@ -1,10 +1,14 @@
-// Owns: whether Envoy's worker threads fit the CPUs and the threads that this process may use, and are the same in every epoch.
-// Must not: choose their number.
+/**
+ * `epochd doctor` checks of Envoy's worker count and of the cgroup's thread limit.
+ *
+ * @module
+ */
 
 import { ancestry, countUsableCpus } from "../adapters/system/cpus.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 
+/** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */
 export function checkWorkers({ root, config: { concurrency }, serving }: CheckedService): Found {
   const usable = countUsableCpus(root);
   const running = serving?.identity?.concurrency;
@@ -13,34 +17,34 @@ export function checkWorkers({ root, config: { concurrency }, serving }: Checked
     return fail(
       `epoch ${
         serving!.epoch
-      } runs ${running} workers, the next one would run ${wanted}: listen sockets of the others stay without a reader`,
+      } runs ${running} workers, the next one would run ${wanted}: no worker would accept on the surplus listen sockets`,
       `set concurrency to ${running}, or stop and start the service`,
     );
   }
   const said = `${wanted} worker${wanted === 1 ? "" : "s"} on ${usable} usable CPU${usable === 1 ? "" : "s"}`;
   if (wanted > usable) {
     return warn(
-      `${said}: they are throttled, twice as hard while two epochs live`,
+      `${said}: the workers are throttled, and twice as much while two epochs run`,
       running === undefined
         ? `set concurrency to ${usable}, or raise the CPU limit`
-        : `every epoch keeps this number until the service is stopped and started: do that, or raise the CPU limit`,
+        : `raise the CPU limit, or stop and start the service; a hot restart keeps the worker count`,
     );
   }
   if (wanted < usable && concurrency === undefined && running !== undefined) {
     return warn(
-      `${said}: the CPU limit was raised after the first epoch, and every epoch keeps its number`,
-      "stop and start the service to use them all",
+      `${said}: the CPU limit was raised after the first epoch started, and a hot restart keeps the worker count`,
+      "stop and start the service to use all CPUs",
     );
   }
   return ok(said);
 }
 
-/** Two generations have twice the threads. */
+/** Checks that the cgroup's pids limit leaves room for the threads of a second Envoy. */
 export function checkThreads({ root, serving }: CheckedService): Found {
-  if (serving === undefined) return unknown("no serving Envoy is known whose threads could be counted");
+  if (serving === undefined) return unknown("no serving Envoy was found, so its threads cannot be counted");
   const threads = Number(/^Threads:\s+(\d+)$/m.exec(readText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN);
   const limits = pidLimits(root);
-  if (Number.isNaN(threads)) return unknown(`the threads of process ${serving.pid} can't be seen`);
+  if (Number.isNaN(threads)) return unknown(`cannot read the thread count of process ${serving.pid}`);
   const tight = limits.find(({ max, current }) => current + threads > max);
   if (tight === undefined) {
     const least = limits.map(({ max, current }) => max - current).sort((a, b) => a - b)[0];

@@ -1,52 +1,68 @@
-// Owns: one HTTP/1.1 connection that carries one request, within bounds of size and time.
-// Must not: know routes, or what listens. (node:http listens on TCP instead of a unix socket on Deno 2.6.10.)
+/**
+ * The HTTP/1.1 server for epochd's API. It serves one request per connection, with size and time limits. node:http is
+ * not used because on Deno 2.6.10 it listens on TCP when given a unix socket path.
+ *
+ * @module
+ */
 
 import { problemResponse } from "./problem_json.ts";
 import { encodeChunk, readBody } from "../adapters/http/http_body.ts";
 import { type BadRequest, headEnd, type IsStreamed, parseHead, type RequestHead } from "./request_head.ts";
 
+/** The size and time limits for one API connection. */
 export interface ConnectionLimits {
   readonly headBytes: number;
   readonly bodyBytes: number;
-  /** From the connection to the last byte of the request. */
+  /** The timeout from accepting the connection until the whole request has arrived. */
   readonly requestMs: number;
-  /** For a client to take one piece of the answer. */
+  /** The timeout for each write of the response. */
   readonly writeMs: number;
-  /** Silence in the middle of a streamed body. */
+  /** The idle timeout while a streamed request body is being received. */
   readonly stallMs: number;
-  /** For a streamed body as a whole: one that trickles is never silent. */
+  /** The total timeout for a streamed request body. It stops a client that trickles data to avoid the idle timeout. */
   readonly uploadMs: number;
-  /** Requests whose body goes to the handler as it comes; absent: none. */
+  /** Selects the requests whose body is streamed to the handler instead of buffered. Default: none. */
   readonly isStreamed?: IsStreamed;
 }
 
-/** What is needed of a connection; Deno's own have it. */
+/** The part of `Deno.Conn` that the HTTP server needs. */
 export interface Connection {
   read(buffer: Uint8Array): Promise<number | null>;
   write(bytes: Uint8Array): Promise<number>;
   close(): void;
 }
 
-/** `gone`: the client has left or the server closes; what waits or streams ends then. */
+/**
+ * Handles one request. The signal aborts when the client disconnects or the server shuts down; long polls and streams
+ * must then end.
+ */
 export type Handler = (request: Request, gone: AbortSignal) => Response | Promise<Response>;
 
 interface Received {
   readonly head: RequestHead;
-  /** Of a streamed one: what came along with the head. */
+  /** The request body. For a streamed request, only the bytes that arrived together with the headers. */
   readonly body: Uint8Array;
   readonly isStreamed: boolean;
 }
 
-/** Larger than for heads: a body of 100 MB comes in some thousand pieces. */
+/** The read buffer size for uploads. It is larger than for headers, so that 100 MB take only a few thousand reads. */
 const STREAM_BUFFER_BYTES = 65_536;
-/** What a client goes on sending after an answer that came early is not looked at; closing at once could take the answer along. */
+/**
+ * How long to discard the rest of an upload after an early response. Closing immediately could reset the connection
+ * before the client reads the response.
+ */
 const LINGER_MS = 2_000;
 
 const encoder = new TextEncoder();
-/** All connections share it: its content is never read. */
+/** A scratch buffer for discarded input. All connections can share it, because it is never read. */
 const discarded = new Uint8Array(STREAM_BUFFER_BYTES);
 
-/** Never rejects; the connection is closed afterwards. `closing` ends streams and waits. `onReceived`: the request is there. */
+/**
+ * Reads one request from the connection, sends the handler's response and closes the connection. Never rejects.
+ *
+ * @param closing Aborts when the server shuts down, which ends long polls and streams.
+ * @param onReceived Called when the request has been read.
+ */
 export async function serveConnection(
   connection: Connection,
   handler: Handler,
@@ -79,7 +95,7 @@ export async function serveConnection(
     }
     await send(connection, await answer(received, connection, handler, limits, gone), limits.writeMs);
   } catch {
-    // The client has gone or is too slow: there is no client to answer.
+    // The client has disconnected or timed out, so no response can be sent.
   } finally {
     closing.removeEventListener("abort", onClosing);
     gone.abort();
@@ -98,10 +114,14 @@ async function answer(
   void noticeEnd(connection, gone, limits.bodyBytes);
   const request = toRequest(received);
   if (request !== undefined) return await handler(request, gone.signal);
-  return problemResponse({ status: 400, name: "bad_request", detail: `${received.head.method} is not served` });
+  return problemResponse({
+    status: 400,
+    name: "bad_request",
+    detail: `method ${received.head.method} is not supported`,
+  });
 }
 
-/** Undefined where the client says nothing. */
+/** Reads and parses a request. Returns undefined if the client closes the connection before the request is complete. */
 async function receive(connection: Connection, limits: ConnectionLimits): Promise<Received | BadRequest | undefined> {
   let bytes = new Uint8Array(0);
   let end = -1;
@@ -111,7 +131,7 @@ async function receive(connection: Connection, limits: ConnectionLimits): Promis
     bytes = joined(bytes, more);
     end = headEnd(bytes);
     if ((end < 0 ? bytes.length : end) > limits.headBytes) {
-      return { status: 431, detail: `expected a head of at most ${limits.headBytes} bytes` };
+      return { status: 431, detail: `expected request headers of at most ${limits.headBytes} bytes` };
     }
   }
   const head = parseHead(bytes.subarray(0, end), limits.bodyBytes, limits.isStreamed);
@@ -129,9 +149,12 @@ async function receive(connection: Connection, limits: ConnectionLimits): Promis
   return { head, body: body.slice(0, head.bodyBytes), isStreamed: false };
 }
 
-/** Methods that fetch forbids (TRACE, TRACK, CONNECT) go by a name that no route has, and are answered as any other. */
+/**
+ * Methods that the `Request` constructor rejects. They get an `x-` prefix, so that the router treats them like any
+ * unknown method.
+ */
 const forbidden = new Set(["CONNECT", "TRACE", "TRACK"]);
-/** What stands behind the head of these says nothing. */
+/** Methods whose request body is ignored. */
 const bodiless = new Set(["GET", "HEAD"]);
 
 function toRequest({ head, body }: Received, stream?: ReadableStream<Uint8Array>): Request | undefined {
@@ -158,10 +181,17 @@ async function answerStreamed(
 ): Promise<Response> {
   const request = toRequest(received, body);
   if (request !== undefined) return await handler(request, gone.signal);
-  return problemResponse({ status: 400, name: "bad_request", detail: `${received.head.method} is not served` });
+  return problemResponse({
+    status: 400,
+    name: "bad_request",
+    detail: `method ${received.head.method} is not supported`,
+  });
 }
 
-/** Reads a body only when a route asks for it: a client that is not let in can't send a hundred megabytes. */
+/**
+ * Wraps the request body in a stream that reads only when a route consumes it, so an unauthorized client cannot upload
+ * a large body.
+ */
 function streamOf(
   connection: Connection,
   { head, body }: Received,
@@ -188,11 +218,15 @@ function streamOf(
   }, { highWaterMark: 0 });
 }
 
+/** Reads and discards input until the client closes the connection. */
 export async function readToTheEnd(connection: Connection): Promise<void> {
   while (await connection.read(discarded) !== null);
 }
 
-/** Reads on, so that a client that leaves ends what waits for it. One request a connection: the rest is not looked at. */
+/**
+ * Aborts the signal when the client disconnects. Any input after the request is discarded, and more than `maxBytes` of
+ * it closes the connection.
+ */
 async function noticeEnd(connection: Connection, gone: AbortController, mostBytes: number): Promise<void> {
   try {
     for (let bytes = 0; bytes <= mostBytes;) {
@@ -202,7 +236,7 @@ async function noticeEnd(connection: Connection, gone: AbortController, mostByte
     }
     closeQuietly(connection);
   } catch {
-    /* Closed on this side. */
+    /* The server has closed the connection. */
   } finally {
     gone.abort();
   }
@@ -225,26 +259,26 @@ async function send(connection: Connection, response: Response, writeMs: number)
   const reader = response.body.getReader();
   try {
     for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
-      // An empty chunk would end the body.
+      // Skip empty chunks, which would terminate a chunked body.
       if (piece.value.length === 0) continue;
       const bytes = isChunked ? encodeChunk(piece.value) : piece.value;
       await within(writeMs, connection, () => writeAll(connection, bytes));
     }
-    // One that breaks off has no last chunk, by which its client knows.
+    // Write the final chunk only on success, so that the client can detect a truncated body.
     if (isChunked) await within(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
   } finally {
     await reader.cancel().catch(() => {});
   }
 }
 
-/** Rejects when the time is over, and closes the connection. */
+/** Runs `action`. If it does not finish within the timeout, closes the connection and rejects. */
 async function within<T>(boundMs: number, connection: Connection, action: () => Promise<T>): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  // Closing ends a read, but not a write that is under way (Deno 2.6.10): such a write ends with its client.
+  // Race against the timer, because closing the connection does not fail a pending write on Deno 2.6.10.
   const late = new Promise<never>((_, reject) => {
     timer = setTimeout(() => {
       closeQuietly(connection);
-      reject(new Error(`not within ${boundMs} ms`));
+      reject(new Error(`timed out after ${boundMs} ms`));
     }, boundMs);
   });
   try {
@@ -260,6 +294,7 @@ async function readSome(connection: Connection, most = 4096): Promise<Uint8Array
   return count === null ? undefined : buffer.subarray(0, count);
 }
 
+/** Writes all of `bytes` to the connection, continuing after partial writes. */
 export async function writeAll(connection: Connection, bytes: Uint8Array): Promise<void> {
   for (let done = 0; done < bytes.length;) done += await connection.write(bytes.subarray(done));
 }
@@ -275,8 +310,9 @@ function reasonOf(status: number): string {
   return status < 300 ? "OK" : status < 500 ? "Refused" : "Failed";
 }
 
+/** Closes a connection, ignoring the error if it is already closed. */
 export function closeQuietly(connection: Connection): void {
   try {
     connection.close();
-  } catch { /* Closed before. */ }
+  } catch { /* The connection is already closed. */ }
 }

@@ -1,17 +1,16 @@
-// Owns: how many connections one listener serves at a time, which of them give way, and their end. Must not: listen, or know who asks.
-
 import { closeQuietly, type Connection, type ConnectionLimits, type Handler, serveConnection } from "./connection.ts";
 import { crowdOf, networkOf } from "./crowd.ts";
 import { problemResponse } from "./problem_json.ts";
 
+/** The per-connection limits, and the number of connections that one listener serves concurrently. */
 export interface GateLimits extends ConnectionLimits {
   readonly connections: number;
 }
 
-/** Those beyond the limit get a short answer, and less patience. */
+/** The read and write timeout for connections over the limit, which only receive a 503. */
 const SHORT_MS = 500;
 const LAST_ANSWERS_MS = 500;
-/** A client sends its request at once; one that is silent for longer gives its place to the next. */
+/** A connection that has not sent its request within this time can be evicted to make room for a new one. */
 const SILENT_MS = 250;
 
 interface Seat {
@@ -22,6 +21,10 @@ interface Seat {
   done: Promise<void>;
 }
 
+/**
+ * Limits the concurrent connections of one API listener. At the limit it evicts an idle connection if it can, and
+ * otherwise responds with 503. At twice the limit it closes new connections without a response.
+ */
 export class Gate {
   readonly #seats = new Set<Seat>();
   readonly #closing = new AbortController();
@@ -32,12 +35,17 @@ export class Gate {
     return this.#closing.signal.aborted;
   }
 
-  /** Neither answered nor kept: for what has not even shaken hands. */
+  /** Whether a new connection would be closed without a response. Lets a listener skip the TLS handshake. */
   get isFull(): boolean {
     return this.#seats.size >= 2 * this.limits.connections && this.#silent() === undefined;
   }
 
-  /** `address`: the client's. One address holds at most half of the places without having asked for anything. */
+  /**
+   * Serves a connection, subject to the limit. A client whose unfinished requests occupy half of the limit has its own
+   * idle connections evicted first.
+   *
+   * @param address The client's IP address, or empty for a unix socket.
+   */
   serve(connection: Connection, handler: Handler, address = ""): void {
     const from = networkOf(address);
     const { connections } = this.limits;
@@ -60,7 +68,7 @@ export class Gate {
       .finally(() => this.#seats.delete(seat));
   }
 
-  /** Ends streams and waits, and gives their last answers a moment. */
+  /** Ends long polls and streams, waits up to 500 ms for their last responses, then closes all connections. */
   async close(): Promise<void> {
     this.#closing.abort();
     let timer: ReturnType<typeof setTimeout> | undefined;
@@ -77,7 +85,10 @@ export class Gate {
     closeQuietly(seat.connection);
   }
 
-  /** The oldest silent one of the address that has most of them. */
+  /**
+   * Returns the oldest idle connection of the given client network, or by default of the network with the most idle
+   * connections.
+   */
   #silent(from?: string): Seat | undefined {
     const untilMs = performance.now() - SILENT_MS;
     const silent = [...this.#seats].filter((seat) => seat.isReceiving && seat.sinceMs < untilMs);

@@ -1,8 +1,15 @@
-// Owns: which of many must give way, so that those of one address don't keep all others out. Pure. Must not: close anything.
+/**
+ * Groups connections by client network, so that limits can keep one client from locking out the others.
+ *
+ * @module
+ */
 
 import { ipv4Bytes, ipv6Bytes } from "../base/ip_bytes.ts";
 
-/** What counts as one client by address: an IPv4 address, or all that a site has of IPv6 (64 bits), which is more than can be counted. */
+/**
+ * Returns the key that identifies a client for limits: its IPv4 address, or its IPv6 /64 prefix, since one site
+ * controls a whole /64.
+ */
 export function networkOf(address: string): string {
   const bytes = ipv4Bytes(address) === undefined ? ipv6Bytes(address.replace(/%.*$/, "")) : undefined;
   const isIpv4 = bytes === undefined || bytes.subarray(0, 12).join() === IPV4_MAPPED;
@@ -11,7 +18,7 @@ export function networkOf(address: string): string {
 
 const IPV4_MAPPED = "0,0,0,0,0,0,0,0,0,0,255,255";
 
-/** Those of the address that has most, in their order. */
+/** Returns the members that belong to the client network with the most members, in their original order. */
 export function crowdOf<T extends { readonly from: string }>(members: Iterable<T>): readonly T[] {
   let largest: readonly T[] = [];
   for (const own of Map.groupBy(members, ({ from }) => from).values()) {

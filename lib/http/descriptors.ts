@@ -1,32 +1,50 @@
-// Owns: how many connections fit beside the descriptors that handoffs and the ready marker need. Must not: open or close anything.
+/**
+ * Derives the API's connection limits from the open file limit, so that clients cannot use up the descriptors that
+ * handoffs need.
+ *
+ * @module
+ */
 
-/** For epochd itself: pipes and files of a handoff, watches, the ledger, the marker. */
+/**
+ * The descriptors reserved for epochd's own work: handoff pipes and files, watches, the handoff history and the ready
+ * marker.
+ */
 const RESERVED = 128;
 /**
- * The socket and the metrics port each hold twice their connections (4). A TLS relay takes three descriptors (6.75). Two ports hold closed
- * connections (1.5). See `portBounds`.
+ * The worst-case number of descriptors per unit of the connection limit, rounded up: 4 for the unix socket and the
+ * metrics port (each holds up to twice the limit), 6.75 for TLS relays (three descriptors each), and 1.5 for closing
+ * connections on two TCP ports. See `computePortLimits`.
  */
 const PER_CONNECTION = 13;
 const LEAST = 4;
 
-/** `most`, or less where this process may have few descriptors. */
+/**
+ * Returns the requested connection limit, lowered if the open file limit of this process cannot support it.
+ *
+ * @param limits The text of /proc/self/limits.
+ */
 export function connectionsWithin(most: number, limits: string = ownLimits()): number {
   const soft = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
   return Math.min(most, Math.max(LEAST, Math.floor((soft - RESERVED) / PER_CONNECTION)));
 }
 
-/** How many of each a TCP port may hold. */
+/** Limits on the descriptors that one TCP port may hold in addition to its open connections. */
 export interface PortBounds {
-  /** Closed after an answer, and the client has not left yet. */
+  /** The maximum number of connections that have sent their response and wait for the client to close. */
   readonly lingering: number;
-  /** Closed during a write that the client does not read. */
+  /**
+   * The maximum number of connections that were closed during a write and keep their descriptor because the client does
+   * not read.
+   */
   readonly stuck: number;
   readonly stuckOfAddress: number;
-  /** Of TLS with keys: one for each open connection, and some that linger. */
+  /**
+   * The maximum number of TLS relays on a port that uses API keys: one per open connection, plus some that are closing.
+   */
   readonly relays: number;
 }
 
-/** `connections`: from `connectionsWithin`. */
+/** Derives a TCP port's descriptor limits from the connection limit that `fitConnectionLimit` returned. */
 export function portBounds(connections: number): PortBounds {
   const part = (divisor: number) => Math.max(1, Math.floor(connections / divisor));
   return { lingering: part(4), stuck: part(2), stuckOfAddress: part(8), relays: 2 * connections + part(4) };

@@ -1,6 +1,4 @@
-// Owns: values as the API writes them. Must not: know what they mean.
-
-/** Clocks count in nanoseconds; a tenth of a millisecond is what a reader can use. */
+/** Serializes a value for an API response. Numbers in fields ending in `Ms` are rounded to a tenth of a millisecond. */
 export function toJson(value: unknown): string {
   return JSON.stringify(
     value,
@@ -8,6 +6,7 @@ export function toJson(value: unknown): string {
   );
 }
 
+/** Creates an `application/json` response. */
 export function jsonResponse(value: unknown, status = 200): Response {
   return new Response(`${toJson(value)}\n`, { status, headers: { "content-type": "application/json" } });
 }

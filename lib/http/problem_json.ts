@@ -1,36 +1,43 @@
-// Owns: "no" as HTTP says it: application/problem+json (RFC 9457). Must not: decide what is refused.
+/**
+ * Builds API error responses in the application/problem+json format (RFC 9457).
+ *
+ * @module
+ */
 
 import type { StaticField } from "../config/rules/change.ts";
 import type { Problem } from "../config/rules/problem.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 
+/** The body of an API error response. */
 export interface ProblemDetails {
   readonly type: string;
   readonly title: string;
   readonly status: number;
   readonly detail: string;
-  /** The name of the refusal where the supervisor said no. */
+  /** The name of the refusal, if the supervisor refused the operation. */
   readonly refusal?: string;
   readonly service?: string;
   readonly request?: string;
-  /** The problems of a configuration. */
+  /** The validation errors of a rejected configuration. */
   readonly problems?: readonly Problem[];
-  /** What can't change while epochd runs. */
+  /** The changed settings that cannot be changed without restarting epochd. */
   readonly fields?: readonly StaticField[];
 }
 
+/** An API error, from which `problemResponse` derives `type` and `title`. */
 export interface HttpProblem extends Omit<ProblemDetails, "type" | "title"> {
-  /** Machine's name, for example `unknown_service`. */
+  /** The machine-readable error name, for example `unknown_service`. */
   readonly name: string;
 }
 
 const TYPE = "urn:epochd:problem:";
 
-/** As logs, status and docs have it, where `title` is for people who see nothing else. */
+/** Returns the machine-readable name of an API error, as it appears in logs, status and docs. */
 export function problemName({ type, refusal }: Pick<ProblemDetails, "type" | "refusal">): string {
   return refusal ?? (type.startsWith(TYPE) ? type.slice(TYPE.length) : type);
 }
 
+/** Creates an `application/problem+json` error response. */
 export function problemResponse(problem: HttpProblem, refusal?: Refusal): Response {
   const { status, name, detail, ...subject } = problem;
   const details: ProblemDetails = {
@@ -47,7 +54,7 @@ export function problemResponse(problem: HttpProblem, refusal?: Refusal): Respon
   });
 }
 
-/** The state of the service says no: 409, whatever the reason; `refusal` names it. */
+/** Creates the 409 response for an operation that a service refuses in its current state. */
 export function refusalResponse(refusal: Refusal, service: string, request?: string): Response {
   const { name, detail } = refusal;
   return problemResponse(

@@ -1,33 +1,46 @@
-// Owns: reading the head of an HTTP/1.1 request from bytes. Must not: read or write a connection.
+/**
+ * Parses the request line and the headers of an HTTP/1.1 request.
+ *
+ * @module
+ */
 
 import { Buffer } from "node:buffer";
 
+/** A parsed request line with its headers. */
 export interface RequestHead {
   readonly method: string;
-  /** Path and query as every decision takes them: dot segments resolved, escapes decoded where nothing asks for them. */
+  /** The path and query, normalized by `normalizeTarget`. Routing, limits and the audit log all use this form. */
   readonly target: string;
   readonly headers: Headers;
   readonly bodyBytes: number;
-  /** In chunks, whose sum is not known before: only where a body is streamed. */
+  /** Whether the body uses chunked transfer encoding, which is allowed only for streamed requests. */
   readonly isChunked: boolean;
   readonly expectsContinue: boolean;
 }
 
-/** Whether the body of this request is taken in as it comes, instead of whole and small. */
+/**
+ * Decides whether a request's body is streamed to the handler, instead of being buffered under the small size limit.
+ */
 export type IsStreamed = (method: string, target: string) => boolean;
 
-/** What is wrong with a request, as an HTTP status. */
+/** The status and the message with which a malformed request is rejected. */
 export interface BadRequest {
   readonly status: 400 | 411 | 413 | 417 | 431 | 505;
   readonly detail: string;
 }
 
-/** No fragment and no backslash: neither may stand in a target (RFC 3986), and URL would cut or turn it. */
+/**
+ * Matches a request line. It excludes `#` and `\`, which RFC 3986 forbids in a target and which `URL` would strip or
+ * rewrite.
+ */
 const requestLine = /^([A-Z]{1,16}) (\/[\x21\x22\x24-\x5b\x5d-\x7e]*) HTTP\/(\d)\.(\d)$/;
-/** Blanks round the value are left to Headers: to look for them here took a minute for 4,000 of them. */
+/**
+ * Matches a header line. `Headers` trims the value, because trimming in this pattern backtracked for a minute on 4,000
+ * spaces.
+ */
 const headerLine = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t\x20-\x7e\x80-\xff]*)$/;
 
-/** Where the head ends in `bytes` (after its empty line), or -1. */
+/** Returns the offset just past the blank line that ends the headers, or -1 if it has not arrived yet. */
 export function headEnd(bytes: Uint8Array): number {
   for (let at = 3; at < bytes.length; at++) {
     if (bytes[at] === 10 && bytes[at - 1] === 13 && bytes[at - 2] === 10 && bytes[at - 3] === 13) return at + 1;
@@ -35,25 +48,29 @@ export function headEnd(bytes: Uint8Array): number {
   return -1;
 }
 
+/**
+ * Parses and validates a request line and its headers. Returns a `BadRequest` if they are malformed or announce a body
+ * that is too large.
+ */
 export function parseHead(
   bytes: Uint8Array,
   mostBodyBytes: number,
   isStreamed: IsStreamed = () => false,
 ): RequestHead | BadRequest {
-  // One character for each byte. TextDecoder("latin1") is windows-1252, which maps 0x80 to 0x9f beyond U+00FF.
+  // Decode one character per byte. TextDecoder("latin1") is really windows-1252, which maps 0x80 to 0x9f beyond U+00FF.
   const [first, ...lines] = Buffer.from(bytes).toString("latin1").replace(/\r\n\r\n$/, "").split("\r\n");
   const [, method, given, major, minor] = requestLine.exec(first!) ?? [];
-  if (method === undefined || given === undefined) return { status: 400, detail: "this is no HTTP request line" };
+  if (method === undefined || given === undefined) return { status: 400, detail: "invalid HTTP request line" };
   if (major !== "1" || (minor !== "0" && minor !== "1")) return { status: 505, detail: "expected HTTP/1.1" };
   const target = normalTarget(given);
-  if (target === undefined) return { status: 400, detail: "expected a path whose escapes are UTF-8" };
+  if (target === undefined) return { status: 400, detail: "expected a path whose percent-escapes are valid UTF-8" };
   const headers = new Headers();
   for (const line of lines) {
     const [, name, value] = headerLine.exec(line) ?? [];
-    if (name === undefined || value === undefined) return { status: 400, detail: "this is no HTTP header line" };
+    if (name === undefined || value === undefined) return { status: 400, detail: "invalid HTTP header line" };
     headers.append(name, value);
   }
-  // Bodies are small and their length is known: what else there is makes room for smuggling, not for clients.
+  // Allow Transfer-Encoding only for streamed uploads. Other clients do not need it, and it enables request smuggling.
   const encoding = headers.get("transfer-encoding");
   const streams = isStreamed(method, target);
   if (encoding !== null && (!streams || encoding.toLowerCase() !== "chunked" || headers.has("content-length"))) {
@@ -73,8 +90,9 @@ export function parseHead(
 }
 
 /**
- * One form for one path, so that whether a body is streamed, which route answers and what the audit log says are decided by the same
- * text: Request resolves dot segments, and the router decodes what decodeURI does.
+ * Normalizes a request target by resolving dot segments and decoding unreserved characters, as `Request` and the router
+ * do. The body limit, the route and the audit log thus all see the same path. Returns undefined for invalid
+ * percent-escapes.
  */
 export function normalTarget(target: string): string | undefined {
   try {
@@ -86,7 +104,10 @@ export function normalTarget(target: string): string | undefined {
   }
 }
 
-/** `%62` is `b`, wherever it is looked at; what has a meaning of its own (`%2f`, `%3f`) stays an escape. */
+/**
+ * Decodes a percent-escape of an unreserved character (`%62` becomes `b`). Any other escape, such as `%2f`, is only
+ * upper-cased.
+ */
 function plainOrUpper(escape: string): string {
   const character = String.fromCharCode(parseInt(escape.slice(1), 16));
   return /[A-Za-z0-9._~-]/.test(character) ? character : escape.toUpperCase();

@@ -1,11 +1,10 @@
-// Owns: a socket of node:tls as the connection that the API's HTTP is spoken over. Must not: read ahead of it.
-
 import type { Socket } from "node:net";
 import type { Connection } from "./connection.ts";
 
-/** After the last answer, for the client to take it. */
+/** How long a closed socket stays open so that the client can read the last response. */
 const LINGER_MS = 500;
 
+/** Adapts a node:tls socket to the `Connection` interface of the API's HTTP server. */
 export function socketConnection(socket: Socket): Connection {
   const chunks: Uint8Array[] = [];
   let ended = false;
@@ -16,7 +15,7 @@ export function socketConnection(socket: Socket): Connection {
   };
   socket.on("data", (chunk: Uint8Array) => {
     chunks.push(chunk);
-    // One chunk is held, the rest waits in the kernel: a client can't fill this process.
+    // Pause after each chunk and leave the rest in the kernel, so that a client cannot exhaust epochd's memory.
     socket.pause();
     wake();
   });
@@ -43,7 +42,7 @@ export function socketConnection(socket: Socket): Connection {
     write(bytes) {
       if (closed || socket.destroyed) return Promise.reject(new Error("the connection is closed"));
       return new Promise((resolve, reject) => {
-        const gone = () => reject(new Error("the client has gone"));
+        const gone = () => reject(new Error("the client has disconnected"));
         socket.once("close", gone);
         socket.write(bytes, (error) => {
           socket.off("close", gone);

@@ -1,28 +1,40 @@
-// Owns: closing the TCP connections of one listener: a client still gets its answer, and closed connections hold few descriptors.
-// Must not: know HTTP, or limit open connections (connection_limit.ts).
-
 import { closeQuietly, type Connection, readToTheEnd } from "./connection.ts";
 import { networkOf } from "./crowd.ts";
 import type { PortBounds } from "./descriptors.ts";
 
-/** A close with unread bytes sends a reset, which can overtake an early answer such as 413 (RFC 9112, 9.6). */
+/**
+ * How long to discard input before closing. Closing with unread bytes sends a reset, which can destroy an early
+ * response such as 413 (RFC 9112, 9.6).
+ */
 const LINGER_MS = 500;
 
+/**
+ * Closes the TCP connections of one listener gracefully, so that clients receive their response, and limits the
+ * descriptors that closing connections hold.
+ */
 export class TcpConnections {
-  /** What ends each of them, the oldest first. */
+  /** A function to close each lingering connection, oldest first. */
   readonly #lingering = new Set<() => void>();
-  /** Closed during a write, with the client's network. On Deno 2.6.10 the descriptor stays until the client reads or leaves. */
+  /**
+   * The sockets that were closed during a write, with their client network. On Deno 2.6.10 such a descriptor stays open
+   * until the client reads or disconnects.
+   */
   readonly #stuck = new Map<Deno.TcpConn, string>();
 
   constructor(private readonly most: PortBounds) {}
 
-  /** False while clients that don't read hold too many descriptors. */
+  /**
+   * Whether to accept a connection from this address. False while clients that do not read hold too many descriptors.
+   */
   hasRoomFor(address: string): boolean {
     const own = [...this.#stuck.values()].filter((from) => from === networkOf(address));
     return this.#stuck.size < this.most.stuck && own.length < this.most.stuckOfAddress;
   }
 
-  /** The result takes one read and one write at a time. */
+  /**
+   * Wraps an accepted socket in a `Connection` that closes gracefully. It supports one pending read and one pending
+   * write.
+   */
   open(socket: Deno.TcpConn): Connection {
     let lastWrite: "none" | "pending" | "done" = "none";
     let closed = false;

@@ -90,7 +90,10 @@ Deno.test("with abstract sockets the attacks succeed, and the failure names the 
     epochd.signal("SIGHUP");
     const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
     assert.equal(refusal, "child_died");
-    assert.match(String(detail), /exit code 1: process \d+ has its name envoy_domain_socket_(child|parent)_\d+$/);
+    assert.match(
+      String(detail),
+      /exit code 1: process \d+ has bound its hot restart socket envoy_domain_socket_(child|parent)_\d+$/,
+    );
   }
   await using attacker = asOtherUser(SEND_REQUESTS_SCRIPT, [
     String(fixture.listener.port),

@@ -33,7 +33,7 @@ Deno.test("a bootstrap that exhausts memory fails validation without affecting e
   limited.limitAbove(200 * MIB);
   fixture.editBootstrap({ change: addMemoryHogFilter });
   const failed = await epochd.waitForEvent("handoff_failed");
-  assert.match(String(failed.msg), /--mode validate: killed by SIGKILL before its verdict, as where memory runs out/);
+  assert.match(String(failed.msg), /--mode validate: killed by SIGKILL, possibly because memory ran out/);
   assert.ok(limited.kills() >= 1);
   fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("handoff_live");

@@ -45,6 +45,6 @@ Deno.test("a full /dev/shm is reported and no partial segment is left behind", {
 Deno.test("a read-only /dev/shm is reported before Envoy can abort", { ignore: !mayMount }, async () => {
   const { code, stderr } = await runInMountNamespace("mount -t tmpfs -o ro tmpfs /dev/shm");
   assert.equal(code, 3, stderr);
-  assert.match(stderr, /shared_memory_unusable.*make a file in \/dev\/shm.*read-only file system/);
+  assert.match(stderr, /shared_memory_unusable.*cannot create a file in \/dev\/shm.*read-only file system/);
   assert.doesNotMatch(stderr, /SIGABRT/);
 });

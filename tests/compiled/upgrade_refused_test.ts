@@ -81,11 +81,11 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
   const foreign = await fixture.upgrade(fixture.other);
   assert.match(
     foreign.stderr,
-    /refused \(signature_invalid\): .*epochd\.minisig is by key [0-9A-F]{16}, expected one of/,
+    /refused \(signature_invalid\): .*epochd\.minisig was made with key [0-9A-F]{16}, expected one of/,
   );
   Deno.copyFileSync(signatureOf(fixture.installed), signatureOf(fixture.other));
   const another = await fixture.upgrade(fixture.other);
-  assert.match(another.stderr, /refused \(signature_invalid\): .*epochd\.minisig does not belong to this content/);
+  assert.match(another.stderr, /refused \(signature_invalid\): .*epochd\.minisig does not match the content/);
   assert.deepEqual([missing.code, foreign.code, another.code], [1, 1, 1]);
 
   const before = (await fetchStatus(epochd)).version;

@@ -63,7 +63,7 @@ Deno.test("after the socket files are deleted, a handoff fails with that reason 
   epochd.signal("SIGHUP");
   const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
   assert.equal(refusal, "child_died");
-  assert.match(String(detail), /envoy_parent_\d+, by which it reaches its predecessor, was removed$/);
+  assert.match(String(detail), /envoy_parent_\d+, the hot restart socket of its predecessor, was removed$/);
   assertNoFailures(await traffic.stop());
   const drained = await epochd.command("restart", "--drained", "--wait");
   assert.equal(drained.code, 0, drained.stderr);

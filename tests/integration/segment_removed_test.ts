@@ -21,7 +21,7 @@ Deno.test("after the shared memory segment is deleted, handoffs are refused unti
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "segment_missing");
-  assert.match(String(refused.detail), /was removed.*epochd restart --drained makes a new one/);
+  assert.match(String(refused.detail), /was removed.*run `epochd restart --drained`/);
   assert.deepEqual([(await serverInfo(fixture.admin)).state, findEvents(epochd, "epoch_spawned").length], ["LIVE", 1]);
   assert.deepEqual((await traffic.stop()).failures, []);
   const drained = await epochd.command("restart", "--drained", "--wait");

@@ -26,7 +26,7 @@ for (
     [
       "returns invalid JSON from /server_info",
       { serverInfo: '{"state": "LIVE", "ver' },
-      /GET \/server_info: status 200, .* is not Envoy.s answer/,
+      /GET \/server_info returned status 200 and .* is not a valid Envoy response/,
     ],
     ["reports another epoch number", {
       serverInfo: JSON.stringify({ state: "LIVE", version: "0/1.40.0/", command_line_options: { restart_epoch: 5 } }),

@@ -126,7 +126,7 @@ Deno.test("a program that is not Envoy is refused with its error output", async 
   epochd.signal("SIGHUP");
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.equal(failed.refusal, "spawn_failed");
-  assert.match(String(failed.detail), /--hot-restart-version: ended with 64 and said no such flag/);
+  assert.match(String(failed.detail), /--hot-restart-version: exited with code 64 and printed no such flag/);
   assert.equal(epochd.envoyPids().length, 1);
 });
 

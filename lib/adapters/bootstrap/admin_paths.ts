@@ -1,8 +1,15 @@
-// Owns: which of the paths that epochd asks of Envoy's admin a bootstrap's `admin.allow_paths` leaves out. Must not: ask any.
+/**
+ * Checks that a bootstrap's `admin.allow_paths` permits every admin endpoint that epochd uses.
+ *
+ * @module
+ */
 
 import { asTree, field, type Tree } from "../../base/proto_json.ts";
 
-/** What is matched has its query (1.38 to 1.40), as in admin.ts. */
+/**
+ * The admin endpoints that epochd uses, each with a sample request. Envoy matches `allow_paths` against the path
+ * including its query string (1.38 to 1.40), so the samples have queries like those in admin.ts.
+ */
 export const adminPaths: readonly { readonly path: string; readonly asked: string }[] = [
   { path: "/server_info", asked: "/server_info" },
   { path: "/stats", asked: "/stats?format=json&filter=x&type=Gauges" },
@@ -11,7 +18,11 @@ export const adminPaths: readonly { readonly path: string; readonly asked: strin
   { path: "/healthcheck/fail", asked: "/healthcheck/fail" },
 ];
 
-/** Without `allow_paths` everything is allowed. `trees`: the file, and what is merged over it. */
+/**
+ * Returns the admin endpoints that epochd needs but `admin.allow_paths` blocks. Without `allow_paths`, none is blocked.
+ *
+ * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
+ */
 export function missingAdminPaths(trees: readonly Tree[]): readonly string[] {
   const matchers = trees.flatMap((tree) => {
     const paths = field(asTree(tree.admin), "allow_paths");
@@ -21,7 +32,7 @@ export function missingAdminPaths(trees: readonly Tree[]): readonly string[] {
   return adminPaths.filter(({ asked }) => !matchers.some((matcher) => matches(matcher, asked))).map(({ path }) => path);
 }
 
-/** One that can't be read here counts as a match: Envoy is the judge. */
+/** Evaluates an Envoy `StringMatcher`. A matcher that epochd cannot interpret counts as a match. */
 function matches(matcher: Tree, text: string): boolean {
   const ignoreCase = field(matcher, "ignore_case") === true;
   const fold = (value: string) => ignoreCase ? value.toLowerCase() : value;

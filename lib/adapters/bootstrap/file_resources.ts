@@ -1,5 +1,9 @@
-// Owns: a bootstrap whose resources that come from files (LDS, CDS, RDS, SDS by path) stand in it, so that `--mode validate`, which does not
-// read them, judges them too. Must not: validate, or touch what a control plane gives.
+/**
+ * Inlines file-based xDS resources (LDS, CDS, RDS and SDS with a `path_config_source`) into a bootstrap as static
+ * resources. `envoy --mode validate` does not read such files, so this is how preflight gets them validated.
+ *
+ * @module
+ */
 
 import { readTextNow } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
@@ -7,8 +11,9 @@ import { isMissing, reason } from "../../base/errors.ts";
 import { readBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 
+/** The result of inlining file-based xDS resources into a bootstrap. */
 export type Inlined =
-  /** No resource comes from a file. */
+  /** The bootstrap has no file-based xDS resources. */
   | { readonly kind: "none" }
   | { readonly kind: "inlined"; readonly bootstrap: Tree; readonly files: readonly string[] }
   | { readonly kind: "unreadable"; readonly path: string; readonly problem: string };
@@ -24,9 +29,13 @@ class Unreadable extends Error {
   }
 }
 
-/** `text`: YAML or JSON that Envoy accepts. */
+/**
+ * Returns a copy of the bootstrap in which file-based xDS resources have become static resources.
+ *
+ * @param text A bootstrap that Envoy accepts, as YAML or JSON.
+ */
 export function inlineFiles(text: string): Inlined {
-  // Parsing takes a millisecond for each kilobyte, and holds everything else.
+  // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/path_?config_?source/i.test(text)) return { kind: "none" };
   const read = readBootstrapYaml(text);
   const bootstrap = read.kind === "read" ? asTree(copy(read.value)) : undefined;
@@ -54,7 +63,7 @@ function inline(bootstrap: Tree): Inlined {
   const secrets = [...list(field(existing, "secrets"))];
   const listeners = withoutTwins(list(field(existing, "listeners")), lds?.resources ?? []);
   const clusters = withoutTwins(list(field(existing, "clusters")), cds?.resources ?? []);
-  // Routes to clusters that only the control plane knows are no fault.
+  // If clusters come from a control plane, a route to a cluster that is unknown here is not an error.
   const isOpen = field(dynamic, "cds_config") !== undefined && cds === undefined;
   for (const tree of [...listeners, ...clusters]) replaceSources(tree, load, secrets);
   if (isOpen) { for (const listener of listeners) leaveClustersOpen(listener); }
@@ -67,7 +76,7 @@ function inline(bootstrap: Tree): Inlined {
   };
 }
 
-/** One that is static wins: what a file says of it is not taken. */
+/** Appends resources from a file to the static ones. If both have the same name, the static resource wins. */
 function withoutTwins(fixed: readonly Tree[], more: readonly Tree[]): readonly Tree[] {
   const names = new Set(fixed.map((tree) => tree.name));
   return [...fixed, ...more.filter(({ name }) => name === undefined || !names.has(name))];
@@ -82,7 +91,7 @@ function replaceSources(tree: Tree, load: Load, secrets: Tree[]): void {
     const name = field(rds, "route_config_name");
     const found = routes.resources.find((route) => route.name === name);
     delete tree.rds;
-    // As by RDS: a cluster may come later.
+    // Routes from RDS may refer to clusters that arrive later, so the inlined routes may too.
     tree.route_config = { ...found ?? { name }, validate_clusters: false };
   }
   const source = field(tree, "sds_config");
@@ -133,7 +142,10 @@ function pathOf(source: unknown): string | undefined {
   return typeof path === "string" && path !== "" ? absolutePath(path) : undefined;
 }
 
-/** Undefined for a file that Envoy reads and this doesn't, and for one that is missing, which Envoy says itself. */
+/**
+ * Reads the resources of an xDS file. Returns undefined if it is not YAML or JSON, or if it is missing, which Envoy's
+ * own validation reports.
+ */
 function readResources(path: string): readonly Tree[] | undefined {
   if (!/\.(ya?ml|json)$/i.test(path)) return undefined;
   let text;
@@ -151,7 +163,7 @@ function readResources(path: string): readonly Tree[] | undefined {
   });
 }
 
-/** Without what aliases share, since parts are changed in place. */
+/** Makes a deep copy in which YAML aliases no longer share objects, so that it can be modified in place. */
 function copy(value: unknown): unknown {
   try {
     return JSON.parse(JSON.stringify(value ?? null));

@@ -1,4 +1,8 @@
-// Owns: which files a bootstrap makes Envoy read, and when Envoy reads one of them again by itself. Must not: watch them.
+/**
+ * Finds the files that a bootstrap refers to (certificates, xDS files, plugins) and whether Envoy reloads them.
+ *
+ * @module
+ */
 
 import { readTextNow } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
@@ -6,19 +10,21 @@ import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 import { readBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 
 /**
- * As measured with 1.38.3 and 1.40.0; no edit in place is ever seen. `moved_over`: once another file takes its place in its directory.
- * `moved_near`: that, or kubelet's swap of the directory's `..data`.
+ * When Envoy reloads a file by itself, as measured with 1.38.3 and 1.40.0. It never notices an edit in place.
+ * - `moved_over`: when another file is renamed over it.
+ * - `moved_near`: also when kubelet swaps the `..data` link in the file's directory.
  */
 export type ReadAgain = "never" | "moved_over" | "moved_near";
 
+/** A file that a bootstrap refers to, directly or through a file-based xDS resource. */
 export interface NamedFile {
   readonly path: string;
   readonly readAgain: ReadAgain;
-  /** It has resources (LDS, CDS, SDS by path), which may name further files. */
+  /** Whether the file holds xDS resources (LDS, CDS or SDS), which may refer to further files. */
   readonly hasResources: boolean;
 }
 
-/** Names of fields, in proto spelling, whose text is a file that Envoy reads once. */
+/** Bootstrap fields, in snake_case, whose value is the path of a file that Envoy reads once. */
 export const READ_ONCE: readonly string[] = [
   "filename",
   "file_path",
@@ -27,10 +33,13 @@ export const READ_ONCE: readonly string[] = [
   "library_path",
   "local_rate_limit_path",
 ];
-/** Sockets, and files that Envoy writes. `watched_directory` is no file. */
+/** Bootstrap fields whose paths are not input files: sockets, files that Envoy writes, and watched directories. */
 const NOT_READ = new Set(["access_log", "admin", "pipe", "stats_sinks", "watched_directory"]);
 
-/** By the bootstrap, by `--config-yaml` that Envoy merges into it, and by files that these name. */
+/**
+ * Lists the files referenced by the bootstrap, by `--config-yaml`, and by the xDS files that those refer to. Paths are
+ * absolute. Files that cannot be read or parsed contribute no further references.
+ */
 export function namedFiles(bootstrapPath: string, configYaml = ""): readonly NamedFile[] {
   const found = new Map<string, NamedFile>();
   const resources: string[] = [];
@@ -78,7 +87,7 @@ function* filesOf(value: unknown, bySds: boolean, seen: Set<unknown>): Generator
 }
 
 function parse(text: string): Tree | undefined {
-  // Parsing takes a millisecond for each kilobyte, and holds everything else.
+  // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/file_?name|_?path|resources/i.test(text)) return undefined;
   const parsed = readBootstrapYaml(text);
   return parsed.kind === "read" ? asTree(parsed.value) : undefined;
@@ -88,7 +97,7 @@ function read(path: string): string {
   try {
     return readTextNow(path);
   } catch {
-    // Preflight says what is wrong with it.
+    // Preflight reports unreadable files.
     return "";
   }
 }

@@ -1,10 +1,14 @@
-// Owns: which addresses a bootstrap makes Envoy bind: those of static listeners, and admin's. Must not: look whether they are free.
+/**
+ * Extracts the addresses of the static listeners and of the admin interface from a bootstrap.
+ *
+ * @module
+ */
 
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 
-/** An address that Envoy binds as it starts. */
+/** An address that Envoy binds at startup. */
 export interface StaticAddress {
-  /** `admin`, or `listener NAME`. */
+  /** What binds the address, for messages: `admin` or `listener NAME`. */
   readonly of: string;
   readonly socket:
     | {
@@ -14,14 +18,21 @@ export interface StaticAddress {
       readonly port: number;
       readonly reusePort: boolean;
       readonly takesIpv4: boolean;
-      /** IP_FREEBIND, IP_TRANSPARENT, or socket options that may say so: the machine need not have the address. */
+      /**
+       * Whether the address may be non-local: the listener sets IP_FREEBIND, IP_TRANSPARENT or custom socket options.
+       */
       readonly isAnywhere: boolean;
     }
-    /** `@` in front: abstract. */
+    /** A unix socket. A path that starts with `@` is in the abstract namespace. */
     | { readonly kind: "unix"; readonly path: string };
 }
 
-/** Ports that Envoy or a resolver chooses, and listeners that bind nothing, are left out. `trees`: the file, and what is merged over it. */
+/**
+ * Lists the addresses that Envoy binds at startup. Omits ports chosen by the kernel or by a resolver, and listeners
+ * that do not bind.
+ *
+ * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
+ */
 export function staticAddresses(trees: readonly Tree[]): readonly StaticAddress[] {
   const listeners = trees.flatMap((tree) => list(field(asTree(field(tree, "static_resources")), "listeners")));
   const admin = trees.map((tree) => asTree(field(asTree(tree.admin), "address"))).findLast((it) => it !== undefined);
@@ -40,7 +51,7 @@ function ofListener(listener: Tree): readonly StaticAddress[] {
   if (bindsNothing) return [];
   const address = asTree(field(listener, "address"));
   const more = list(field(listener, "additional_addresses")).map((one) => asTree(field(one, "address")));
-  // `reuse_port` was its name before 1.20, and says nothing there any more.
+  // The older field `reuse_port` has had no effect since Envoy 1.20, so only `enable_reuse_port` counts.
   const reusePort = field(listener, "enable_reuse_port") !== false;
   const isAnywhere = field(listener, "freebind") === true || field(listener, "transparent") === true ||
     list(field(listener, "socket_options")).length > 0;

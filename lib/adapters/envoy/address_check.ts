@@ -1,5 +1,9 @@
-// Owns: whether the next epoch could bind the static addresses of its bootstrap: those that the serving Envoy does not hand over must be
-// free. Must not: listen, or refuse where it can't be known: Envoy is the judge then.
+/**
+ * Preflight check that a new Envoy will be able to bind the static addresses of its bootstrap. An address must be free,
+ * or held by a running Envoy that will hand it over. When the check cannot tell, it passes.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
@@ -12,25 +16,30 @@ import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";
 import { holders, type HotRestartSocket } from "./hot_restart_sockets.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 
+/** What `checkAddresses` needs to know about the Envoy binary and the running Envoys. */
 export interface AddressCheckOptions {
-  /** Envoy's: it may be allowed what this process is not. */
+  /** The Envoy binary. It may have privileges that epochd lacks, such as binding ports below 1024. */
   readonly executable?: string;
   readonly procDir?: string;
-  /** Hot restart sockets of the Envoys that live on the base id. */
+  /** Lists the hot restart sockets of the Envoys that run on this base id. */
   readonly sockets: () => Promise<readonly HotRestartSocket[]>;
-  /** Envoys of this base id that are known; asked first who holds a socket. */
+  /** The known Envoy pids on this base id. They are searched first for the owner of a socket. */
   readonly pids?: () => Iterable<number>;
 }
 
 type Inet = Extract<StaticAddress["socket"], { kind: "inet" }>;
 
-/** The Envoys that live on the base id: what they bind at the same address is handed over (1.38 to 1.40), admin's is given up. */
+/**
+ * The Envoys that run on this base id. Their addresses are no conflict: in a hot restart they pass on their listen
+ * sockets and release the admin address (Envoy 1.38 to 1.40).
+ */
 interface Family {
   readonly pids: readonly number[];
-  /** One lives here and is not seen: another user's, or in another PID namespace. */
+  /** Whether an Envoy runs on this base id whose process is not visible (another user or PID namespace). */
   readonly hasUnseen: boolean;
 }
 
+/** Returns a refusal for the first address that a new Envoy could not bind, or undefined if none is found. */
 export async function checkAddresses(
   addresses: readonly StaticAddress[],
   { sockets, executable, procDir = "/proc", pids = () => [] }: AddressCheckOptions,
@@ -44,7 +53,8 @@ export async function checkAddresses(
     if (doubt === undefined) continue;
     seen ??= look();
     if (await judge(address, doubt, await seen.family, seen.bound, procDir) === undefined) continue;
-    // The admin may have gone from one Envoy to the next between two looks, as another supervisor takes over.
+    // Check again before refusing: if another supervisor is taking over, the admin address may have moved to the next
+    // Envoy between two reads of /proc.
     seen = look();
     const found = await judge(address, doubt, await seen.family, seen.bound, procDir);
     if (found !== undefined) return found;
@@ -52,7 +62,9 @@ export async function checkAddresses(
   return undefined;
 }
 
-/** `forbidden`: to an Envoy that does not get the socket handed over. */
+/**
+ * A possible obstacle to binding an address. `forbidden` does not apply if the socket is inherited from a predecessor.
+ */
 type Doubt =
   | { readonly kind: "in_use" }
   | { readonly kind: "impossible"; readonly why: string }
@@ -63,18 +75,21 @@ function bindDoubt(socket: Inet, executable: string | undefined): Doubt | undefi
   if (answer.kind !== "refused") return undefined;
   if (answer.errno === EADDRINUSE) return { kind: "in_use" };
   if (answer.errno === EACCES && executable !== undefined && addsRights(executable) === false) {
-    return { kind: "forbidden", why: `uid ${Deno.uid()} may not bind it without CAP_NET_BIND_SERVICE` };
+    return { kind: "forbidden", why: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
   }
   if (answer.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
   return { kind: "impossible", why: "this machine does not have the address" };
 }
 
-/** Envoy removes a socket that lies there and binds its own (1.38 to 1.40), so a process that listens at that path would lose it. */
+/**
+ * Checks the path of a unix socket. An existing socket counts as in use, because Envoy would unlink it and bind its own
+ * (1.38 to 1.40), which cuts off the process that listens there.
+ */
 function pathDoubt(path: string): Doubt | undefined {
   if (path.startsWith("@")) return { kind: "in_use" };
   try {
     const { isDirectory, isSocket } = Deno.lstatSync(path);
-    if (isDirectory) return { kind: "impossible", why: "a directory is there" };
+    if (isDirectory) return { kind: "impossible", why: "the path is a directory" };
     return isSocket ? { kind: "in_use" } : undefined;
   } catch (error) {
     if (!isMissing(error)) return undefined;
@@ -109,14 +124,18 @@ async function judge(
   };
   for (const one of there) if (one.isExact && await isOurs(one)) return undefined;
   const others = there.filter((one) => !mayShare(socket, one));
-  // Of a path or a UDP port the table alone tells; a TCP port that can't be bound is taken, by any process.
+  // For a unix socket or a UDP port, only the kernel's socket table proves a conflict. For TCP, the failed test bind is
+  // proof enough, even if no owner is visible.
   const isTcp = socket.kind === "inet" && socket.protocol === "tcp";
   if (others.length === 0 && (!isTcp || there.length > 0 || family.hasUnseen)) return undefined;
   const pids = [...new Set((await Promise.all(others.map((one) => holders([one], procDir)))).flat())];
   return refusal("address_in_use", `bind ${text} for ${of}: in use by ${who(pids, others, procDir)}`);
 }
 
-/** Sockets of one user share a UDP address where each has SO_REUSEPORT, which can't be seen. For TCP the kernel was asked. */
+/**
+ * Whether Envoy might share a UDP address with an existing socket. That requires the same user and SO_REUSEPORT on
+ * both; the existing socket's option is not visible, so it is assumed. For TCP, the test bind has already decided.
+ */
 function mayShare(socket: StaticAddress["socket"], { uid }: BoundSocket): boolean {
   return socket.kind === "inet" && socket.protocol === "udp" && socket.reusePort && uid === Deno.uid();
 }
@@ -124,7 +143,7 @@ function mayShare(socket: StaticAddress["socket"], { uid }: BoundSocket): boolea
 function who(pids: readonly number[], sockets: readonly BoundSocket[], procDir: string): string {
   if (pids.length > 0) return pids.map((pid) => `process ${pid}${nameOf(pid, procDir)}`).join(" and ");
   const uid = sockets.find((one) => one.uid !== undefined)?.uid;
-  return `a process that can't be seen from here${uid === undefined ? "" : ` (uid ${uid})`}`;
+  return `a process that is not visible to epochd${uid === undefined ? "" : ` (uid ${uid})`}`;
 }
 
 function nameOf(pid: number, procDir: string): string {
@@ -149,7 +168,7 @@ async function familyOf(
   }
 }
 
-/** A wrapper may have put Envoy into another network namespace, where other addresses are taken. */
+/** Whether a running Envoy is in a different network namespace than epochd, for example because of a wrapper script. */
 async function isElsewhere({ pids }: Family, procDir: string): Promise<boolean> {
   const [own, ...theirs] = await Promise.all(
     ["self", ...pids].map((pid) => Deno.readLink(`${procDir}/${pid}/ns/net`).catch(() => undefined)),

@@ -1,5 +1,8 @@
-// Owns: what Envoy's admin is asked and what its answers mean. Must not: keep connections, judge an epoch, or take the answer of a socket
-// that is not this Envoy's.
+/**
+ * Queries Envoy's admin interface and parses its responses.
+ *
+ * @module
+ */
 
 import { watchMainThread } from "../processes/main_thread.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
@@ -15,8 +18,9 @@ import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts
 import { slowRequestsIn, trafficIn, trafficTarget } from "./traffic_stats.ts";
 import { COUNTERS, hasSubscriptions, LISTENERS, subscriptionsIn, TIMES } from "../xds/subscriptions.ts";
 
+/** Limits and dependencies of the `EnvoyAdmin` client. */
 export interface EnvoyAdminOptions {
-  /** Default: what no Envoy takes that does not hang, also without a CPU for seconds. */
+  /** The request timeout; default 10 s. It is long enough for a healthy Envoy that gets no CPU for several seconds. */
   readonly timeoutMs?: number;
   /**
    * How long a request waits beyond `timeoutMs` while Envoy's main thread is busy; default one minute. That thread
@@ -24,13 +28,20 @@ export interface EnvoyAdminOptions {
    * loop.
    */
   readonly busyTimeoutMs?: number;
-  /** /server_info of 1.40.0 has 125 kB, most of it the list of extensions. */
+  /** The response size limit; default 8 MiB. For comparison, /server_info of Envoy 1.40.0 is 125 kB. */
   readonly maxBytes?: number;
   readonly holder?: AdminHolder;
-  /** All Envoys of this base id that this process knows: they share a lock for their log. */
+  /**
+   * The pids of all known Envoys on this base id. They share a log lock, so one that is blocked on its output can block
+   * all.
+   */
   readonly pids?: () => Iterable<number>;
 }
 
+/**
+ * Client for Envoy's admin interface. It ignores responses from a socket that belongs to another process than the
+ * expected Envoy.
+ */
 export class EnvoyAdmin implements Admin {
   readonly #timeoutMs: number;
   readonly #busyTimeoutMs: number;
@@ -56,9 +67,9 @@ export class EnvoyAdmin implements Admin {
     }
     const identity = reply.status === 200 ? parseServerInfo(reply.body) : undefined;
     if (identity !== undefined) return { kind: "answered", identity };
-    const detail = `GET /server_info: status ${reply.status}, ${
+    const detail = `GET /server_info returned status ${reply.status} and ${
       JSON.stringify(reply.body.slice(0, 80))
-    } is not Envoy's answer`;
+    }, which is not a valid Envoy response`;
     return { kind: "silent", why: "garbage", detail };
   }
 
@@ -77,7 +88,8 @@ export class EnvoyAdmin implements Admin {
       ? {}
       : { controlPlaneConnected: connected > 0 && !isConnecting(stats) };
     if (!hasSubscriptions(stats)) return { listeners, clusters, ...controlPlane };
-    // Those that are 0 are left out: of 1,000 listeners that takes a third of the time.
+    // `usedonly` omits counters that were never incremented, which cuts the query to a third of the time with 1,000
+    // listeners.
     const counters = await this.#stats(admin, pid, `${statsTarget(COUNTERS)}&type=Counters&usedonly`);
     if (counters === undefined) return undefined;
     const subscriptions = await this.#withWhy(admin, pid, subscriptionsIn(stats, counters));
@@ -95,7 +107,10 @@ export class EnvoyAdmin implements Admin {
     return { ...found, subscriptions: withTimeouts(waiting) };
   }
 
-  /** Asked for once after each update: of many listeners the answer takes Envoy a while. */
+  /**
+   * Adds Envoy's error message to the LDS subscription if it has rejected an update. The message is fetched once per
+   * update, because /config_dump is slow with many listeners.
+   */
   async #withWhy(
     admin: AdminAddress,
     pid: number | undefined,
@@ -145,7 +160,10 @@ export class EnvoyAdmin implements Admin {
     return { ok: reply.status === 200, detail: `POST ${target}: ${reply.status} ${reply.body.trim().slice(0, 120)}` };
   }
 
-  /** Looked at once a second: an epoch that starts is asked every 10 ms. */
+  /**
+   * Describes an Envoy that is blocked writing to stdout or stderr, if any. The result is cached for a second, because
+   * a starting Envoy is polled every 10 ms.
+   */
   #stalledOf(pid: number | undefined): string | undefined {
     const now = performance.now();
     if (this.#stall === undefined || now - this.#stall.atMs >= STALL_LOOK_MS) {
@@ -165,8 +183,9 @@ export class EnvoyAdmin implements Admin {
   }
 
   /**
-   * Looked at before and after the question: a socket that was this Envoy's at both times answered in between. Otherwise it
-   * counts as no listener: this Envoy has given its admin up, or has none yet.
+   * Sends a request to the admin interface of the Envoy process `pid`. The owner of the listening socket is checked
+   * before and after the request. If it is another process, the result is `refused`, as if nothing listened: this Envoy
+   * has released the admin address or has not bound it yet.
    */
   async ask(
     admin: AdminAddress,
@@ -198,18 +217,18 @@ function statsTarget(filter: string): string {
   return `/stats?format=json&filter=${encodeURIComponent(filter)}`;
 }
 
-/** For `sumConnections`. */
+/** The admin URL of the per-listener connection statistics that `sumConnections` adds up. */
 export const CONNECTIONS_TARGET = statsTarget("^listener\\..*\\.downstream_cx_(active|total)$");
 
 /**
- * Envoy's main thread tries the filter on every name: of 1,000 listeners' stats that takes it 26 ms, of their gauges alone 4 ms (1.38.3
- * and 1.40.0).
+ * Builds the admin URL that returns the gauges matching a regular expression. Envoy's main thread runs the filter on
+ * every name, which with 1,000 listeners takes 26 ms for all stats but 4 ms for gauges only (1.38.3 and 1.40.0).
  */
 export function gaugesTarget(filter: string): string {
   return `${statsTarget(filter)}&type=Gauges`;
 }
 
-/** In names of stats Envoy writes `_` for `:`. */
+/** Builds the stats filter for listener, cluster and xDS state. Envoy replaces `:` with `_` in stat names. */
 function inventoryFilter(controlPlaneClusters: readonly string[]): string {
   const names = controlPlaneClusters.map((name) => name.replaceAll(":", "_").replaceAll(/[^\w]/g, "\\$&"));
   const rows = [
@@ -223,8 +242,8 @@ function inventoryFilter(controlPlaneClusters: readonly string[]): string {
 }
 
 /**
- * Envoy sets `connected_state` when it opens a stream, before there is a connection for it: to a host that is gone that is 1 for the
- * cluster's connect timeout, again and again (1.38 to 1.40). The cluster tells whether the stream still waits.
+ * Whether the xDS stream is still waiting for a connection to the control plane. `connected_state` cannot tell: Envoy
+ * sets it when it opens the stream, so for an unreachable host it is 1 during every connect timeout (1.38 to 1.40).
  */
 function isConnecting(stats: ReadonlyMap<string, number>): boolean {
   let [pending, active] = [0, 0];
@@ -236,11 +255,14 @@ function isConnecting(stats: ReadonlyMap<string, number>): boolean {
 }
 
 const STALL_LOOK_MS = 1_000;
-/** In /server_info, `node` with its list of extensions is 99 % of the text and comes last (1.38 to 1.40). */
+/**
+ * The start of the `node` field in /server_info. It comes last and is 99 % of the text (Envoy 1.38 to 1.40), so it is
+ * cut off before parsing.
+ */
 const NODE = ',\n "node": {';
 const STATES = ["LIVE", "DRAINING", "PRE_INITIALIZING", "INITIALIZING"] as const;
 
-/** Identity from /server_info; undefined when it is something else. */
+/** Parses the epoch, state and versions from a /server_info response. Returns undefined if the body is not one. */
 export function parseServerInfo(body: string): Identity | undefined {
   const node = body.indexOf(NODE);
   const info = (node < 0 ? undefined : parseObject(`${body.slice(0, node)}}`)) ?? parseObject(body);
@@ -259,7 +281,7 @@ export function parseServerInfo(body: string): Identity | undefined {
   };
 }
 
-/** Counters and gauges of /stats?format=json; undefined when it is something else. */
+/** Parses the counters and gauges from a /stats?format=json response. Returns undefined if the body is not one. */
 export function parseStats(body: string): ReadonlyMap<string, number> | undefined {
   const rows = parseRows(body);
   return rows && numbersOf(rows);
@@ -270,7 +292,7 @@ function parseRows(body: string): readonly unknown[] | undefined {
   return Array.isArray(rows) ? rows : undefined;
 }
 
-/** Histograms have no value and are left out. */
+/** Maps stat names to values. Histograms have no single value and are skipped. */
 function numbersOf(rows: readonly unknown[]): ReadonlyMap<string, number> {
   const stats = new Map<string, number>();
   for (const row of rows) {
@@ -280,7 +302,10 @@ function numbersOf(rows: readonly unknown[]): ReadonlyMap<string, number> {
   return stats;
 }
 
-/** Sums the listeners' own rows: without admin's and without those of each worker, which say the same again. */
+/**
+ * Sums the active and total downstream connections of all listeners. Skips the admin listener, and the per-worker
+ * stats, which would count each connection twice.
+ */
 export function sumConnections(stats: ReadonlyMap<string, number>): Connections {
   let [active, total] = [0, 0];
   for (const [name, value] of stats) {

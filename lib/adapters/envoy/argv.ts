@@ -1,19 +1,27 @@
-// Owns: the argv and the environment of an epoch. Must not: start anything, or check what a user gave (config/rules does).
+/**
+ * Builds the command line and the environment for an Envoy process.
+ *
+ * @module
+ */
 
 import { hasFlag, splitArgs } from "../../config/rules/envoy_args.ts";
 
-/** What an epoch is started with beside its bootstrap; equal in every epoch of a plan. */
+/** The settings that become Envoy command-line flags. They are the same for every epoch started from one plan. */
 export interface EpochFlags {
   readonly baseId: number;
   readonly concurrency: number;
-  /** Whole seconds: Envoy takes no fractions. */
+  /** Rounded down to whole seconds on the command line, because Envoy accepts no fractions. */
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
-  /** Passed on as they are, after `checkEnvoyArgs`. */
+  /** The user's extra Envoy arguments, passed through unchanged. The configuration layer has validated them. */
   readonly userArgs: readonly string[];
 }
 
-/** The argv of epoch `epoch`, without the binary. `socketPath`: where its hot restart sockets are files. */
+/**
+ * Builds Envoy's arguments for one epoch, without the program name.
+ *
+ * @param socketPath The value of `--socket-path`, if the hot restart sockets are files instead of abstract sockets.
+ */
 export function epochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
   const args = ["-c", bootstrapPath, "--restart-epoch", String(epoch), ...commonArgs(flags)];
   if (!hasFlag(flags.userArgs, "--log-format")) args.push("--log-format", defaultLogFormat(epoch));
@@ -21,17 +29,24 @@ export function epochArgs(flags: EpochFlags, epoch: number, bootstrapPath: strin
     args.push("--socket-path", socketPath);
     if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
   }
-  // A parent that ends between verification and attach would abort epoch N and poison the segment (1.38 to 1.40).
+  // Without this flag, Envoy aborts if its parent exits just before it attaches, and leaves the INITIALIZING flag set
+  // in shared memory (1.38 to 1.40).
   if (epoch > 0) args.push("--skip-hot-restart-on-no-parent");
   return [...args, ...flags.userArgs];
 }
 
-/** As Envoy's own hot-restarter sets it; bootstraps and wrappers read it. */
+/**
+ * Returns the environment variables for an epoch. RESTART_EPOCH is set as by Envoy's hot-restarter.py, since wrapper
+ * scripts and bootstraps read it.
+ */
 export function epochEnv(epoch: number): Record<string, string> {
   return { RESTART_EPOCH: String(epoch) };
 }
 
-/** The argv that validates what `epochArgs` would run: the log goes to stderr, so that the reason can be read there. */
+/**
+ * Builds the arguments for `envoy --mode validate`. They match those of a real start, except that the user's logging
+ * flags are replaced so that the error can be read from stderr.
+ */
 export function validateArgs(flags: EpochFlags, bootstrapPath: string): string[] {
   const quiet = new Set([
     "--log-path",
@@ -56,7 +71,7 @@ export function validateArgs(flags: EpochFlags, bootstrapPath: string): string[]
   ];
 }
 
-/** Everything but the epoch's number and the bootstrap: equal texts are equal Envoys. */
+/** Serializes all Envoy arguments except the epoch number and the bootstrap path, for use in cache keys. */
 export function argsIdentity(flags: EpochFlags): string {
   return JSON.stringify([...commonArgs(flags), ...flags.userArgs]);
 }
@@ -69,7 +84,7 @@ function commonArgs(flags: EpochFlags): string[] {
   ];
 }
 
-/** Envoy's default and the epoch: all epochs write to one stderr. */
+/** Returns Envoy's default log format with the epoch number added, because all epochs share one stderr. */
 function defaultLogFormat(epoch: number): string {
   return `[%Y-%m-%d %T.%e][epoch ${epoch}][%t][%l][%n] [%g:%#] %v`;
 }

@@ -1,5 +1,9 @@
-// Owns: what epochd reads out of a bootstrap's text: where admin listens, which files and which control plane it names.
-// Must not: open files, or judge the rest.
+/**
+ * Extracts what epochd needs from the text of a bootstrap: the admin address, the static addresses, referenced files
+ * and control plane clusters. Validation is left to Envoy.
+ *
+ * @module
+ */
 
 import { missingAdminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
@@ -10,34 +14,41 @@ import { masked } from "../reasons/mask.ts";
 import { messageOf } from "../../base/errors.ts";
 import { asTree, field, type Tree } from "../../base/proto_json.ts";
 
+/** The result of parsing a bootstrap. */
 export type Bootstrap =
   | {
     readonly kind: "parsed";
     readonly admin: AdminFound;
     readonly namedFiles: readonly string[];
-    /** Clusters by which the control plane is reached over gRPC. */
+    /** The names of the clusters through which Envoy reaches its gRPC control plane. */
     readonly controlPlaneClusters: readonly string[];
-    /** Its listeners come by xDS. */
+    /** Whether listeners come from LDS. */
     readonly hasDynamicListeners: boolean;
-    /** What epochd asks of admin and `allow_paths` leaves out. */
+    /** The admin endpoints that epochd needs but `admin.allow_paths` blocks. */
     readonly missingAdminPaths: readonly string[];
-    /** What Envoy binds as it starts. */
+    /** The addresses that Envoy binds at startup. */
     readonly addresses: readonly StaticAddress[];
   }
-  /** Text or binary protobuf: Envoy reads it, epochd doesn't. */
+  /** The bootstrap is text or binary protobuf, which Envoy can read but epochd cannot. */
   | { readonly kind: "opaque"; readonly why: string }
   | { readonly kind: "malformed"; readonly problem: string };
 
+/** The admin address of a bootstrap, or the reason why it has none that epochd can use. */
 export type AdminFound =
   | { readonly kind: "found"; readonly address: AdminAddress }
   | {
     readonly kind: "missing";
     readonly why: string;
-    /** The host of an admin whose port the kernel shall choose. */
+    /** The admin host, if the only problem is `port_value: 0` (a port chosen by the kernel). */
     readonly anyPortOf?: string;
   };
 
-/** Envoy goes by the file's extension (1.38 to 1.40): .yaml and .yml are YAML, .pb and .pb_text protobuf, all others JSON. */
+/**
+ * Parses a bootstrap. Like Envoy (1.38 to 1.40), it picks the format by the extension of `path`: .yaml and .yml are
+ * YAML, .pb and .pb_text are protobuf, and anything else is JSON.
+ *
+ * @param configYaml The value of `--config-yaml`, if given.
+ */
 export function parseBootstrap(text: string, path: string, configYaml?: string): Bootstrap {
   const name = path.toLowerCase();
   if (name.endsWith(".pb") || name.endsWith(".pb_text")) {
@@ -71,10 +82,10 @@ function parseTree(text: string, yaml: boolean): Tree | string {
     try {
       return asTree(JSON.parse(text)) ?? "not a JSON object";
     } catch (error) {
-      return `not JSON, as its extension wants it: ${masked(messageOf(error), [text])}`;
+      return `not JSON, which its file extension requires: ${masked(messageOf(error), [text])}`;
     }
   }
-  // Envoy is the judge: what it takes (equal keys, further documents) is not refused here.
+  // Parse as leniently as Envoy does: duplicate keys and additional YAML documents are accepted.
   const read = readBootstrapYaml(text);
   if (read.kind === "refused") return `not YAML: ${masked(read.problem, [text])}`;
   return asTree(read.value) ?? "not a YAML map";
@@ -90,7 +101,7 @@ function findAdmin(bootstrap: Tree): AdminFound {
   if (pipe !== undefined) {
     if (typeof pipe.path !== "string" || pipe.path === "") return missing("its admin's pipe has no path");
     return pipe.path.startsWith("@")
-      ? missing(`its admin listens on the abstract socket ${pipe.path}, which epochd can't reach`)
+      ? missing(`its admin listens on the abstract socket ${pipe.path}, which epochd cannot connect to`)
       : { kind: "found", address: { kind: "unix", path: pipe.path } };
   }
   const socket = asTree(field(address, "socket_address"));
@@ -99,23 +110,27 @@ function findAdmin(bootstrap: Tree): AdminFound {
     return missing("its admin's address has neither socket_address.address nor pipe.path");
   }
   if (!(Number.isInteger(port) && port >= 1 && port <= 65535)) {
-    const why = `its admin's port_value is ${port}, a port of its own each time`;
+    const why = `its admin's port_value is ${port}, which is not a fixed port`;
     return port === 0 ? { kind: "missing", why, anyPortOf: host } : missing(why);
   }
   return { kind: "found", address: { kind: "tcp", host: reachable(host), port } };
 }
 
-/** Where a listener on all addresses is reached. */
+/** Maps a wildcard listen address (0.0.0.0 or ::) to the loopback address. Returns any other host unchanged. */
 function reachable(host: string): string {
   if (host === "0.0.0.0") return "127.0.0.1";
   return /^[0:]+$/.test(host) && host.includes(":") ? "::1" : host;
 }
 
-/** Names of fields whose text is a file that Envoy reads. Sockets and files that Envoy writes are not among them. */
+/** Bootstrap fields whose value is the path of a file that Envoy reads. */
 const FILE_KEYS = new Set([...READ_ONCE, "path"]);
 const WRITTEN = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
 
-/** `seen`: what aliases share is looked at once, or a few of them would take for ever. */
+/**
+ * Yields the paths of all input files in a parsed bootstrap, skipping sockets and files that Envoy writes.
+ *
+ * @param seen The objects already visited. Without it, nested YAML aliases could take exponential time.
+ */
 export function* filesIn(tree: unknown, seen = new Set<unknown>()): Generator<string> {
   if (isSeen(tree, seen)) return;
   if (Array.isArray(tree)) {
@@ -129,7 +144,7 @@ export function* filesIn(tree: unknown, seen = new Set<unknown>()): Generator<st
   }
 }
 
-/** Listeners, clusters and ADS may each have a service of their own. */
+/** Yields the cluster name of every `envoy_grpc` service. LDS, CDS and ADS can each use a different one. */
 function* grpcClusters(tree: unknown, seen = new Set<unknown>()): Generator<string> {
   if (isSeen(tree, seen)) return;
   if (Array.isArray(tree)) {

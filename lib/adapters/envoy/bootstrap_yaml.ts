@@ -1,5 +1,9 @@
-// Owns: reading YAML that others judge, quickly: a bootstrap of a megabyte must not hold the mailbox up. Must not: be used to change
-// YAML, or to tell a user what is wrong with his epochd.yaml; lib/config does that.
+/**
+ * A fast, lenient YAML parser for Envoy bootstraps, so that a 1 MB bootstrap does not stall the event loop. epochd.yaml
+ * uses another parser, which supports editing and detailed errors (see lib/config and ADR 16).
+ *
+ * @module
+ */
 
 import {
   CORE_SCHEMA,
@@ -11,15 +15,16 @@ import {
   YAMLException,
 } from "js-yaml";
 
+/** The result of parsing a bootstrap as YAML. */
 export type BootstrapYaml =
-  /** The first document; aliases are shared, and may be circular. */
+  /** `value` is the first YAML document. Aliases share one object, so it may contain cycles. */
   | { readonly kind: "read"; readonly value: unknown }
   | { readonly kind: "refused"; readonly problem: string };
 
-/** Deeper than any message that Envoy takes (protobuf: 100), and far from where recursion ends. */
+/** The nesting limit. It is well above protobuf's limit of 100 and well below a stack overflow. */
 const DEEPEST = 1_000;
 
-// Envoy knows `!ignore` and takes no offence at others (1.38 to 1.40): a tag changes nothing here.
+// Envoy supports the `!ignore` tag and tolerates unknown tags (1.38 to 1.40), so this parser ignores all custom tags.
 const neverDumped = { matchByTagPrefix: true, identify: () => false };
 const ignored = (prefix: string) => [
   defineScalarTag(prefix, { ...neverDumped, resolve: (source: string) => source }),
@@ -32,6 +37,7 @@ const ignored = (prefix: string) => [
 ];
 const schema = CORE_SCHEMA.withTags(...ignored("!"));
 
+/** Parses YAML or JSON text. Never throws: a syntax error is returned with its line and column. */
 export function readBootstrapYaml(text: string): BootstrapYaml {
   try {
     return { kind: "read", value: loadAll(text, { schema, json: true, maxDepth: DEEPEST })[0] };

@@ -1,4 +1,8 @@
-// Owns: what a binary says about itself and about a bootstrap, run once for each content. Must not: start an epoch.
+/**
+ * Runs `envoy --hot-restart-version` and `envoy --mode validate`, and caches the results by content.
+ *
+ * @module
+ */
 
 import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
@@ -10,20 +14,31 @@ import { execRefusal } from "../processes/child_process.ts";
 
 const SIGKILLED = 137;
 
-/** Of all services: a change that concerns a thousand of them would start a thousand Envoys of 40 MB. */
+/**
+ * The limit on concurrent Envoy check processes across all services. Without it, a change to a thousand services would
+ * start a thousand Envoys of 40 MB each.
+ */
 const AT_ONCE = 16;
 
+/** The output of `envoy --hot-restart-version`, or the refusal if the command failed. */
 export type Printed =
   | { readonly kind: "printed"; readonly version: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
+/** Timeouts and cache size of `EnvoyChecks`. */
 export interface EnvoyChecksOptions {
   readonly versionTimeoutMs?: number;
   readonly validateTimeoutMs?: number;
-  /** Verdicts that are kept: good ones are cheap to find again, bad ones are asked for again and again. */
+  /**
+   * The number of results in each cache; default 64. Failures are cached too, because they are the ones that get
+   * retried.
+   */
   readonly kept?: number;
 }
 
+/**
+ * Runs an Envoy binary to read its hot restart version or to validate a bootstrap. One instance serves all services.
+ */
 export class EnvoyChecks {
   readonly #versions: Remembered<Printed>;
   readonly #verdicts: Remembered<Refusal | undefined>;
@@ -34,13 +49,17 @@ export class EnvoyChecks {
     this.#verdicts = new Remembered(options.kept ?? 64);
   }
 
-  /** What `--hot-restart-version` prints, for example `11.104`. */
+  /** Returns the output of `envoy --hot-restart-version`, for example `11.104`. Cached by the binary's digest. */
   async hotRestartVersion(plan: Pick<Plan, "binaryPath" | "binaryDigest">, signal: AbortSignal): Promise<Printed> {
     return (await this.#versions.get(plan.binaryDigest, signal, (ended) => this.#askVersion(plan.binaryPath, ended)))
       .value;
   }
 
-  /** The verdict of `--mode validate` with the flags of an epoch; `files` is the state of the files that the bootstrap names. */
+  /**
+   * Runs `envoy --mode validate` with the flags of a real start, and returns a refusal if it fails.
+   *
+   * @param files A fingerprint of the files that the bootstrap refers to. It is part of the cache key.
+   */
   async validate(
     plan: Plan,
     flags: EpochFlags,
@@ -64,16 +83,20 @@ export class EnvoyChecks {
       case "failed":
         return no(execRefusal(path, ran.error), false);
       case "timeout":
-        return no(refusal("binary_hangs", `${call}: did not end within ${timeoutMs} ms`), false);
+        return no(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`), false);
       case "aborted":
-        return no(refusal("stopping", `${call}: ended before its answer`), false);
+        return no(refusal("stopping", `${call}: cancelled`), false);
       case "ended": {
-        // 1.38.3 to 1.40.0 print it on stderr, and warnings before it (cgroup_cpu_util.cc, where cgroup v1 is not as it expects).
+        // Envoy 1.38.3 to 1.40.0 print the version on stderr, possibly after warnings (from cgroup_cpu_util.cc, on
+        // unexpected cgroup v1 layouts), so take the last line.
         const version = (ran.stdout.trim() || ran.stderr.trim()).split("\n").at(-1)!.trim();
         if (ran.code === 0 && /^\S{1,64}$/.test(version)) return { value: { kind: "printed", version }, final: true };
         const said = oneLine(ran.stderr || ran.stdout) || "nothing";
         return no(
-          refusal("spawn_failed", `${call}: ended with ${ran.code} and said ${said}; is it Envoy with hot restart?`),
+          refusal(
+            "spawn_failed",
+            `${call}: exited with code ${ran.code} and printed ${said}; is it Envoy with hot restart?`,
+          ),
           true,
         );
       }
@@ -89,24 +112,24 @@ export class EnvoyChecks {
         return { value: execRefusal(plan.binaryPath, ran.error), final: false };
       case "timeout":
         return {
-          value: refusal("binary_hangs", `run ${plan.binaryPath} --mode validate: did not end within ${timeoutMs} ms`),
+          value: refusal("binary_hangs", `run ${plan.binaryPath} --mode validate: did not exit within ${timeoutMs} ms`),
           final: false,
         };
       case "aborted":
-        return { value: refusal("stopping", "validation was ended before its verdict"), final: false };
+        return { value: refusal("stopping", "validation was cancelled"), final: false };
       case "ended": {
         if (ran.code === 0) return { value: undefined, final: true };
         if (ran.code === SIGKILLED) {
-          const how = "killed by SIGKILL before its verdict, as where memory runs out (see `epochd doctor`)";
+          const how = "killed by SIGKILL, possibly because memory ran out (see `epochd doctor`)";
           return { value: refusal("spawn_failed", `run ${plan.binaryPath} --mode validate: ${how}`), final: false };
         }
         const said = statedReason(ran.stderr, await maskerOf(plan, flags));
-        // It crashed: no verdict that is kept.
+        // A crash may not be reproducible, so this result is not cached.
         if (ran.code > 128) {
           return {
             value: refusal(
               "bootstrap_invalid",
-              `Envoy died with ${ran.code} on validating: ${said}`,
+              `Envoy crashed with exit code ${ran.code} during validation: ${said}`,
             ),
             final: false,
           };
@@ -114,7 +137,7 @@ export class EnvoyChecks {
         return {
           value: refusal(
             "bootstrap_invalid",
-            said || `Envoy refused it with exit code ${ran.code}`,
+            said || `Envoy rejected the bootstrap with exit code ${ran.code}`,
           ),
           final: true,
         };
@@ -123,7 +146,9 @@ export class EnvoyChecks {
   }
 }
 
-/** ETXTBSY: another process still has the binary open for writing; in a moment it is whole. */
+/**
+ * Runs a program, retrying until the timeout while exec fails with ETXTBSY (another process is still writing the file).
+ */
 async function runWhenWritten(path: string, args: readonly string[], run: Run): Promise<Ran> {
   for (const started = performance.now();;) {
     const ran = await runBounded(path, args, run);
@@ -135,11 +160,14 @@ async function runWhenWritten(path: string, args: readonly string[], run: Run): 
 
 interface Final<T> {
   readonly value: T;
-  /** False: true today only (a timeout, an abort), not to be remembered. */
+  /** False for a transient result, such as a timeout or a cancellation, which must not be cached. */
   readonly final: boolean;
 }
 
-/** Answers by key, each asked for once, also when two ask at the same time. The asking ends when all who wait have given up. */
+/**
+ * Caches the results of an async computation by key. Concurrent callers share one computation, which is aborted when
+ * all of them have aborted.
+ */
 class Remembered<T> {
   readonly #answers = new Map<string, T>();
   readonly #asking = new Map<
@@ -161,7 +189,7 @@ class Remembered<T> {
     const leave = () => {
       if (--asked.waiting > 0) return;
       asked.end.abort();
-      // A later call starts a new run.
+      // Forget the aborted computation, so that the next caller starts a new one.
       if (this.#asking.get(key) === asked) this.#asking.delete(key);
     };
     if (signal.aborted) leave();

@@ -1,4 +1,8 @@
-// Owns: how many connections an Envoy and the parent that it drains hold. Must not: keep connections, or judge.
+/**
+ * Counts the open connections of the serving Envoy and of its draining predecessor.
+ *
+ * @module
+ */
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Held } from "../../core/model/event.ts";
@@ -10,12 +14,18 @@ import { countAccepted, readListening } from "../sockets/listening_sockets.ts";
 import { type EnvoyAdmin, gaugesTarget, parseStats, sumConnections } from "./admin.ts";
 
 /**
- * A child's gauges hold its parent's as well, and `server.parent_connections` is the parent's part of them: both as of the last flush of
- * statistics, the first of which comes with LIVE. Once the parent has ended the number stays until the next flush (1.38.3 to 1.40.0).
+ * The gauges needed to count connections. A hot restart child's listener gauges include its parent's connections, and
+ * `server.parent_connections` is the parent's share. Both are updated at each stats flush, starting when the child is
+ * LIVE, and keep their value after the parent exits until the next flush (Envoy 1.38.3 to 1.40.0).
  */
 const FILTER = "^(server\\.parent_connections|listener\\..*\\.downstream_cx_active)$";
 
-/** `draining` is the number of whatever parent there is, or was last. `staleCount`: see `StaleCount`. */
+/**
+ * Returns an Envoy's active connections and, as `draining`, those of its current or most recent predecessor. Returns
+ * undefined if the admin request fails.
+ *
+ * @param staleCount Connections of an exited epoch that Envoy still counts as the predecessor's; see `StaleCount`.
+ */
 export async function countConnections(
   envoy: EnvoyAdmin,
   admin: AdminAddress,
@@ -30,12 +40,14 @@ export async function countConnections(
   return draining === undefined ? { active } : { active, draining: Math.max(0, draining - staleCount) };
 }
 
-/** Both are set at a flush alone (1.40.0). */
+/** Envoy updates both of these gauges only at a stats flush (1.40.0), so the uptime identifies the flush. */
 const LAST_FLUSH = "^server\\.(parent_connections|uptime)$";
 
 /**
- * In this order: a flush that is newer than the one found here comes after the look at what listens. Accepted sockets are looked for only
- * where Envoy knows of no connection: their table has those of all processes.
+ * Reports whether the draining predecessor `pid` still listens and how many connections it holds.
+ *
+ * The listeners are read before the stats, so any later stats flush is also later than the listener check. Accepted
+ * sockets are counted only if Envoy reports no connections, because that reads the socket table of the whole machine.
  */
 export async function readHeld(
   envoy: EnvoyAdmin,

@@ -1,25 +1,29 @@
-// Owns: which settings a preflight goes by while settings change, and with which flags each plan was checked: those are what it
-// runs with, also when it is started again later. Must not: check anything itself.
-
 import type { Plan } from "../../core/model/epoch.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { EpochFlags } from "./argv.ts";
 
-/** A preflight of fixed settings, and the flags among them. */
+/** A preflight for one version of the configuration, with the Envoy flags of that version. */
 export interface Generation {
   readonly preflight: Preflight;
   readonly flags: () => EpochFlags;
 }
 
-/** Plans that may still be started: the running one, the last good one, and what is under way. */
+/**
+ * How many plans' flags are remembered. Only the running plan, the last good one and those in progress can still be
+ * started.
+ */
 const MOST_PLANS = 16;
 
+/**
+ * Delegates to the preflight of the current configuration. It remembers the flags that each plan was checked with, so
+ * that a plan started again after a configuration change still runs with those flags.
+ */
 export class CurrentPreflight implements Preflight {
   readonly #flagsOf = new Map<string, EpochFlags>();
 
   constructor(private generation: Generation) {}
 
-  /** From the next preflight on. */
+  /** Switches to a new configuration. A preflight that is already running is not affected. */
   use(generation: Generation): void {
     this.generation = generation;
   }

@@ -1,20 +1,31 @@
-// Owns: finding a base id that no Envoy of this machine has, and removing what its Envoys leave. Must not: take one that is in doubt.
+/**
+ * Picks an unused Envoy base id, and removes its shared memory segment after use.
+ *
+ * @module
+ */
 
 import { readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { SharedMemory } from "./shared_memory.ts";
 
-/** People choose small ones; Envoy counts ten times as far in 32 bits. */
+/**
+ * The range of automatic base ids. It starts above the small ids that people choose, and ends where Envoy's `base id *
+ * 10` still fits in 32 bits.
+ */
 const [FIRST, COUNT] = [100_000, 400_000_000];
 const TRIES = 32;
 
+/** Overrides for system paths and randomness, for tests. */
 export interface Places {
   readonly shmDir?: string;
   readonly procDir?: string;
-  /** From 0 to 1. */
+  /** Returns a number from 0 (inclusive) to 1 (exclusive), like `Math.random`. */
   readonly random?: () => number;
 }
 
-/** Drawn, as Envoy's own --use-dynamic-base-id does: two that look at the same moment find different ones. */
+/**
+ * Returns a base id that has neither hot restart sockets nor a shared memory segment, or undefined after 32 attempts.
+ * Ids are random, as with Envoy's --use-dynamic-base-id, so concurrent callers are unlikely to collide.
+ */
 export async function findFreeBaseId({ random = Math.random, ...places }: Places = {}): Promise<number | undefined> {
   for (let tried = 0; tried < TRIES; tried++) {
     const baseId = FIRST + Math.floor(random() * COUNT);
@@ -25,7 +36,10 @@ export async function findFreeBaseId({ random = Math.random, ...places }: Places
   return undefined;
 }
 
-/** A page of shared memory outlives every Envoy, and no later run uses this base id again. */
+/**
+ * Removes the shared memory segment of an automatic base id, unless an Envoy still runs on it. Envoy never removes the
+ * segment, and no later run will reuse a random id.
+ */
 export async function leaveBaseId(baseId: number, places: Places = {}): Promise<void> {
   if ((await readHotRestartSockets(baseId, places).catch(() => [undefined])).length > 0) return;
   await Deno.remove(new SharedMemory(baseId, places).path).catch(() => {});

@@ -1,5 +1,9 @@
-// Owns: the names of Envoy's hot restart sockets, and which of them exist. Must not: say anything over them, or choose (socket_names.ts does).
-// An Envoy has either abstract names, which any process of the network namespace can send to, or files, which have owner and mode (ADR 20).
+/**
+ * Computes the names of Envoy's hot restart sockets and finds the ones that exist.
+ *
+ * The sockets are either abstract, so that any process in the network namespace can send to them, or files, which have
+ * an owner and a mode (ADR 20). @module
+ */
 
 import { boundFiles } from "../system/unix_names.ts";
 
@@ -7,25 +11,30 @@ type Role = "parent" | "child";
 
 import { descriptorLink } from "../processes/descriptor_link.ts";
 
+/** A unix socket that a running Envoy has bound for the hot restart protocol. */
 export interface HotRestartSocket {
   readonly role: Role;
   readonly udp: boolean;
-  /** Epoch modulo 3: Envoy reuses names after three epochs. */
+  /** The epoch modulo 3. Envoy reuses socket names every three epochs. */
   readonly slot: number;
-  /** 0: not known, of a file that has another path where it was made. */
+  /** The socket's inode. It is 0 if unknown, as for a socket file that was bound under a different path. */
   readonly inode: number;
 }
 
+/** Where to look for hot restart sockets. */
 export interface SocketPlaces {
   readonly procDir?: string;
-  /** `--socket-path` of an Envoy that has files. */
+  /** Envoy's `--socket-path`, if its hot restart sockets are files. */
   readonly path?: string;
 }
 
 const SLOTS = [0, 1, 2];
 const NAME = /^@envoy_domain_socket_(udp_)?(parent|child)_(\d+)@*$/;
 
-/** The abstract ones of one base id. They are padded with zero bytes, which the kernel shows as `@`. */
+/**
+ * Parses the abstract hot restart sockets of one base id from /proc/net/unix. Envoy pads the names with NUL bytes,
+ * which the kernel prints as `@`.
+ */
 export function parseHotRestartSockets(procNetUnix: string, baseId: number): HotRestartSocket[] {
   const found: HotRestartSocket[] = [];
   for (const line of procNetUnix.split("\n")) {
@@ -45,27 +54,34 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
   return found;
 }
 
-/** Envoy has the number in 32 bits with a sign and prints it in 64 without: from 2^31 on the name has another one than the segment. */
+/**
+ * Computes the number at the end of a socket name. Envoy stores it as a signed 32-bit integer but prints it as unsigned
+ * 64-bit, so from 2^31 on it differs from the number in the shared memory segment's name.
+ */
 function numberOf(baseId: number, epoch: number): string {
   return String(BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId) * 10n + BigInt(epoch % 3))));
 }
 
+/** Returns the name of an epoch's abstract hot restart socket, without the leading `@`. */
 export function abstractName(baseId: number, role: Role, epoch: number): string {
   return `envoy_domain_socket_${role}_${numberOf(baseId, epoch)}`;
 }
 
-/** `--socket-path` of the Envoys that have their sockets in this directory. */
+/** Returns the `--socket-path` that puts Envoy's hot restart sockets in the state directory. */
 export function socketPathIn(stateDir: string): string {
   return `${stateDir}/envoy`;
 }
 
+/** Returns the path of an epoch's hot restart socket file, given Envoy's `--socket-path`. */
 export function socketFile(path: string, baseId: number, role: Role, epoch: number): string {
   return `${path}_${role}_${numberOf(baseId, epoch)}`;
 }
 
 /**
- * Those of living processes. An Envoy that has files holds an abstract name as well, by which others know it (`SocketNames.start`): it is
- * no socket of the protocol and left out.
+ * Lists the hot restart sockets that running Envoys have bound on a base id. An Envoy with socket files also holds an
+ * abstract name as a reservation (see `SocketNames.startWithReservedName`), which is omitted.
+ *
+ * @throws If /proc/net/unix cannot be read.
  */
 export async function readHotRestartSockets(
   baseId: number,
@@ -92,8 +108,11 @@ function readFiles(procNetUnix: string, baseId: number, path: string): HotRestar
 }
 
 /**
- * Which processes of this PID namespace hold these sockets; those of other users and namespaces can't be seen. All are looked at only where
- * `likely` do not hold all of the sockets: a machine has 100,000 descriptors and more.
+ * Returns the sorted pids of the processes that hold any of these sockets. Processes of other users and PID namespaces
+ * are not visible.
+ *
+ * @param likely Pids to check first. All of /proc, which may have 100,000 descriptors, is scanned only if they do not
+ *   hold every socket.
  */
 export async function holders(
   sockets: readonly { readonly inode: number }[],
@@ -116,7 +135,7 @@ export async function holders(
   return [...pids].sort((a, b) => a - b);
 }
 
-/** Descriptors that are read at once take a millisecond. */
+/** How many descriptor links are read before yielding to the event loop. This many take about 1 ms. */
 const AT_ONCE = 512;
 
 async function heldBy(fdDir: string, wanted: ReadonlySet<string>): Promise<readonly string[]> {
@@ -126,12 +145,12 @@ async function heldBy(fdDir: string, wanted: ReadonlySet<string>): Promise<reado
     for (const { name } of Deno.readDirSync(fdDir)) {
       const target = descriptorLink(`${fdDir}/${name}`);
       if (wanted.has(target)) held.push(target);
-      // An Envoy has them early, and its connections after them.
+      // Stop early: Envoy opens these sockets at startup, so they come before its many connections.
       if (held.length === wanted.size) break;
       if (++count % AT_ONCE === 0) await new Promise((resolve) => setTimeout(resolve));
     }
   } catch {
-    // It ended, or belongs to another user.
+    // The process has exited or belongs to another user.
   }
   return held;
 }

@@ -1,5 +1,3 @@
-// Owns: finding out whether a new epoch would run, before it is forked, and what exactly it would run. Must not: fork an epoch, or retry.
-
 import { adminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal, type RefusalName } from "../../core/model/refusal.ts";
@@ -20,38 +18,54 @@ import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "./snapshots.ts";
 import { addressText } from "../../base/address.ts";
 
+/** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
-  /** With a slash in it: nothing is searched in PATH. */
+  /** The path of the Envoy binary. It must contain a slash, because PATH is not searched. */
   readonly envoyPath: string;
-  /** Which one it is now, where it may be another than `envoyPath`; checked, and its own name rather than a link's. */
+  /**
+   * Resolves the verified binary to run, if it can differ from `envoyPath`. Returns the file's real path, not a
+   * symbolic link.
+   */
   readonly executable?: () => Promise<Executable>;
   readonly bootstrapPath: string;
   readonly flags: () => EpochFlags;
-  /** `--admin-address`: wins over the bootstrap's. */
+  /** The `--admin-address` setting, which takes precedence over the address in the bootstrap. */
   readonly adminAddress?: AdminAddress;
   readonly binaries: BinaryDigests;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
-  /** Why this user must not join the Envoy that lives on the base id (`SharedMemory.joinObstacle`). */
+  /** Returns a refusal if this user cannot hot restart from another supervisor's Envoy (`SharedMemory.checkJoin`). */
   readonly joinObstacle?: () => Promise<Refusal | undefined>;
-  /** Names the binary's content as another supervisor does; absent where no other one shares the base id. */
+  /** Returns a fingerprint of a binary that other supervisors can compare. Only set if the base id is shared. */
   readonly fingerprint?: (path: string) => Promise<string | undefined>;
-  /** Why nothing can take over from the Envoy that lives on the base id (`SharedMemory.handoffObstacle`). */
+  /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkHandoff`). */
   readonly handoffObstacle?: () => Promise<Refusal | undefined>;
-  /** Why an epoch 0 must not start now, asked at depth `first` (`SharedMemory.startObstacle`). */
+  /**
+   * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkFirstStart`). Called only for a first start.
+   */
   readonly obstacle?: (printedLayout: () => Promise<string | undefined>) => Promise<Refusal | undefined>;
-  /** Why what the bootstrap binds can't be bound (`checkAddresses`), asked last: it may be otherwise a moment later. */
+  /**
+   * Returns a refusal if an address cannot be bound (`checkAddresses`). Called last, because its result goes stale
+   * fastest.
+   */
   readonly addressObstacle?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
 }
 
 type Parsed = Extract<Bootstrap, { kind: "parsed" }>;
 type Step<T> = { readonly kind: "ok"; readonly value: T } | { readonly kind: "no"; readonly refusal: Refusal };
 
+/**
+ * Checks that a new Envoy would start before it is spawned, and produces its plan: the exact binary, bootstrap snapshot
+ * and admin address to use.
+ */
 export class EnvoyPreflight implements Preflight {
-  /** Stats of the files that a plan's bootstrap names, when the plan passed last; by other settings that is not known. */
+  /**
+   * For each plan key, a fingerprint of the bootstrap's referenced files when the plan last passed. It is lost when the
+   * settings change.
+   */
   readonly #passedWith = new Map<string, string>();
 
-  /** The bootstrap that was parsed last. */
+  /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
 
   constructor(private readonly options: EnvoyPreflightOptions) {}
@@ -86,7 +100,7 @@ export class EnvoyPreflight implements Preflight {
     if (foreign !== undefined) return no(foreign);
     const read = this.#readBootstrap(bootstrap);
     if (read.kind === "no") return no(read.refusal);
-    // Before anything is written: the state directory may belong to the supervisor that holds the base id.
+    // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
       const layout = async () => {
         const printed = await this.options.checks.hotRestartVersion({ ...looked, binaryPath: envoyPath }, signal);
@@ -96,7 +110,7 @@ export class EnvoyPreflight implements Preflight {
       if (obstacle !== undefined) return refused(obstacle);
     }
     const snapshot = await snapshots.take(bootstrap.digest, bootstrapPath, bootstrap.bytes);
-    // A full disk says nothing about this content: not remembered against it.
+    // A full disk is not the bootstrap's fault, so the refusal carries no digests that would mark it as bad.
     if (snapshot.kind === "failed") return refused(refusal("snapshot_failed", snapshot.problem));
     const proof = await this.#proofOf(envoyPath, bootstrap.digest, read.value.namedFiles);
     const plan: Plan = {
@@ -132,14 +146,15 @@ export class EnvoyPreflight implements Preflight {
     const obstacle =
       (request.force === true ? undefined : await this.#resourceObstacle(plan, bootstrap.bytes, signal)) ??
         await this.options.addressObstacle?.(addressesToBind(read.value.addresses, plan, request), envoyPath);
-    if (signal.aborted) return refused(refusal("stopping", "preflight was ended before its result"));
+    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
     if (obstacle === undefined) return outcome;
     return obstacle.name === "snapshot_failed" ? refused(obstacle) : no(obstacle);
   }
 
   /**
-   * The serving Envoy keeps a resource whose file can't be read any more, a new one has nothing instead. `--mode validate` does not look at
-   * such files (1.38 to 1.40), so they are put into the bootstrap and validated there.
+   * Validates file-based xDS resources. A running Envoy keeps the old resource when its file becomes invalid, but a new
+   * Envoy would start without it. `--mode validate` ignores such files (1.38 to 1.40), so they are inlined into a
+   * temporary bootstrap, which is validated instead.
    */
   async #resourceObstacle(
     plan: Plan,
@@ -156,7 +171,7 @@ export class EnvoyPreflight implements Preflight {
     const bootstrapPath = join(dirname(plan.bootstrapPath), `resources-${crypto.randomUUID()}.tmp`);
     try {
       try {
-        // Envoy reads a file with any other extension than its own few as JSON.
+        // Envoy parses a file with an unknown extension, such as .tmp, as JSON.
         await Deno.writeTextFile(bootstrapPath, text, { mode: 0o600 });
       } catch (error) {
         return refusal("snapshot_failed", `write ${bootstrapPath}: ${reason(error)}`);
@@ -170,12 +185,15 @@ export class EnvoyPreflight implements Preflight {
     }
   }
 
-  /** Removes snapshots of other digests; a failure leaves them for the next time. */
+  /** Removes all bootstrap snapshots except those with the given digests. Errors are ignored. */
   prune(keepDigests: readonly string[]): Promise<void> {
     return this.options.snapshots.prune(keepDigests);
   }
 
-  /** The files that a bootstrap names are another pod's own: with any, only the checks tell. */
+  /**
+   * Computes a hash of bootstrap, binary and flags, which lets a pod skip validation if its peer already runs the same.
+   * Returns undefined if the bootstrap refers to other files, because those can differ between pods.
+   */
   async #proofOf(
     envoyPath: string,
     bootstrapDigest: string,
@@ -198,25 +216,26 @@ export class EnvoyPreflight implements Preflight {
     const { checks, flags } = this.options;
     const looked = { bootstrapDigest: plan.bootstrapDigest, binaryDigest: plan.binaryDigest };
     const validate = () => checks.validate(plan, flags(), files, signal);
-    // Users wait for a new pod, and its CPUs have nothing else to do yet.
+    // When taking over from another pod, run both checks in parallel: a rollout is waiting, and the new pod's CPUs are
+    // idle.
     const [printed, validated] = await Promise.all([
       checks.hotRestartVersion(plan, signal),
       request.joining ? validate() : undefined,
     ]);
-    if (signal.aborted) return refused(refusal("stopping", "preflight was ended before its result"));
+    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
     if (printed.kind === "refused") return { kind: "refused", refusal: printed.refusal, looked };
     const wanted = request.hotRestartVersion;
     if (wanted !== undefined && wanted !== "" && printed.version !== wanted) {
       const versions =
         `${plan.binaryPath} prints hot restart version ${printed.version}, the serving epoch has ${wanted}`;
       const way = request.joining
-        ? "this one can start when the other has ended"
-        : "a restart that drains first can switch to it (epochd restart --drained)";
-      const detail = `${versions}: they can't hand over to each other, ${way}`;
+        ? "the new Envoy can start only after the running one has exited"
+        : "use `epochd restart --drained` to switch to it";
+      const detail = `${versions}: a hot restart between them is not possible; ${way}`;
       return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), looked };
     }
     const verdict = validated ?? await validate();
-    if (signal.aborted) return refused(refusal("stopping", "preflight was ended before its result"));
+    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
     if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, looked };
     return this.#passed(plan, files, verdict.cached ? "checked_before" : undefined);
   }
@@ -233,7 +252,7 @@ export class EnvoyPreflight implements Preflight {
     const no = (name: RefusalName, detail: string) => ({ kind: "no", refusal: refusal(name, detail) } as const);
     const configYaml = flagValue(flags().userArgs, "--config-yaml");
     const of = `${bootstrap.digest} ${configYaml}`;
-    // Parsing YAML takes a millisecond for each kilobyte, and holds everything else.
+    // Parse only when the content has changed: YAML parsing blocks the event loop for about 1 ms per kilobyte.
     if (this.#parsed?.of !== of) {
       this.#parsed = {
         of,
@@ -250,22 +269,23 @@ export class EnvoyPreflight implements Preflight {
     if (parsed.kind === "parsed") {
       const { admin, missingAdminPaths } = parsed;
       if (admin.kind === "missing") {
-        const instead = adminAddress === undefined ? "" : `, so nothing would answer at --admin-address`;
+        const instead = adminAddress === undefined ? "" : `, so nothing would listen on --admin-address`;
         return no(
           "admin_address_missing",
           `read the admin address from ${bootstrapPath}: ${admin.why}${instead}; expected an admin with a fixed address`,
         );
       }
-      // A successor that is asked at another address would be LIVE unseen, and be ended while it serves.
+      // If epochd polled the wrong address, it would never see the successor become LIVE and would kill it while it
+      // serves traffic.
       const differs = adminAddress === undefined ? undefined : adminMismatch(admin.address, adminAddress);
       if (differs !== undefined) return no("admin_address_differs", `${bootstrapPath} ${differs}`);
       if (missingAdminPaths.length > 0) {
         const needed = adminPaths.map(({ path }) => path).join(", ");
         return no(
           "admin_paths_missing",
-          `admin.allow_paths of ${bootstrapPath} leaves out ${
+          `admin.allow_paths of ${bootstrapPath} does not allow ${
             missingAdminPaths.join(", ")
-          }; expected to allow ${needed}, with any query`,
+          }; expected it to allow ${needed}, with any query`,
         );
       }
       return ok(adminAddress ?? admin.address);
@@ -278,28 +298,34 @@ export class EnvoyPreflight implements Preflight {
   }
 }
 
-/** The kernel's tables take longer than all else here, and would only tell that the serving epoch holds the admin's. */
+/**
+ * Drops the admin address from the bind check if the serving epoch holds it. Checking it would read the kernel's socket
+ * tables, which is the slowest step of a preflight.
+ */
 function addressesToBind(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
   const isHandedOver = admin !== undefined && addressText(admin) === addressText(plan.admin);
   return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
 }
 
-/** Hosts may differ: an address for all interfaces is reached by any of them. A port that Envoy chooses is no "found" address. */
+/**
+ * Describes how `--admin-address` differs from the bootstrap's admin address, or returns undefined if they match. Hosts
+ * are not compared, because a wildcard address is reachable under any local address.
+ */
 function adminMismatch(bootstrap: AdminAddress, given: AdminAddress): string | undefined {
   const isSame = bootstrap.kind === "tcp"
     ? given.kind === "tcp" && given.port === bootstrap.port
     : given.kind === "unix" && given.path === bootstrap.path;
   if (isSame) return undefined;
-  return `has its admin at ${addressText(bootstrap)}, --admin-address says ${
+  return `has its admin at ${addressText(bootstrap)}, but --admin-address is ${
     addressText(given)
-  }: expected the same, or none`;
+  }; make them match or remove --admin-address`;
 }
 
 function refused(name: Refusal): PreflightOutcome {
   return { kind: "refused", refusal: name };
 }
 
-/** The files' state as one text; one that isn't there counts too, since it may come. */
+/** Returns a string that changes whenever one of the files is modified, created or removed. */
 async function statsOf(paths: readonly string[]): Promise<string> {
   const stats = await Promise.all(paths.map(async (path) => {
     try {

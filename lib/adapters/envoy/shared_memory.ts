@@ -1,4 +1,9 @@
-// Owns: Envoy's shared segment and what shows that a generation lives. Must not: decide when to repair.
+/**
+ * Inspects and repairs Envoy's hot restart shared memory segment in /dev/shm, and checks whether Envoys are running on
+ * a base id.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { readBytes } from "../../base/content.ts";
@@ -13,15 +18,22 @@ import { deadState, readProcStatSync } from "../processes/proc_stat.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 
-/** Layout 11.104 of 1.38 to 1.40: size (u64) at 0, layout version (u64) at 8, two mutexes, flags (u64) at 96. */
+/**
+ * The segment layout for hot restart version 11.104 (Envoy 1.38 to 1.40): size (u64) at offset 0, layout version (u64)
+ * at 8, two mutexes, then flags (u64) at 96.
+ */
 const SIZE = 104;
 const LAYOUT = 11;
 const FLAGS_AT = 96;
 const INITIALIZING = 1;
 const ENOSPC = 28;
-/** EPERM, ENOENT, EACCES, ENOTDIR, EROFS: no file can be made there. What else goes wrong may be this process' own trouble. */
+/**
+ * EPERM, ENOENT, EACCES, ENOTDIR and EROFS, which mean that Envoy could not create a file in /dev/shm either. Other
+ * errors may be specific to epochd's process.
+ */
 const UNUSABLE = [1, 2, 13, 20, 30];
 
+/** The state of Envoy's shared memory segment. */
 export type SegmentLook =
   | { readonly kind: "absent" }
   | { readonly kind: "unreadable"; readonly why: string }
@@ -30,29 +42,37 @@ export type SegmentLook =
     readonly uid: number;
     readonly ours: boolean;
     readonly sizeBytes: number;
-    /** What the segment says of itself; absent when it is too small to say it. */
+    /**
+     * The size and layout version stored in the segment. Absent if the segment is too short or belongs to another user.
+     */
     readonly header?: { readonly sizeBytes: number; readonly layout: number };
     readonly initializing?: boolean;
   };
 
+/** System paths and timeouts of `SharedMemory`. */
 export interface SharedMemoryOptions {
   readonly shmDir?: string;
   readonly procDir?: string;
-  /** `--socket-path` of its Envoys, where their sockets are files. */
+  /** Envoy's `--socket-path`, if its hot restart sockets are files. */
   readonly socketPath?: string;
   /**
-   * How long a start waits for the Envoys of a killed supervisor to end. They got SIGTERM, which takes under a second; a successor whose
-   * parent was faster tries for ten to tell it and then aborts (1.38 to 1.40).
+   * How long a first start waits for the Envoys of a killed supervisor to exit; default 12 s. They have received
+   * SIGTERM and normally exit within a second, but a successor whose parent exited first tries to reach it for 10 s and
+   * then aborts (Envoy 1.38 to 1.40).
    */
   readonly endingMs?: number;
 }
 
+/** The shared memory segment and the hot restart sockets of one Envoy base id. */
 export class SharedMemory implements Segment {
   readonly path: string;
   readonly #procDir: string;
   readonly #endingMs: number;
 
-  /** A process that was found well, and the sockets that showed it: they are looked at first, every few seconds. */
+  /**
+   * The last healthy result of `vitals`, with the descriptors that proved it. While those are unchanged, the periodic
+   * check can skip the socket tables.
+   */
   #well: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
 
   constructor(private readonly baseId: number, private readonly options: SharedMemoryOptions = {}) {
@@ -71,7 +91,7 @@ export class SharedMemory implements Segment {
         sizeBytes: info.size,
       } as const;
       if (!info.isFile) return { kind: "unreadable", why: "not a regular file" };
-      // Another user's can't be read, and needn't be.
+      // Another user's segment is not readable, and its owner is all that callers need.
       if (!known.ours) return known;
       const bytes = await readBytes(this.path);
       if (bytes.length < 16) return known;
@@ -85,7 +105,10 @@ export class SharedMemory implements Segment {
     }
   }
 
-  /** Users that an Envoy of this base id may run as: epochd's, root, and for a supervisor of root, which may join any, the segment's. */
+  /**
+   * Returns the uids that an Envoy on this base id may run as: epochd's own and root. If epochd runs as root, which can
+   * take over from any user, the owner of the segment is included.
+   */
   chainUids(): readonly number[] {
     const own = Deno.uid() ?? -1;
     if (own !== 0) return [own, 0];
@@ -109,15 +132,15 @@ export class SharedMemory implements Segment {
       const header = { sizeBytes: Number(view.getBigUint64(0, true)), layout: Number(view.getBigUint64(8, true)) };
       if (!isKnown(size, header)) {
         return failed(
-          `expected ${SIZE} bytes of layout ${LAYOUT}, found ${
+          `expected ${SIZE} bytes with layout ${LAYOUT}, found ${
             size > SIZE ? "more" : size
-          } bytes that say ${header.sizeBytes}, layout ${header.layout}`,
+          } bytes whose header has size ${header.sizeBytes} and layout ${header.layout}`,
         );
       }
       const flags = bytes[FLAGS_AT] ?? 0;
       if ((flags & INITIALIZING) === 0) return { kind: "clean" };
       await file.seek(FLAGS_AT, Deno.SeekMode.Start);
-      // One byte: the others of the word are Envoy's alone.
+      // Write only the byte that holds the flag, so that the rest of Envoy's flags word is untouched.
       await file.write(Uint8Array.of(flags & ~INITIALIZING));
       return { kind: "cleared" };
     } catch (error) {
@@ -148,8 +171,8 @@ export class SharedMemory implements Segment {
       const isDeaf = listens !== undefined && !listens.admin && !listens.traffic;
       const vitals: Vitals = {
         alive: there,
-        detail: `process ${pid} lives, the ${name} is ${there ? "there" : "gone"}${
-          isDeaf ? ", it listens nowhere" : ""
+        detail: `process ${pid} is running, the ${name} is ${there ? "present" : "gone"}${
+          isDeaf ? ", it has no listening socket" : ""
         }`,
         ...(listens === undefined ? {} : { listens }),
       };
@@ -160,13 +183,16 @@ export class SharedMemory implements Segment {
       }
       return vitals;
     } catch (error) {
-      return { alive: true, detail: `process ${pid} lives, the ${name} can't be looked for: ${reason(error)}` };
+      return { alive: true, detail: `process ${pid} is running, but the ${name} cannot be checked: ${reason(error)}` };
     }
   }
 
   /**
-   * Why an epoch 0 must not start now. Envoy would not notice a living epoch 1 or 2 of the same base id: both would serve one port.
-   * `printedLayout`: what the binary prints for --hot-restart-version, asked only when the segment is of a layout that epochd doesn't know.
+   * Returns a refusal if epoch 0 must not start now, because the base id is in use or its segment is unusable. Envoy
+   * itself does not notice a running epoch 1 or 2 on the same base id, and both would serve the same ports.
+   *
+   * @param printedLayout Returns the binary's `--hot-restart-version`. Called only if the segment's layout is unknown
+   *   to epochd.
    */
   async startObstacle(printedLayout?: () => Promise<string | undefined>): Promise<Refusal | undefined> {
     const held = await this.#heldAfterWaiting();
@@ -178,15 +204,15 @@ export class SharedMemory implements Segment {
         "segment_foreign",
         `start on base id ${this.baseId}: ${this.path} ${why}; remove it if nothing uses it, or use another --base-id`,
       );
-    if (segment.kind === "unreadable") return foreign(`can't be used: ${segment.why}`);
+    if (segment.kind === "unreadable") return foreign(`cannot be used: ${segment.why}`);
     if (!segment.ours) {
-      // Envoy's epoch 0 unlinks it first, which root may (CAP_FOWNER).
+      // Epoch 0 unlinks the old segment first, and root may do that to any user's file (CAP_FOWNER).
       return Deno.uid() === 0
         ? undefined
         : foreign(`belongs to uid ${segment.uid}, epochd and Envoy run as uid ${Deno.uid()}`);
     }
     if (segment.header === undefined || segment.header.sizeBytes !== segment.sizeBytes) {
-      return foreign("was not made by an Envoy with hot restart");
+      return foreign("was not created by an Envoy with hot restart");
     }
     if (isKnown(segment.sizeBytes, segment.header)) return undefined;
     const layout = `${segment.header.layout}.${segment.sizeBytes}`;
@@ -195,8 +221,8 @@ export class SharedMemory implements Segment {
   }
 
   /**
-   * In a /dev/shm that is full Envoy makes the segment and dies by SIGBUS as it writes to it (1.40.0); where it can't make it, by SIGABRT, and
-   * the refusal would name nothing else.
+   * Checks that a segment can be created in /dev/shm. Otherwise Envoy would die without a useful message: of SIGBUS if
+   * /dev/shm is full (1.40.0), or of SIGABRT if it cannot create the file.
    */
   async #roomObstacle(): Promise<Refusal | undefined> {
     const directory = dirname(this.path);
@@ -209,46 +235,50 @@ export class SharedMemory implements Segment {
       if (UNUSABLE.includes(errno)) {
         return refusal(
           "shared_memory_unusable",
-          `start on base id ${this.baseId}: make a file in ${directory}, where Envoy needs one: ${reason(error)}`,
+          `start on base id ${this.baseId}: cannot create a file in ${directory}, which Envoy needs: ${reason(error)}`,
         );
       }
       if (errno !== ENOSPC) return undefined;
       return refusal(
         "disk_full",
-        `start on base id ${this.baseId}: ${directory} is full, and Envoy needs a page of it; make room there`,
+        `start on base id ${this.baseId}: ${directory} is full, and Envoy needs one page there; free some space`,
       );
     } finally {
       await Deno.remove(probe).catch(() => {});
     }
   }
 
-  /** A segment of another user: Envoy N+1 would end with "Permission denied" (1.38 to 1.40), and so would its supervisor's repair. */
+  /**
+   * Returns a refusal if the segment belongs to another user. A successor would exit with "Permission denied" (Envoy
+   * 1.38 to 1.40), and epochd could not repair the segment either.
+   */
   async joinObstacle(): Promise<Refusal | undefined> {
     const segment = await this.look();
     if (segment.kind !== "present" || segment.ours || Deno.uid() === 0) return undefined;
     return refusal(
       "segment_foreign",
       `join the Envoy on base id ${this.baseId}: ${this.path} belongs to uid ${segment.uid}, epochd and Envoy run as uid ${Deno.uid()}; ` +
-        "roll delete-first, or run as the same user",
+        "delete the old pod before starting the new one, or run both as the same user",
     );
   }
 
   /**
-   * Why no Envoy can take over from the one that lives on this base id, whichever supervisor started it: without the segment epoch N+1 aborts with
-   * "cannot open shared memory region" (1.38 to 1.40). systemd's RemoveIPC= removes it when a user who is no system user logs out.
+   * Returns a refusal if an Envoy is running but its segment has been removed. A successor would abort with "cannot
+   * open shared memory region" (1.38 to 1.40). systemd's RemoveIPC= removes the segment when a non-system user logs
+   * out.
    */
   async handoffObstacle(): Promise<Refusal | undefined> {
     if (await exists(this.path)) return undefined;
     const pids = await holders(await this.sockets(), this.#procDir);
-    // It may have another /dev/shm than this process, where only its successors look.
+    // The running Envoy may see a different /dev/shm than epochd does, so look through its root directory too.
     const isThere = await Promise.all(pids.map((pid) => exists(`${this.#procDir}/${pid}/root${this.path}`)));
     if (pids.length === 0 || isThere.includes(true)) return undefined;
     return refusal(
       "segment_missing",
-      `hand over on base id ${this.baseId}: ${this.path} was removed, and nothing can take over from Envoy ${
+      `hot restart on base id ${this.baseId}: ${this.path} was removed, and nothing can take over from Envoy ${
         pids.join(" and ")
       } without it; ` +
-        "epochd restart --drained makes a new one, where no epochd runs SIGTERM to that Envoy and a start do",
+        "run `epochd restart --drained`, or, if epochd is not running, send SIGTERM to that Envoy and start epochd",
     );
   }
 
@@ -266,11 +296,10 @@ export class SharedMemory implements Segment {
     const pids = await holders(sockets, this.#procDir);
     const who = pids.length > 0
       ? `process ${pids.join(" and ")}`
-      : "a process that can't be seen from here (another user or container)";
-    return `start on base id ${this.baseId}: an Envoy lives on it (hot restart sockets ${
+      : "a process that is not visible to epochd (another user or container)";
+    return `start on base id ${this.baseId}: an Envoy is already running on it (hot restart sockets ${
       slots.map((slot) => this.baseId * 10 + slot).join(", ")
-    }), held by ${who}; ` +
-      "stop it or use another --base-id";
+    }), held by ${who}; ` + "stop it or use another --base-id";
   }
 }
 
@@ -283,7 +312,9 @@ async function exists(path: string): Promise<boolean> {
   }
 }
 
-/** Of an Envoy that died before it wrote to it; the next epoch 0 makes another one. */
+/**
+ * Whether the segment is empty or zeroed because its Envoy died before initializing it. The next epoch 0 recreates it.
+ */
 function isBlank(segment: SegmentLook): boolean {
   if (segment.kind !== "present" || !segment.ours) return false;
   if (segment.sizeBytes === 0) return true;

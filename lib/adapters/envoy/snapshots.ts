@@ -1,5 +1,3 @@
-// Owns: the copies of bootstraps that epochs run from, named by their digest. Must not: know what they hold.
-
 import { Buffer } from "node:buffer";
 import { basename, dirname, extname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
@@ -7,32 +5,44 @@ import { type Read, readContent } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
+/** The path of a bootstrap snapshot, or the reason why it could not be written. */
 export type Taken =
   | { readonly kind: "taken"; readonly path: string }
   | { readonly kind: "failed"; readonly problem: string };
 
-/** Longer than Envoy takes from its start until it has read its bootstrap. */
+/**
+ * Pruning spares files newer than this if another process may use them. Envoy reads its bootstrap well within this
+ * time.
+ */
 const YOUNG_MS = 60_000;
 
+/**
+ * Stores copies of bootstraps in the state directory, named by their SHA-256. Envoy starts from such a snapshot, so it
+ * runs exactly the content that was validated.
+ */
 export class Snapshots {
   readonly #directory: string;
   readonly #isShared: boolean;
   /** Serializes file operations, so that pruning cannot remove a snapshot that was just found to exist. */
   readonly #queue = new TaskQueue();
-  /** Taken last: an epoch may be about to start from them although no effect has asked to keep them yet. */
+  /** The digests of the two latest snapshots. They are never pruned, since an epoch may be about to start from one. */
   #recent: readonly string[] = [];
-  /** What was taken and is not pruned, by digest: another supervisor of the same state directory prunes what it doesn't know. */
+  /** The content of each snapshot by digest, so that it can be restored if another supervisor prunes the file. */
   readonly #kept = new Map<string, Uint8Array<ArrayBuffer>>();
 
-  /** `isShared`: another supervisor has the same state directory, and its Envoy may be about to read a copy that it has just taken. */
+  /**
+   * @param options.isShared Whether another supervisor uses the same state directory. Its recent snapshots are then not
+   *   pruned.
+   */
   constructor(stateDir: string, { isShared = false } = {}) {
     this.#isShared = isShared;
     this.#directory = join(stateDir, "bootstrap");
   }
 
   /**
-   * Envoy goes by the extension, so the copy keeps the original's. Whole or not there, by rename; not synced, which takes longer than
-   * everything else of a start: what a power failure leaves of it is compared byte by byte before it is used again.
+   * Writes a snapshot atomically. It keeps the extension of `originalPath`, from which Envoy infers the format. The
+   * file is not synced, because that would dominate the startup time; instead, an existing snapshot is compared byte by
+   * byte before reuse.
    */
   take(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<Taken> {
     this.#recent = [digest, ...this.#recent.filter((other) => other !== digest)].slice(0, 2);
@@ -40,7 +50,7 @@ export class Snapshots {
     return this.#queue.run(() => this.#takeNow(digest, originalPath, bytes));
   }
 
-  /** Of another file than the one that is configured. */
+  /** Reads the bootstrap at `path` and takes a snapshot of it. */
   async takeFile(path: string): Promise<Taken> {
     const read = await readContent(path);
     return read.kind === "read"
@@ -48,21 +58,27 @@ export class Snapshots {
       : { kind: "failed", problem: read.problem };
   }
 
-  /** A copy of any supervisor by its file name; undefined where it is gone, or is not what its name says. */
+  /**
+   * Reads a snapshot by file name. Returns undefined if it is missing or its content does not match the digest in its
+   * name.
+   */
   async read(name: string): Promise<Extract<Read, { kind: "read" }> | undefined> {
     if (!/^[0-9a-f]{64}(\.[a-z]{1,8})?$/.test(name)) return undefined;
     const read = await readContent(join(this.#directory, name));
     return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;
   }
 
-  /** Removes the copies of other digests; what can't be removed is left for the next time. */
+  /** Removes all snapshots except the given digests and the two latest. Errors are ignored. */
   prune(keepDigests: readonly string[]): Promise<void> {
     const keep = new Set([...keepDigests, ...this.#recent]);
     for (const digest of this.#kept.keys()) if (!keep.has(digest)) this.#kept.delete(digest);
     return this.#queue.run(() => this.#pruneNow(keep));
   }
 
-  /** Right before an epoch starts from it, and so without a turn: a copy that was removed or changed is put back. */
+  /**
+   * Rewrites a snapshot that has been removed or modified. It is synchronous and bypasses the queue, because it runs
+   * immediately before Envoy is spawned.
+   */
   restore(path: string): void {
     const bytes = this.#kept.get(basename(path, extname(path)));
     if (bytes === undefined) return;
@@ -74,16 +90,16 @@ export class Snapshots {
       Deno.writeFileSync(temporary, bytes, { mode: 0o600, createNew: true });
       Deno.renameSync(temporary, path);
     } catch {
-      // Envoy tells that it is missing.
+      // If the snapshot cannot be restored, Envoy reports the missing file.
     }
   }
 
-  /** Its time tells the other supervisor that this copy is in use. */
+  /** Updates the snapshot's mtime, so that another supervisor in the same state directory does not prune it. */
   #touch(path: string): void {
     try {
       if (this.#isShared) Deno.utimeSync(path, new Date(), new Date());
     } catch {
-      // A missing copy is written next.
+      // If the snapshot is missing, the caller writes it next.
     }
   }
 
@@ -96,7 +112,7 @@ export class Snapshots {
       await Deno.mkdir(this.#directory, { recursive: true, mode: 0o700 });
       await Deno.remove(temporary).catch(() => {});
       {
-        // 0600: bootstraps may hold secrets, and Envoy runs as the same user.
+        // Mode 0600, because a bootstrap may contain secrets. Envoy runs as the same user.
         using file = await Deno.open(temporary, { write: true, createNew: true, mode: 0o600 });
         for (let sent = 0; sent < bytes.length;) sent += await file.write(bytes.subarray(sent));
       }
@@ -104,7 +120,7 @@ export class Snapshots {
       return { kind: "taken", path };
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return { kind: "failed", problem: `write the bootstrap's snapshot ${path}: ${reason(error)}` };
+      return { kind: "failed", problem: `write the bootstrap snapshot ${path}: ${reason(error)}` };
     }
   }
 
@@ -118,7 +134,7 @@ export class Snapshots {
         await Deno.remove(path).catch(() => {});
       }
     } catch {
-      // What can't be listed can't be pruned; the next prune tries again.
+      // The directory cannot be listed. The next prune tries again.
     }
   }
 }
@@ -144,7 +160,7 @@ function holdsNow(path: string, bytes: Uint8Array): boolean {
   }
 }
 
-/** Another process may still be writing it, or be about to read it. */
+/** Whether the file is so new that another process may still be writing it or be about to read it. */
 async function isYoung(path: string): Promise<boolean> {
   try {
     return Date.now() - ((await Deno.lstat(path)).mtime?.getTime() ?? 0) < YOUNG_MS;

@@ -1,6 +1,3 @@
-// Owns: by which names a new epoch finds its predecessor, and what stands in for one its successor: those that their chain has.
-// Must not: start a process itself, or know why one is started.
-
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { SocketKind } from "../../runtime/service/ports.ts";
 import { isMissing } from "../../base/errors.ts";
@@ -8,17 +5,22 @@ import { EADDRINUSE } from "../system/libc.ts";
 import { boundFiles, startWithName } from "../system/unix_names.ts";
 import { abstractName, holders, parseHotRestartSockets, socketFile, socketPathIn } from "./hot_restart_sockets.ts";
 
+/** The settings that determine an Envoy's hot restart socket names. */
 export interface SocketNamesOptions {
   readonly baseId: number;
-  /** Closed to other users. */
+  /** The directory for socket files. Other users must not have access to it. */
   readonly stateDir: string;
-  /** What a chain gets that begins here. */
+  /** The configured kind of hot restart socket. It applies when this supervisor starts epoch 0. */
   readonly kind: SocketKind;
-  /** Another supervisor may have begun the chain that is joined, with other names. */
+  /** Whether the base id is shared with another supervisor, whose Envoy may use the other kind of socket. */
   readonly isShared: boolean;
   readonly procDir?: string;
 }
 
+/**
+ * Chooses between abstract and file-based hot restart sockets for a new epoch. A successor must use the same kind as
+ * its predecessor, whatever is configured, or it cannot reach it.
+ */
 export class SocketNames {
   readonly #path: string;
 
@@ -26,18 +28,21 @@ export class SocketNames {
     this.#path = socketPathIn(options.stateDir);
   }
 
-  /** `--socket-path` for an epoch that starts now; undefined: abstract names. */
+  /** Returns the `--socket-path` for a new epoch, or undefined if it must use abstract sockets. */
   pathFor(epoch: number): string | undefined {
     return epoch === 0 ? this.#begun() : this.#pathOf("parent", epoch - 1);
   }
 
-  /** Of an epoch that starts with this path: what it has instead of what is asked for. */
+  /**
+   * Returns the kind of socket that this `--socket-path` implies if it differs from the configured kind, else
+   * undefined.
+   */
   kept(path: string | undefined): SocketKind | undefined {
     const kind = path === undefined ? "abstract" : "files";
     return kind === this.options.kind ? undefined : kind;
   }
 
-  /** That of the successor of `epoch`, which lives. */
+  /** Returns the `--socket-path` of the running successor of `epoch`, or undefined if it uses abstract sockets. */
   successorPath(epoch: number): string | undefined {
     return this.#pathOf("child", epoch + 1);
   }
@@ -56,9 +61,12 @@ export class SocketNames {
   }
 
   /**
-   * Starts an Envoy. One that has files takes the place of a file without looking whether it is in use, and other
-   * supervisors and a bare Envoy look for abstract names alone. So it inherits a socket of the abstract name that it would have had, which
-   * is not read: for as long as it lives, another epoch of that name ends with errno 98, and a supervisor finds the base id held.
+   * Calls `start` to spawn an Envoy. If it uses socket files, it also inherits an unused socket bound to the abstract
+   * name that it would otherwise have.
+   *
+   * That reserves the base id: Envoy overwrites socket files without checking whether they are in use, and other
+   * supervisors and standalone Envoys check only abstract names. While the name is held, a second Envoy with that name
+   * exits with EADDRINUSE.
    */
   start<T>(
     epoch: number,
@@ -71,22 +79,28 @@ export class SocketNames {
     const outcome = startWithName(name, start);
     if ("started" in outcome) return outcome;
     if (outcome.errno !== EADDRINUSE) {
-      return { refusal: refusal("spawn_failed", `take the name ${name}: errno ${outcome.errno}`) };
+      return { refusal: refusal("spawn_failed", `bind the abstract socket ${name}: errno ${outcome.errno}`) };
     }
-    // To take it is all that another user can do, and must not keep this chain from its next epoch.
+    // Any local user can bind the abstract name. That must not block a hot restart, so continue if no Envoy has bound
+    // the socket file.
     if (epoch > 0 && boundFiles([socketFile(this.#path, baseId, "child", epoch)]).length === 0) {
       return { started: start() };
     }
-    const why = `start on base id ${baseId}: another process has the name ${name}`;
+    const why = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;
     return { refusal: refusal(epoch === 0 ? "base_id_held" : "spawn_failed", why) };
   }
 
-  /** What these names had to do with the end of an epoch before it was LIVE, or of one whose predecessor drained. */
+  /**
+   * Explains an epoch's unexpected exit if its hot restart sockets were the cause: the predecessor's socket file was
+   * removed, or another process holds the abstract name. Otherwise returns undefined.
+   */
   async whyEnded(epoch: number, path: string | undefined): Promise<string | undefined> {
     const { baseId, procDir = "/proc" } = this.options;
     if (path !== undefined) {
       const file = socketFile(path, baseId, "parent", epoch - 1);
-      return epoch === 0 || isThere(file) ? undefined : `${file}, by which it reaches its predecessor, was removed`;
+      return epoch === 0 || isThere(file)
+        ? undefined
+        : `${file}, the hot restart socket of its predecessor, was removed`;
     }
     const all = parseHotRestartSockets(await Deno.readTextFile(`${procDir}/net/unix`), baseId);
     const taken = all.filter(({ slot }) => slot === epoch % 3);
@@ -94,8 +108,8 @@ export class SocketNames {
     const pids = await holders(taken, procDir);
     const who = pids.length > 0
       ? `process ${pids.join(" and ")}`
-      : "a process that can't be seen from here (another user or container)";
-    return `${who} has its name ${abstractName(baseId, taken[0]!.role, epoch)}`;
+      : "a process that is not visible to epochd (another user or container)";
+    return `${who} has bound its hot restart socket ${abstractName(baseId, taken[0]!.role, epoch)}`;
   }
 }
 

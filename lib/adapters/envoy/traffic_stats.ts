@@ -1,4 +1,8 @@
-// Owns: which of Envoy's statistics say how its traffic fares, and how they add up. Must not: ask, or compare.
+/**
+ * Selects and sums the Envoy statistics that show whether a new epoch serves traffic correctly.
+ *
+ * @module
+ */
 
 import { asTree, list, type Tree } from "../../base/proto_json.ts";
 import type { Share, SlowRequests, TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
@@ -11,7 +15,9 @@ const CLUSTER = [
   "upstream_cx_connect_fail",
   "upstream_cx_none_healthy",
 ];
-/** `connection_error` has none of the others in it (1.38 to 1.40). */
+/**
+ * The listener counters for failed TLS handshakes. `connection_error` does not include the others (Envoy 1.38 to 1.40).
+ */
 const TLS_FAILED = [
   "ssl.connection_error",
   "ssl.fail_verify_no_cert",
@@ -22,10 +28,13 @@ const TLS_FAILED = [
   "server_ssl_socket_factory.downstream_context_secrets_not_ready",
 ];
 const LISTENERS = "listener_manager.listener_create_failure";
-/** A gauge, in seconds, which is set at a flush of statistics alone. */
+/** A gauge in seconds that Envoy updates only at a stats flush, so it identifies the flush. */
 const FLUSH = "server.uptime";
 
-/** Histograms: of each connection manager, in milliseconds, of requests that were answered to their end (1.38.3 to 1.40.0). */
+/**
+ * Matches each HTTP connection manager's histogram of completed request durations, in milliseconds (Envoy 1.38.3 to
+ * 1.40.0).
+ */
 const REQUEST_TIMES = "http\\..*\\.downstream_rq_time";
 
 const COUNTED = [
@@ -36,8 +45,8 @@ const COUNTED = [
 ];
 
 /**
- * One question, so that no flush comes in between. Of 1,000 listeners and 1,000 clusters the counters alone take 17 ms of Envoy's main thread,
- * with everything else 56 ms (1.40.0); 1,000 histograms add a few.
+ * Builds one admin URL for all traffic stats, so that no stats flush can fall between two requests. With 1,000
+ * listeners and 1,000 clusters, Envoy's main thread needs 17 ms for the counters and 56 ms for all stat types (1.40.0).
  */
 export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuestion): string {
   const names = slowRequestMs === undefined ? COUNTED : [...COUNTED, REQUEST_TIMES];
@@ -46,7 +55,10 @@ export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuestion): st
   return `/stats?format=json&usedonly&filter=${filter}${more}`;
 }
 
-/** What was never counted is left out of an answer. */
+/**
+ * Sums Envoy's stats into totals and failures for requests, TLS handshakes and upstream connections. A missing stat
+ * counts as 0.
+ */
 export function trafficIn(stats: ReadonlyMap<string, number>): TrafficAnswer {
   const flush = stats.get(FLUSH);
   const own = [...stats].filter(([name]) => !/^(http|listener)\.admin\./.test(name) && !isPart(name, stats));
@@ -75,15 +87,16 @@ function share(all: number, bad: number): Share {
   return { all, bad };
 }
 
-/** Envoy counts the answers of a cluster again by where the request came from: `cluster.NAME.external.upstream_rq_5xx`. */
+/** Whether a stat is a breakdown of another one by request origin, such as `cluster.NAME.external.upstream_rq_5xx`. */
 function isPart(name: string, stats: ReadonlyMap<string, number>): boolean {
   const whole = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
   return whole !== name && stats.has(whole);
 }
 
 /**
- * From rows of `/stats?format=json&histogram_buckets=detailed`. Its bins have two digits of the time (250 to 260 ms, 1.2 to 1.3 s), whatever
- * `histogram_bucket_settings` says, so the bound is rounded to two as well.
+ * Counts all requests and those slower than `boundMs`, from the rows of
+ * `/stats?format=json&histogram_buckets=detailed`. Those buckets have two significant digits (250 to 260 ms, 1.2 to 1.3
+ * s) regardless of `histogram_bucket_settings`, and so has the threshold.
  */
 export function slowRequestsIn(rows: readonly unknown[], boundMs: number): SlowRequests {
   let [all, bad] = [0, 0];
@@ -93,7 +106,7 @@ export function slowRequestsIn(rows: readonly unknown[], boundMs: number): SlowR
     for (const bin of list(totals)) {
       const [count, from, width] = [numberOf(bin, "count"), numberOf(bin, "lower_bound"), numberOf(bin, "width")];
       all += count;
-      // Bounds are not exact: 110.00000000000001.
+      // Compare the bucket's midpoint, because its bounds have rounding errors such as 110.00000000000001.
       if (from + width / 2 > boundMs) bad += count;
     }
   }

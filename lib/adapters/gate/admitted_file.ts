@@ -1,14 +1,18 @@
-// Owns: the bootstraps that a fleet lets this node take, as a file names them: an annotation of the pod, which a controller writes.
-// Must not: hold places; the controller counts.
-
 import type { GateAnswer } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import { readContent } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
-/** Digests as `epochd status` shows them or longer, or all; with a mark, where it is said anew of one that was taken back. */
+/**
+ * Matches one approval: a bootstrap digest (at least the 12 digits that `epochd status` shows) or `*` for any. An
+ * optional `@MARK` suffix approves a bootstrap again after it was rolled back.
+ */
 const PERMISSION = /^(?<of>[0-9a-f]{12,64}|\*)(?:@(?<mark>[\w.:+-]{1,64}))?$/;
 
+/**
+ * A fleet gate that reads the approved bootstrap digests from a file, typically a pod annotation written by a
+ * controller. It takes no lock, since the controller decides how many nodes update at the same time.
+ */
 export class AdmittedFile implements GateBackend {
   readonly hasPlaces = false;
 
@@ -16,7 +20,7 @@ export class AdmittedFile implements GateBackend {
 
   async ask(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateAnswer> {
     const bootstrap = await readContent(this.bootstrapPath());
-    // The preflight says what is wrong with it.
+    // Let an unreadable bootstrap through the gate, so that preflight reports the problem.
     const digest = bootstrap.kind === "read" ? bootstrap.digest : "";
     if (digest === "" || digest === serving) return { kind: "open", digest };
     const read = await readContent(this.path);
@@ -26,7 +30,7 @@ export class AdmittedFile implements GateBackend {
     const wrong = named.find((word) => !PERMISSION.test(word));
     if (wrong !== undefined) {
       const shown = JSON.stringify(wrong.slice(0, 80));
-      return { kind: "away", problem: `${this.path} names ${shown}, expected digests of bootstraps, or *` };
+      return { kind: "away", problem: `${this.path} contains ${shown}, expected bootstrap digests or *` };
     }
     const permissions = named.map((word) => PERMISSION.exec(word)!.groups!)
       .filter(({ of }) => of === "*" || digest.startsWith(of!));
@@ -37,13 +41,13 @@ export class AdmittedFile implements GateBackend {
       return { kind: "open", digest, ...(mark ? { mark } : {}), ...(before ? { isAgain: true } : {}) };
     }
     if (permissions.length > 0) {
-      const what = `bootstrap ${digest.slice(0, 12)} was taken back on this node`;
-      return { kind: "closed", why: `${what}, expected ${this.path} to admit it by another mark: DIGEST@MARK` };
+      const what = `bootstrap ${digest.slice(0, 12)} was rolled back on this node`;
+      return { kind: "closed", why: `${what}; to retry it, approve it in ${this.path} with a new mark: DIGEST@MARK` };
     }
     const others = named.length === 0 ? "none" : named.map((word) => word.slice(0, 12)).slice(0, 5).join(", ");
     return {
       kind: "closed",
-      why: `bootstrap ${digest.slice(0, 12)} is not admitted yet, ${this.path} names ${others}`,
+      why: `bootstrap ${digest.slice(0, 12)} is not approved yet; ${this.path} lists ${others}`,
     };
   }
 

@@ -1,15 +1,20 @@
-// Owns: the places of a fleet by the FleetLock protocol, as airlock and Poseidon's fleetlock serve it. Must not: remember a place.
-// https://coreos.github.io/zincati/development/fleetlock/protocol
+/**
+ * A client for the FleetLock protocol, as served by airlock and Poseidon's fleetlock. See
+ * https://coreos.github.io/zincati/development/fleetlock/protocol.
+ *
+ * @module
+ */
 
 import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
 import type { GateAnswer } from "../../core/model/gate.ts";
 import { reason } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
+/** The FleetLock server and this node's identity on it. */
 export interface FleetLockOptions {
   readonly url: string;
   readonly group: string;
-  /** Who holds a place: the same before and after a restart. */
+  /** The name under which this node holds the lock. It must stay the same across restarts of epochd. */
   readonly id: string;
   readonly timeoutMs?: number;
 }
@@ -20,6 +25,7 @@ const MAX_SAID = 300;
 
 type Reply = { readonly kind: "done" } | Exclude<GateAnswer, { readonly kind: "open" }>;
 
+/** A fleet gate that acquires a lock from a FleetLock server before a hot restart and releases it afterwards. */
 export class FleetLock implements GateBackend {
   readonly hasPlaces = true;
 
@@ -43,7 +49,7 @@ export class FleetLock implements GateBackend {
         method: "POST",
         headers: { "fleet-lock-protocol": "true", "content-type": "application/json" },
         body: JSON.stringify({ client_params: { id, group } }),
-        // The protocol's header says that no request of another kind was led here.
+        // Do not follow redirects: the `fleet-lock-protocol` header asserts that the request was not redirected.
         redirect: "manual",
         signal: AbortSignal.timeout(timeoutMs),
       });
@@ -52,38 +58,40 @@ export class FleetLock implements GateBackend {
         return { kind: "done" };
       }
       const text = await readLimited(response.body, MAX_BODY_BYTES).catch((error) => {
-        // The status alone is a refusal. As "away", it could let the handoff start without the lock.
+        // An oversized error body must still count as a denial. Treating the server as unreachable could let the
+        // handoff start without the lock.
         if (error instanceof BodyTooLarge) return error.message;
         throw error;
       });
       return judge(target, response.status, said(text));
     } catch (error) {
       const why = error instanceof DOMException && error.name === "TimeoutError"
-        ? `no answer in ${timeoutMs} ms`
+        ? `no response within ${timeoutMs} ms`
         : reason(error);
-      return { kind: "away", problem: `ask ${target}: ${why}` };
+      return { kind: "away", problem: `POST ${target}: ${why}` };
     }
   }
 }
 
 /**
- * Every status but 200 is a "no", and airlock has 500 for all of them. Only what is certainly no word of the fleet counts as away, since a
- * handoff may go on then: a proxy without a server, and airlock without its etcd.
+ * Classifies an error response as a denial or as an unreachable server. Any status but 200 is a denial (airlock always
+ * uses 500). Since a handoff may proceed when the server is unreachable, only clear cases count as that: 502 to 504
+ * from a proxy, and airlock timing out on etcd.
  */
 function judge(target: string, status: number, text: string): Reply {
   const isAway = (status >= 502 && status <= 504) || /context deadline exceeded/.test(text);
-  const answered = `${target} answers ${status}${text === "" ? "" : `: ${text}`}`;
+  const answered = `${target} returned status ${status}${text === "" ? "" : `: ${text}`}`;
   return isAway ? { kind: "away", problem: answered } : { kind: "closed", why: answered };
 }
 
-/** Plain, or `{"kind": ..., "value": ...}`. */
+/** Extracts a one-line message from an error body, which is plain text or `{"kind": ..., "value": ...}`. */
 function said(text: string): string {
   let plain = text;
   try {
     const { value } = JSON.parse(text);
     if (typeof value === "string") plain = value;
   } catch {
-    // Plain it is.
+    // The body is not JSON, so use it as it is.
   }
   return plain.replaceAll(/\s+/g, " ").trim().slice(0, MAX_SAID);
 }

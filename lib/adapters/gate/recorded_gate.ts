@@ -1,6 +1,3 @@
-// Owns: a gate together with `gate.json` in the state directory: what the next supervisor of this node has to know of a place that it may
-// hold, and of the bootstrap that was let through last. Must not: know a kind of gate.
-
 import { basename, join } from "node:path";
 import { readText } from "../../base/content.ts";
 import { type FirstStart, firstStart } from "../../core/gate/first_start.ts";
@@ -12,30 +9,38 @@ import { replaceFile } from "../../base/sync_directory.ts";
 import type { Taken } from "../envoy/snapshots.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
+/** Decides whether this node may hot restart now: a FleetLock server or a file of approvals. */
 export interface GateBackend {
-  /** Otherwise there is nothing to give back. */
+  /** Whether an approval is a lock that must be released afterwards. */
   readonly hasPlaces: boolean;
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer>;
   leave(): Promise<string | undefined>;
 }
 
 interface Recorded extends GateRecord {
-  /** First starts, since an epoch of `admitted` was LIVE last. */
+  /** How many times epochd has started since an epoch with the last approved bootstrap was LIVE. */
   readonly starts?: number | undefined;
 }
 
-/** What a supervisor begins with. */
+/** The gate state that a supervisor loads at startup. */
 export interface Begun {
   readonly record: GateRecord;
-  /** Absent for a slot of a pod that has served: it goes on with what the slot before it had. */
+  /**
+   * Which bootstrap to start with. Absent for a slot of a pod that has already served, which continues with the other
+   * slot's bootstrap.
+   */
   readonly first?: FirstStart;
-  /** Why what the fleet had last can't be had. */
+  /** The error, if the fleet's last bootstrap could not be copied. */
   readonly problem?: string;
 }
 
+/**
+ * Wraps a gate and persists its state in `gate.json` in the state directory. After a restart, epochd then knows whether
+ * it may still hold the fleet lock, and which bootstrap was last approved.
+ */
 export class RecordedGate implements FleetGate {
   readonly #path: string;
-  /** Of this supervisor: another one of the same state directory has its own. */
+  /** The fleet lock that this supervisor may hold. Another supervisor in the same state directory tracks its own. */
   #place: GateRecord["place"];
   #hasRequestedLock = false;
   readonly #queue = new TaskQueue();
@@ -43,13 +48,16 @@ export class RecordedGate implements FleetGate {
   constructor(
     stateDir: string,
     private readonly backend: GateBackend,
-    /** Copies the bootstrap that the whole fleet had last. */
+    /** Takes a snapshot of the last bootstrap that was rolled out to the whole fleet. */
     private readonly takeFleets?: () => Promise<Taken>,
   ) {
     this.#path = join(stateDir, "gate.json");
   }
 
-  /** Call before the first start. With `isCounted`, that start is recorded as an attempt of its bootstrap. */
+  /**
+   * Loads gate.json and chooses the bootstrap for the first start. With `isCounted`, that start is recorded as an
+   * attempt of the bootstrap.
+   */
   async begin(isSlot = false, { isCounted = true } = {}): Promise<Begun> {
     const { place, admitted: own, starts = 0 } = await read(this.#path);
     this.#place = place;
@@ -71,13 +79,13 @@ export class RecordedGate implements FleetGate {
       const { backend } = this;
       const isFirstRequest = backend.hasPlaces && this.#place === undefined;
       if (isFirstRequest) {
-        // Before the question: its answer may be lost, and the place with it.
+        // Record the lock before requesting it: the server may grant it even if the response is lost.
         const problem = await this.#record({});
         if (problem !== undefined) return { kind: "away", problem };
       }
       this.#hasRequestedLock = true;
       const answer = await backend.ask(serving, refused);
-      // A refusal does not release a lock from an earlier request.
+      // A denial does not release a lock from an earlier request, so clear the record only for a first request.
       if (answer.kind === "closed" && isFirstRequest) await this.#record(undefined);
       return answer;
     });
@@ -103,7 +111,10 @@ export class RecordedGate implements FleetGate {
     });
   }
 
-  /** At a clean end: a place whose answer came too late goes back as well; one that is kept stays. */
+  /**
+   * Releases the fleet lock at a clean shutdown, even if it was granted too late to be used. A lock that is kept after
+   * a failure stays held.
+   */
   async close(): Promise<void> {
     await this.#queue.flush();
     if (this.#hasRequestedLock && this.#place !== undefined && this.#place.keptFor === undefined) await this.leave();
@@ -115,7 +126,7 @@ export class RecordedGate implements FleetGate {
     return problem;
   }
 
-  /** Whole or not there; resolves to the problem. */
+  /** Merges `patch` into gate.json atomically. Returns an error message, or undefined on success. */
   async #write(patch: Recorded): Promise<string | undefined> {
     try {
       await replaceFile(this.#path, `${JSON.stringify({ ...await read(this.#path), ...patch })}\n`);
@@ -126,7 +137,7 @@ export class RecordedGate implements FleetGate {
   }
 }
 
-/** What is no record says nothing. */
+/** Reads gate.json. Returns an empty record if the file is missing or corrupt. */
 async function read(path: string): Promise<Recorded> {
   try {
     const { place, admitted, starts } = JSON.parse(await readText(path));

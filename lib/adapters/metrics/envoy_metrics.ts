@@ -1,9 +1,12 @@
-// Owns: Envoy's own metrics as one scrape that goes on across epochs: who is asked for them, and what earlier epochs have counted.
-// Must not: cost anything before they are asked for.
-//
-// Envoy's admin answers on a connection that it has accepted also when its successor has taken the address, and closes it by an answer once it
-// drains (1.38.3 to 1.40.0). So two connections are kept to the epoch that is scraped: one for scrapes, and one for the last of them, by which
-// it tells what it has come to when its successor is LIVE.
+/**
+ * Scrapes Envoy's Prometheus metrics and adds the totals of earlier epochs, so that counters do not reset at a hot
+ * restart. Nothing is done until the first scrape.
+ *
+ * After a successor has taken the admin address, Envoy still responds on connections that it has already accepted, but
+ * once it drains it closes each one after a response (1.38.3 to 1.40.0). epochd therefore keeps two connections to the
+ * scraped epoch: one for regular scrapes, and a spare to read the final counter values when the successor is LIVE.
+ * @module
+ */
 
 import { reason } from "../../base/errors.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
@@ -19,34 +22,44 @@ import type { KeptSums, SumsFile } from "./sums_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 const TARGET = "/stats/prometheus";
-/** Envoy builds the whole text before it sends any: 1 to 3 s for 5,000 clusters. This is Prometheus' default timeout. */
+/**
+ * The idle timeout of a scrape, equal to Prometheus' default timeout. Envoy builds the whole response before sending
+ * any of it, which takes 1 to 3 s for 5,000 clusters.
+ */
 const SILENCE_MS = 10_000;
-/** About 100,000 clusters. */
+/** The size limit for a compressed scrape, enough for about 100,000 clusters. */
 const MAX_GZIP_BYTES = 67_108_864;
 
-/** The epoch whose metrics are asked for. Its sums live as long as it: a counter that lost them would fall to what it has counted so far. */
+/**
+ * The epoch being scraped. Its counter offsets must be kept as long as it serves, or the exported counters would drop.
+ */
 interface Counted extends KeptSums {
-  /** Absent: another supervisor's. */
+  /** Identifies the spawn of this epoch. Absent if another supervisor started it. */
   readonly attempt?: number;
   connection: HttpConnection;
   readonly forLast: HttpConnection;
 }
 
+/** The dependencies of `EnvoyMetrics`. */
 export interface EnvoyMetricsOptions {
   readonly holder: AdminHolder;
   readonly file: SumsFile;
-  /** Why counters begin anew, or can't be kept. */
+  /** Called with an explanation when counters reset to zero or their offsets cannot be saved. */
   readonly problem: (problem: string) => void;
 }
 
+/** Exports the serving Envoy's metrics with counters that continue across hot restarts. */
 export class EnvoyMetrics {
   #counted: Counted | undefined;
-  /** One at a time: what is seen of a counter must not be older than what was seen before. */
+  /** Serializes scrapes and epoch changes, so that a counter value is never processed after a newer one. */
   readonly #queue = new TaskQueue();
 
   constructor(private readonly options: EnvoyMetricsOptions) {}
 
-  /** Reads the whole text at Envoy's pace, so that no client can hold the connection. Never rejects. */
+  /**
+   * Scrapes the serving epoch. The whole response is buffered as gzip, so a slow client cannot tie up the admin
+   * connection. Never rejects.
+   */
   async scrape(newest: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
     try {
       const gzipChunks = await this.#queue.run(async () => {
@@ -62,7 +75,7 @@ export class EnvoyMetrics {
     }
   }
 
-  /** This epoch is LIVE. */
+  /** Switches to an epoch that has become LIVE, and adds its predecessor's final counter values to the offsets. */
   entered(epoch: Epoch): void {
     void this.#queue.run(async () => {
       const before = this.#counted;
@@ -73,15 +86,20 @@ export class EnvoyMetrics {
         await this.#keep(this.#counted);
       } catch (error) {
         await this.options.file.remove();
-        // Nothing else is expected of an Envoy without a predecessor.
-        if (epoch.number > 0) this.options.problem(`those of epoch ${epoch.number} begin at 0: ${reason(error)}`);
+        // Epoch 0 has no predecessor, so a counter reset is expected and not reported.
+        if (epoch.number > 0) {
+          this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${reason(error)}`);
+        }
       } finally {
         close(before);
       }
     });
   }
 
-  /** The first epoch here may succeed another supervisor's: epochd asks the peer's epoch as long as it has its admin. */
+  /**
+   * Prepares to take over from another supervisor's Envoy: loads its counter offsets, and connects to it while it still
+   * holds the admin address.
+   */
   joins(): void {
     void this.#queue.run(async () => {
       const kept = this.#counted === undefined ? await this.options.file.read() : undefined;
@@ -91,7 +109,7 @@ export class EnvoyMetrics {
         this.#counted = { ...kept, connection, forLast: connection };
       } else connection.close();
     }).catch(() => {
-      // No Envoy is there any more.
+      // The other supervisor's Envoy is gone, so there are no counters to continue.
     });
   }
 
@@ -106,7 +124,7 @@ export class EnvoyMetrics {
     return counted;
   }
 
-  /** With a second connection, for its last scrape. */
+  /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
   async #follow(
     { number, attempt, plan: { admin }, pid }: Epoch,
     sums: Sums,
@@ -122,15 +140,18 @@ export class EnvoyMetrics {
   }
 
   async #connectAgain(counted: Counted, { attempt, plan, pid }: Epoch): Promise<void> {
-    if (counted.attempt !== attempt) throw new Error(`epoch ${counted.epoch} can't be asked any more`);
+    if (counted.attempt !== attempt) {
+      throw new Error(`the admin connection to epoch ${counted.epoch} is closed and cannot be reopened`);
+    }
     counted.connection = await openAdmin(this.options.holder, plan.admin, pid);
   }
 
   async #goOn({ epoch, sums, forLast }: Counted, successor: Epoch): Promise<Counted> {
-    if (epoch + 1 !== successor.number) throw new Error(`it does not succeed epoch ${epoch}`);
+    if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
     const connection = await openAdmin(this.options.holder, successor.plan.admin, successor.pid);
     try {
-      // Both at once: what flows between the two looks is counted wrongly. Envoy makes the text when it is asked for it, however late it is read.
+      // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
+      // when the request arrives, however late it is read.
       const [first, last] = [getStream(connection, TARGET, SILENCE_MS), getStream(forLast, TARGET, SILENCE_MS)];
       await read(last, lastScrape(sums));
       sums.beginNext();
@@ -148,7 +169,7 @@ export class EnvoyMetrics {
   }
 }
 
-/** Envoy's text with the counts of earlier epochs added. */
+/** Streams Envoy's Prometheus text with the counter offsets of earlier epochs added. */
 async function* readContinued(
   { sums, connection }: Counted,
   { usedOnly, filter }: ScrapeQuery,
@@ -158,7 +179,7 @@ async function* readContinued(
   const scrape = new ContinuedScrape(sums, { isPartial });
   const target = isPartial ? `${TARGET}?${parameters.join("&")}` : TARGET;
   for await (const piece of getStream(connection, target, SILENCE_MS)) yield scrape.take(piece);
-  if (!scrape.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
+  if (!scrape.isWhole) throw new Error("Envoy's response ends in the middle of a line");
 }
 
 async function compress(text: AsyncIterable<Uint8Array<ArrayBuffer>>): Promise<readonly Uint8Array<ArrayBuffer>[]> {
@@ -166,7 +187,7 @@ async function compress(text: AsyncIterable<Uint8Array<ArrayBuffer>>): Promise<r
   let bytes = 0;
   for await (const chunk of ReadableStream.from(text).pipeThrough(new CompressionStream("gzip"))) {
     bytes += chunk.length;
-    if (bytes > MAX_GZIP_BYTES) throw new Error(`the metrics take more than ${MAX_GZIP_BYTES} bytes when compressed`);
+    if (bytes > MAX_GZIP_BYTES) throw new Error(`the compressed metrics exceed ${MAX_GZIP_BYTES} bytes`);
     chunks.push(chunk);
   }
   return chunks;
@@ -179,5 +200,5 @@ function close({ connection, forLast }: Counted): void {
 
 async function read(text: AsyncIterable<Uint8Array>, exposition: Exposition): Promise<void> {
   for await (const piece of text) exposition.take(piece);
-  if (!exposition.isWhole) throw new Error("Envoy's answer ends in the middle of a line");
+  if (!exposition.isWhole) throw new Error("Envoy's response ends in the middle of a line");
 }

@@ -1,6 +1,3 @@
-// Owns: the proof that a predecessor has had no client since before its successor started: then no count of a client is on its way to the successor.
-// Must not: ask a draining Envoy twice, which closes the connection by its first answer.
-
 import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
 import { CONNECTIONS_TARGET, parseStats, sumConnections } from "../envoy/admin.ts";
@@ -10,14 +7,18 @@ import { getText, openAdmin } from "./own_admin.ts";
 
 const SILENCE_MS = 1_000;
 
+/**
+ * Detects that a predecessor has had no client since before its successor started, so that it has no stats left to pass
+ * on. A draining Envoy closes an admin connection after one response, so it can be queried only once.
+ */
 export class IdleWitness {
   #watched: { readonly pid: number; readonly connection: HttpConnection; readonly total: number } | undefined;
-  /** The last that was found to be idle. */
+  /** The pid of the last predecessor that was found to be idle. */
   #idle: number | undefined;
 
   constructor(private readonly holder: AdminHolder) {}
 
-  /** Before its successor starts. */
+  /** Records the connection counts of an epoch. Call this before its successor starts. */
   async watch({ plan, pid }: Epoch): Promise<void> {
     this.close();
     if (pid === undefined) return;
@@ -27,7 +28,10 @@ export class IdleWitness {
     else connection.close();
   }
 
-  /** Asked when it accepts no more: the answer holds for good. */
+  /**
+   * Whether the process has had no connection since `watch`. Call this only after it has stopped accepting, because the
+   * result is final.
+   */
   async isIdle(pid: number): Promise<boolean> {
     const watched = this.#watched;
     if (watched?.pid === pid) {
@@ -47,6 +51,6 @@ export class IdleWitness {
 
 async function count(connection: HttpConnection): Promise<Connections> {
   const stats = parseStats(await getText(connection, CONNECTIONS_TARGET, SILENCE_MS));
-  if (stats === undefined) throw new Error("this is not Envoy's answer");
+  if (stats === undefined) throw new Error("invalid /stats response from Envoy");
   return sumConnections(stats);
 }

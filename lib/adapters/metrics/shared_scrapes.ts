@@ -1,6 +1,6 @@
 /**
- * Lets concurrent clients share one query of Envoy's metrics, and limits how much of Envoy's main thread clients without
- * a login can use.
+ * Lets concurrent clients share one query of Envoy's metrics, and limits how much of Envoy's main thread
+ * unauthenticated clients can use.
  *
  * @module
  */
@@ -8,23 +8,28 @@
 import type { EnvoyScrape, ScrapeQuery, ScrapeRequest } from "../../observe/observed.ts";
 import type { Clock } from "../../runtime/service/ports.ts";
 
-/** Never rejects. */
+/** Fetches the metrics from Envoy. Must not reject. */
 export type QueryEnvoy = (query: ScrapeQuery) => Promise<EnvoyScrape>;
 
 /**
- * How many times as long as its last query a queue is idle. Complete scrapes get a quarter of the time, and the two
- * cheaper kinds an eighth each. Separate queues keep one kind from delaying another.
+ * After each scrape, a queue pauses for this multiple of the scrape's duration. Unauthenticated full scrapes thus get
+ * at most a quarter of Envoy's main thread, and the two cheaper kinds an eighth each. Each kind has its own queue, so
+ * it cannot delay the others.
  */
 const IDLE_FACTORS = { authenticated: 0, complete: 3, usedOnly: 7, filtered: 7 };
-/** A client that would wait longer for the idle time to end gets the previous result of the same query. */
+/**
+ * If a scrape queue will stay paused for longer than this, a client with the same query gets the previous result
+ * instead of waiting.
+ */
 const MAX_WAIT_MS = 1_000;
 
+/** Merges identical concurrent scrapes of Envoy's metrics, and throttles unauthenticated ones. */
 export class SharedScrapes {
   readonly #queues = new Map<keyof typeof IDLE_FACTORS, ScrapeQueue>();
 
   constructor(private readonly queryEnvoy: QueryEnvoy, private readonly clock: Clock) {}
 
-  /** Resolves when the whole text has been read from Envoy, or when the client has left. Never rejects. */
+  /** Resolves when the metrics have been read from Envoy, or when the client has disconnected. Never rejects. */
   scrape({ usedOnly, filter, isAuthenticated, gone }: ScrapeRequest): Promise<EnvoyScrape> {
     const kind = isAuthenticated ? "authenticated" : filter !== "" ? "filtered" : usedOnly ? "usedOnly" : "complete";
     const queue = this.#queues.get(kind) ?? new ScrapeQueue(this.queryEnvoy, this.clock, IDLE_FACTORS[kind]);
@@ -32,7 +37,7 @@ export class SharedScrapes {
     return queue.scrape({ usedOnly, filter }, gone);
   }
 
-  /** Ends the idle times: the results and the cost of queries to the previous epoch do not apply to the new one. */
+  /** Ends the pauses between scrapes, since the cached results and measured costs belong to the previous epoch. */
   onEpochLive(): void {
     for (const queue of this.#queues.values()) queue.endIdleTime();
   }
@@ -43,11 +48,11 @@ interface PendingQuery {
   readonly clients: Set<(result: EnvoyScrape) => void>;
 }
 
-const CLIENT_LEFT: EnvoyScrape = { kind: "unavailable", problem: "the client has left" };
+const CLIENT_LEFT: EnvoyScrape = { kind: "unavailable", problem: "the client has disconnected" };
 
-/** Runs distinct queries one after the other, in the order of their arrival. */
+/** Runs distinct metrics queries one at a time in arrival order, with a pause after each. */
 class ScrapeQueue {
-  /** Queries that wait or run and still have a client. */
+  /** The queued or running queries that still have a waiting client. */
   readonly #pending = new Map<string, PendingQuery>();
   #isWorking = false;
   #idle:

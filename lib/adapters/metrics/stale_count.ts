@@ -1,7 +1,10 @@
-// Owns: the part of `server.parent_connections` that belongs to an epoch that has ended. Must not: ask an Envoy before its successor is LIVE, or twice.
-//
-// Envoy adds the parent's own `server.parent_connections` to the child's, and a parent flushes no statistics once it has a child (1.38.3 to 1.40.0).
-// So the connections that the grandparent held at the parent's last flush stay in the child's number for the whole drain.
+/**
+ * Corrects Envoy's `server.parent_connections` gauge for connections of an epoch that has already exited.
+ *
+ * Envoy adds the parent's own `server.parent_connections` to the child's, and a parent stops flushing stats once it has
+ * a child (1.38.3 to 1.40.0). The connections that the grandparent held at the parent's last flush therefore stay in
+ * the child's gauge for the whole drain. @module
+ */
 
 import type { Epoch } from "../../core/model/epoch.ts";
 import { gaugesTarget, parseStats } from "../envoy/admin.ts";
@@ -9,7 +12,9 @@ import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { getText, openAdmin } from "./own_admin.ts";
 
-/** Long, because there is one try: a draining Envoy closes the connection after its first answer. */
+/**
+ * The timeout is generous because there is only one attempt: a draining Envoy closes the connection after one response.
+ */
 const SILENCE_MS = 10_000;
 
 interface Followed {
@@ -18,13 +23,17 @@ interface Followed {
   count?: Promise<number>;
 }
 
+/** Reads how many connections of an exited grandparent a predecessor still reports. */
 export class StaleCount {
-  /** The newest epoch and its parent. */
+  /** The serving epoch and its predecessor. */
   #followed: readonly Followed[] = [];
 
   constructor(private readonly holder: AdminHolder) {}
 
-  /** Connects at LIVE: a successor takes the admin's address, and a successor in another pod comes without notice. */
+  /**
+   * Connects to an epoch as soon as it is LIVE. Later may be too late, since a successor in another pod takes the admin
+   * address without notice.
+   */
   follow(epoch: Epoch): void {
     this.#keep(({ number }) => number === epoch.number - 1);
     if (epoch.number === 0) return;
@@ -32,7 +41,10 @@ export class StaleCount {
     this.#followed = [...this.#followed, { epoch, connection }];
   }
 
-  /** What this parent adds to the number of its child. 0 where it is not known: a drain then lasts longer, and never ends early. */
+  /**
+   * Returns how many stale connections the predecessor adds to its successor's gauge. Returns 0 if unknown, which can
+   * lengthen a drain but never ends it early.
+   */
   async of(isParent: (epoch: Epoch) => boolean): Promise<number> {
     const parent = this.#followed.find(({ epoch }) => isParent(epoch));
     return parent === undefined ? 0 : await (parent.count ??= parent.connection.then(ask).catch(() => 0));

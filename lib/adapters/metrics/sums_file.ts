@@ -1,6 +1,3 @@
-// Owns: `envoy_counters` in the state directory: what earlier epochs have counted, for the supervisor that comes next. It is there as long as
-// Envoy's metrics are asked for. Must not: be older than the epoch that it names.
-
 import { join } from "node:path";
 import * as z from "zod/mini";
 import { readBytes } from "../../base/content.ts";
@@ -10,16 +7,21 @@ import { temporaryFor } from "../../base/temporary_name.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
 import { addressSchema } from "../peers/owner_file.ts";
 
+/** The counter offsets of one epoch: the totals that earlier epochs have counted. */
 export interface KeptSums {
-  /** To whose counters they are added. */
+  /** The epoch to whose counters the offsets are added. */
   readonly epoch: number;
   readonly admin: AdminAddress;
   readonly sums: Sums;
 }
 
-/** The first line; the sums follow as `Sums` encodes them. */
+/** The schema of the file's first line. The encoded counter offsets follow it. */
 const headSchema = z.lazy(() => z.looseObject({ epoch: z.int().check(z.nonnegative()), admin: addressSchema }));
 
+/**
+ * The file `envoy_counters` in the state directory, which passes the counter offsets on to the next supervisor. It
+ * exists only while Envoy's metrics are being scraped.
+ */
 export class SumsFile {
   readonly #path: string;
 
@@ -27,7 +29,7 @@ export class SumsFile {
     this.#path = join(stateDir, "envoy_counters");
   }
 
-  /** Undefined where there is none, or one that can't be used. */
+  /** Reads the counter offsets. Returns undefined if the file is missing or corrupt. */
   async read(): Promise<KeptSums | undefined> {
     try {
       const bytes = await readBytes(this.#path);
@@ -40,12 +42,12 @@ export class SumsFile {
     }
   }
 
-  /** Resolves to the problem, or undefined. */
+  /** Replaces the file atomically. Returns an error message, or undefined on success. */
   async write({ epoch, admin, sums }: KeptSums): Promise<string | undefined> {
     const temporary = temporaryFor(this.#path);
     try {
       await Deno.writeTextFile(temporary, `${JSON.stringify({ epoch, admin })}\n`, { mode: 0o600 });
-      // Of 50,000 series 1.2 MB: held once.
+      // Append instead of concatenating, to avoid copying the offsets (1.2 MB for 50,000 series).
       await Deno.writeFile(temporary, sums.encode(), { append: true });
       await Deno.rename(temporary, this.#path);
       return undefined;

@@ -1,26 +1,36 @@
-// Owns: `last-message-0` to `last-message-2` of a state directory: the reason that an Envoy of this supervisor stated as it ended itself.
-// Must not: write them (the library that Envoy is started with does), or fail a start or an exit for the want of one.
-
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
 import { maskerOf, statedReason } from "./stated_reason.ts";
 
-/** Envoy writes its bare reason before it exits, and a log line before it aborts. Another log line is no reason. */
+/**
+ * Matches the log line that Envoy writes before it aborts. Before a normal error exit it writes a bare message instead;
+ * any other log line does not explain the exit.
+ */
 const ABORT = /^\[.*?\] ((?:panic|assert failure): .*)/s;
 
+/**
+ * Reads the files `last-message-0` to `last-message-2` in the state directory, where a library preloaded into Envoy
+ * saves its last write to stderr. A missing file is never an error.
+ */
 export class LastMessages {
   constructor(private readonly stateDir: string, private readonly flagsOf: (plan: Plan) => EpochFlags) {}
 
-  /** Where the epoch that starts now leaves its last message. That of an earlier one goes: the library writes over nothing. */
+  /**
+   * Returns the path for a new epoch's last stderr message. Removes any old file, because the preload library does not
+   * overwrite.
+   */
   begin(epoch: number): string {
     const path = this.#pathOf(epoch);
     remove(path);
     return path;
   }
 
-  /** The reason of an epoch that has ended; undefined where it stated none, or ended without a word (SIGKILL, a crash). */
+  /**
+   * Reads and removes the error message of an exited epoch, with secrets masked. Returns undefined if it left none, as
+   * after SIGKILL or a crash.
+   */
   async take(epoch: number, plan: Plan): Promise<string | undefined> {
     const path = this.#pathOf(epoch);
     const message = await readText(path).catch(() => "");
@@ -39,6 +49,6 @@ function remove(path: string): void {
   try {
     Deno.removeSync(path);
   } catch {
-    // There is none.
+    // The file does not exist.
   }
 }

@@ -1,16 +1,27 @@
-// Owns: taking a bootstrap's values out of what Envoy, or a parser, says about it: refusals are shown to role read, in log and ledger.
-// Must not: decide what is wrong. Names of things stay, or no refusal would help.
+/**
+ * Masks a bootstrap's values in error messages from Envoy or a parser. The values may be secrets, and the messages
+ * appear in the log, the handoff history and read-only API responses. Names of resources stay visible, so that the
+ * messages remain useful.
+ *
+ * @module
+ */
 
 import { decodeBase64 } from "../../base/base64.ts";
 import { readBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 
-/** Of a text, what is equal to this many characters of a value in a row is taken for a part of it. */
+/**
+ * A run of this many characters that also occurs in a bootstrap value is masked, if it starts and ends at word
+ * boundaries.
+ */
 const PIECE = 6;
-/** And of this many even within a word. */
+/** A matching run of this many characters is masked even in the middle of a word. */
 const CERTAIN = 10;
 const MASK = "***";
 
-/** Fields that name, or refer to, a part of the configuration: none of Envoy's API of 1.38 to 1.40 asks for a secret there. */
+/**
+ * Bootstrap fields whose values are never masked. They name or refer to a resource, and hold no secret anywhere in the
+ * API of Envoy 1.38 to 1.40.
+ */
 export const SHOWN_FIELDS: ReadonlySet<string> = new Set([
   "@type",
   "address",
@@ -24,7 +35,11 @@ export const SHOWN_FIELDS: ReadonlySet<string> = new Set([
   "type_url",
 ]);
 
-/** Takes the values of `texts` (bootstrap, `--config-yaml`; YAML or JSON, else all of a text is a value) out of what is said. */
+/**
+ * Returns a function that masks the values of the given configurations in a message.
+ *
+ * @param texts The bootstrap and `--config-yaml`. A text that is not YAML or JSON is treated as one secret value.
+ */
 export function masker(texts: readonly string[]): (said: string) => string {
   return (said) => {
     const read = texts.map((text) => {
@@ -35,7 +50,7 @@ export function masker(texts: readonly string[]): (said: string) => string {
   };
 }
 
-/** Whole values, and parts of them, are replaced by `***`. */
+/** Replaces each of `values`, and any recognizable fragment of one, with `***` in a message. */
 export function masked(said: string, values: readonly string[]): string {
   const hidden = new Uint8Array(said.length);
   const pieces = Map.groupBy(
@@ -72,7 +87,10 @@ function* runs(marks: Uint8Array): Generator<readonly [from: number, to: number]
   }
 }
 
-/** Not the "ration" of "duration" alone, which is a part of "x-generation" as well. */
+/**
+ * Whether a matching range is long enough or lies on word boundaries. This keeps the "ration" in "duration" from being
+ * masked because a value is "x-generation".
+ */
 function isPart(said: string, from: number, to: number): boolean {
   if (to - from >= CERTAIN) return true;
   const isLetter = (at: number) => /\w/.test(said[at] ?? "");
@@ -80,7 +98,7 @@ function isPart(said: string, from: number, to: number): boolean {
   return opens && (!isLetter(to - 1) || !isLetter(to));
 }
 
-/** As Envoy may print it: on one line, escaped, and what base64 stands for. */
+/** Returns the forms in which Envoy may print a value: on one line, JSON-escaped and base64-decoded. */
 function forms(value: string): string[] {
   const line = value.replace(/\s+/g, " ").trim();
   const all = [line, JSON.stringify(line).slice(1, -1)];
@@ -92,7 +110,7 @@ function* valuesIn(tree: unknown, field = "", seen = new Set<unknown>()): Genera
   if (typeof tree === "string") {
     if (!isShown(field, tree)) yield tree;
   } else if (typeof tree === "number") {
-    // A code or a token of digits alone; a port or a limit is none.
+    // A number with seven or more digits may be a token or a PIN. Smaller ones, such as ports, are not masked.
     if (Math.abs(tree) > 999_999) yield String(tree);
   } else if (typeof tree === "object" && tree !== null && !seen.has(tree)) {
     seen.add(tree);
@@ -101,14 +119,16 @@ function* valuesIn(tree: unknown, field = "", seen = new Set<unknown>()): Genera
   }
 }
 
-/** A name, an enumeration's word, an extension or a type, and a file, which is named for being missing. */
+/**
+ * Whether a value is safe to show: a resource name, an absolute file path, an enum value, or an extension or type name.
+ */
 function isShown(field: string, value: string): boolean {
   return SHOWN_FIELDS.has(snakeCase(field)) || (field === "path" && value.startsWith("/")) ||
     /^[A-Z_]{2,40}$/.test(value) ||
     /^(envoy|type\.googleapis\.com)[./]/.test(value);
 }
 
-/** JSON's spelling of a field is taken as well. */
+/** Converts a camelCase field name, which proto JSON also accepts, to snake_case. */
 function snakeCase(field: string): string {
   return field.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

@@ -1,4 +1,8 @@
-// Owns: the reason that an Envoy states as it ends, as refusals show it: one line without the bootstrap's content. Must not: run an Envoy.
+/**
+ * Condenses the error that Envoy prints before it exits into one line that does not reveal the bootstrap's content.
+ *
+ * @module
+ */
 
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
@@ -6,7 +10,10 @@ import { flagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
 import { masker } from "./mask.ts";
 
-/** Without the snapshot nothing is known of what must not be shown, and so nothing is shown. */
+/**
+ * Returns a function that masks the plan's bootstrap values in a message. If the snapshot cannot be read, the secrets
+ * are unknown, so the function returns an empty string.
+ */
 export async function maskerOf(plan: Plan, flags: EpochFlags): Promise<(said: string) => string> {
   const configYaml = flagValue(flags.userArgs, "--config-yaml");
   try {
@@ -18,26 +25,34 @@ export async function maskerOf(plan: Plan, flags: EpochFlags): Promise<(said: st
 
 const LONGEST_REASON = 600;
 
-/** What is wrong, out of what Envoy says as it ends (1.38 to 1.40), in one line; `mask` takes out what must not be shown. */
+/**
+ * Extracts the error from the stderr of an Envoy that has exited (1.38 to 1.40), as one line truncated to 600
+ * characters.
+ *
+ * @param mask Removes secrets from the message.
+ */
 export function statedReason(stderr: string, mask = (said: string) => said): string {
   const text = stderr.split(/^(?:error initializing configuration '[^']*': |error: )/m).at(-1) ?? "";
-  // Constraint violations print the whole message first, then `\n: ` and what is wrong with it.
+  // For a constraint violation, Envoy prints the whole protobuf message, then `\n: ` and the actual error.
   const said = oneLine(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
-  // Each value of the bootstrap is looked for: not in the 64 kB that Envoy may say, of which the end is cut off.
+  // Truncate before masking: it searches for every bootstrap value, and Envoy may have printed 64 kB.
   const short = mask(shortenChain(withoutContent(said)).slice(0, 2 * LONGEST_REASON));
   return short.length > LONGEST_REASON ? `${short.slice(0, LONGEST_REASON)}...` : short;
 }
 
-/** `Unable to parse JSON as proto (REASON): {the whole bootstrap}`: what is wrong comes first, what follows may hold secrets. */
+/**
+ * Cuts the bootstrap, which may contain secrets, off an error like `Unable to parse JSON as proto (REASON):
+ * {bootstrap}`.
+ */
 function withoutContent(text: string): string {
   if (!text.includes("{")) return text;
   return text.replace(/\{.*$/s, "").replace(/(?<![\s:])[\s:]+$/, "") ||
-    "Envoy's reason holds the bootstrap's content and is left out";
+    "Envoy's error message is omitted because it contains the bootstrap";
 }
 
 /**
- * `(AError.B: embedded message failed validation | caused by CError.D[0]: ... | caused by EError.F: too large)` is as long as the
- * bootstrap is deep; `(B.D[0].F: too large)` says the same.
+ * Collapses Envoy's chain of nested validation errors into a field path. For example, `(AError.B: embedded message
+ * failed validation | caused by CError.D[0]: ... | caused by EError.F: too large)` becomes `(B.D[0].F: too large)`.
  */
 function shortenChain(text: string): string {
   const causes = text.split(" | caused by ");
@@ -55,6 +70,7 @@ function shortenChain(text: string): string {
     : `${start}${[...path, last[1]].join(".")}: ${last[2]}`;
 }
 
+/** Collapses all whitespace, including line breaks, into single spaces. */
 export function oneLine(text: string): string {
   return text.replace(/\s+/g, " ").trim();
 }

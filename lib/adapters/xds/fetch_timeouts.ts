@@ -1,43 +1,52 @@
-// Owns: when an Envoy that starts gives up waiting for what its control plane has not sent: it is LIVE without it then. Must not: ask, or judge.
+/**
+ * Computes when a starting Envoy's `initial_fetch_timeout` expires. After that, Envoy becomes LIVE without the xDS
+ * resources that it was waiting for.
+ *
+ * @module
+ */
 
 import type { Subscription } from "../../core/model/event.ts";
 import { LISTENERS } from "./subscriptions.ts";
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 
-/** Envoy's, where a config source says nothing (1.38 to 1.40). */
+/** Envoy's default `initial_fetch_timeout` (1.38 to 1.40). */
 const DEFAULT_MS = 15_000;
 
-/** Small parts of `/config_dump`: where listeners and clusters come from, and where the listeners that have come get theirs. */
+/** The admin URL that returns the config sources of LDS and CDS. */
 export const SOURCES_TARGET = "/config_dump?mask=bootstrap.dynamic_resources";
+/** The admin URL that returns the dynamic listeners, which contain the config sources of RDS and SDS. */
 export const LISTENERS_TARGET = "/config_dump?resource=dynamic_listeners";
 
+/** The xDS state of an Envoy that is still initializing. */
 export interface Waiting {
   readonly subscriptions: readonly Subscription[];
-  /** `update_time` by name: 0 for what has not come. */
+  /** Returns a subscription's `update_time` gauge in Unix milliseconds, or 0 if it has received no update. */
   readonly updatedAt: (name: string) => number;
-  /** Unix milliseconds. */
+  /** When Envoy started, in Unix milliseconds like `now`. */
   readonly startedAt: number;
   readonly now: number;
-  /** Bodies of the two answers; undefined where there was none. */
+  /** The responses to `SOURCES_TARGET` and `LISTENERS_TARGET`. Each is undefined if its request failed. */
   readonly sources: string | undefined;
   readonly listeners: string | undefined;
 }
 
-/** The subscriptions, those without an answer with the time that Envoy still gives them. */
+/** Adds to each pending xDS subscription the time left until its `initial_fetch_timeout` expires. */
 export function withTimeouts(waiting: Waiting): readonly Subscription[] {
   const { subscriptions, updatedAt, startedAt, now } = waiting;
   const resources = configs(waiting.sources).map((one) => field(asTree(one.bootstrap), "dynamic_resources"));
   const timeoutOf = (name: string) => Math.min(...resources.flatMap((tree) => timeouts(field(asTree(tree), name))));
   const clusters = timeoutOf("cds_config");
   const listeners = timeoutOf("lds_config");
-  // Which of them has which is not told by its name: the shortest counts.
-  // An answer that is too large, or that Envoy can't print, says nothing: most have the timeout that their listeners have.
+  // An RDS or SDS stat name does not identify its config source, so assume the shortest timeout in any listener. If the
+  // listener dump is unavailable (too large, or Envoy cannot print it), assume the LDS timeout, which is usually the
+  // same.
   const others = waiting.listeners === undefined
     ? listeners
     : Math.min(...configs(waiting.listeners).flatMap((one) => timeouts(one)));
   return subscriptions.map((one) => {
     if (one.isAnswered) return one;
-    // Clusters are asked for first, then listeners, then what these name.
+    // Envoy requests clusters first, then listeners, then the routes and secrets that they refer to. Each timer starts
+    // when the previous step completes.
     const [timeoutMs, since] = one.name === CLUSTERS
       ? [clusters, startedAt]
       : one.name === LISTENERS
@@ -58,7 +67,10 @@ function configs(body: string | undefined): readonly Tree[] {
   }
 }
 
-/** Of every source that is a server; 0 waits for ever. */
+/**
+ * Collects the `initial_fetch_timeout`, in milliseconds, of every config source that uses a control plane. Omits 0,
+ * which means no timeout.
+ */
 function timeouts(value: unknown): readonly number[] {
   if (Array.isArray(value)) return value.flatMap(timeouts);
   const tree = asTree(value);

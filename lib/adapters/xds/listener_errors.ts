@@ -1,18 +1,29 @@
-// Owns: why an Envoy rejected a listener of its control plane, in its own words, without values of that listener. Must not: ask.
+/**
+ * Extracts from /config_dump why Envoy rejected a listener from LDS, with the listener's values masked.
+ *
+ * @module
+ */
 
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 import { masker } from "../reasons/mask.ts";
 
 const TARGET = "/config_dump?resource=dynamic_listeners&mask=name,error_state";
 
-/** With what was rejected, and without: a listener with a type that Envoy does not know can't be printed at all (1.38 to 1.40). */
+/** The admin URL that returns listener errors together with the rejected configuration. */
 export const WITH_LISTENERS = TARGET;
+/**
+ * The admin URL that returns only the error messages. It is the fallback for a rejected listener with an unknown type,
+ * which Envoy cannot print (1.38 to 1.40).
+ */
 export const REASONS_ALONE = `${TARGET}.details`;
 
-/** It names types alone. */
+/** Matches an error that contains only type names, so it is safe to show without masking. */
 const UNKNOWN_TYPE = /^Didn't find a registered implementation for '[^']*' with type URL: '[^']*'/;
 
-/** `name: reason`, of the first one; undefined where Envoy tells none that may be shown. */
+/**
+ * Returns `name: error` for the first rejected listener in a /config_dump response, or undefined if there is no error
+ * that is safe to show.
+ */
 export function listenerError(body: string): string | undefined {
   for (const listener of configs(body)) {
     const state = asTree(field(listener, "error_state"));

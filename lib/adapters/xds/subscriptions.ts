@@ -1,21 +1,31 @@
-// Owns: how an Envoy's statistics tell of what it gets by xDS: listeners, clusters, routes, secrets. Must not: ask for them.
+/**
+ * Derives the state of Envoy's xDS subscriptions (LDS, CDS, RDS and SDS) from its statistics.
+ *
+ * @module
+ */
 
 import type { Subscription } from "../../core/model/event.ts";
 
 const NAMES = "listener_manager\\.lds|cluster_manager\\.cds|http\\..+\\.(scoped_)?rds\\..+|sds\\..+";
 
-/** There is one for each subscription; 0 until this epoch has taken an update (1.38 to 1.40). */
+/**
+ * Matches each subscription's `update_time` gauge, which is 0 until this epoch has accepted an update (Envoy 1.38 to
+ * 1.40).
+ */
 export const TIMES = `(${NAMES})\\.update_time`;
+/** Matches each subscription's counters of accepted and rejected updates. */
 export const COUNTERS = `^(${NAMES})\\.update_(success|rejected)$`;
 
+/** The stat prefix of the LDS subscription. */
 export const LISTENERS = "listener_manager.lds";
 const TIME = ".update_time";
 
+/** Whether Envoy's gauges show at least one xDS subscription. */
 export function hasSubscriptions(gauges: ReadonlyMap<string, number>): boolean {
   return gauges.keys().some((name) => name.endsWith(TIME));
 }
 
-/** `counters`: those that are not 0. */
+/** Lists the xDS subscriptions found in Envoy's gauges, with their update counts. A missing counter counts as 0. */
 export function subscriptionsIn(
   gauges: ReadonlyMap<string, number>,
   counters: ReadonlyMap<string, number>,

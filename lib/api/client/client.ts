@@ -1,4 +1,8 @@
-// Owns: what a supervisor can be asked, and its answers as values. Must not: print, or know sockets.
+/**
+ * A typed client for the API of a local supervisor, over its unix socket.
+ *
+ * @module
+ */
 
 import {
   HttpConnection,
@@ -20,20 +24,22 @@ import type { Until } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
 import { messageOf } from "../../base/errors.ts";
 
+/** The result of an API call: the parsed response, an error response (`problem`), or a failure to get any response. */
 export type Answer<T> =
   | { readonly kind: "ok"; readonly value: T }
   | { readonly kind: "problem"; readonly problem: ProblemDetails }
-  /** No supervisor answers there; `why` is for people. */
+  /** The supervisor is unreachable or its response is unusable. `why` is a message for the user. */
   | { readonly kind: "absent"; readonly why: string };
 
-/** What a drained restart would cut. */
+/** The connections that a restart with `--drained` would close. */
 export interface RestartPlan {
   readonly service: string;
-  /** Open now; absent where Envoy did not say. */
+  /** The number of open connections. Absent if Envoy did not report it. */
   readonly connections?: number;
   readonly drainTimeMs?: number;
 }
 
+/** The query parameters of a restart request. */
 export interface RestartQuestion {
   readonly wait: Until;
   readonly force: boolean;
@@ -42,16 +48,18 @@ export interface RestartQuestion {
   readonly gated?: boolean;
 }
 
+/** The response to a restart request. */
 export interface Restarted {
   readonly service: string;
   readonly request: string;
   readonly outcome: Until;
-  /** Absent where its turn has come. */
+  /** What the restart is waiting for, if it is still queued. */
   readonly waiting?: Waiting;
   readonly from?: number;
   readonly to?: number;
 }
 
+/** An Envoy binary to upload, and the options for switching to it. */
 export interface PushQuestion {
   readonly pieces: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
@@ -61,34 +69,41 @@ export interface PushQuestion {
   readonly drained: boolean;
 }
 
+/** The response to a push or a rollback of the Envoy binary. */
 export interface SwitchAnswer {
   readonly service: string;
   readonly outcome: "unchanged" | Until;
-  /** Absent: the installed one. */
+  /** The digest of the stored binary now in use. Absent for the installed Envoy binary. */
   readonly digest?: string;
   readonly version?: string;
   readonly request?: string;
-  /** Absent where its turn has come. */
+  /** What the restart is waiting for, if it is still queued. */
   readonly waiting?: Waiting;
 }
 
+/** An open subscription to a supervisor's events. */
 export interface EventStream {
-  /** Ends when the supervisor ends, or `close` is called. */
+  /** The events. Iteration ends when the supervisor exits or `close` is called. */
   readonly records: AsyncIterable<RecordedFact>;
   close(): void;
 }
 
-/** What became of a configuration that was asked for; with `wait`, of its new epochs too. */
+/**
+ * The result of a configuration change. With `wait`, it includes the outcome of the hot restarts that the change
+ * caused.
+ */
 export type Changed = Omit<ChangeDone, "kind">;
 
+/** The query parameters of a configuration change. */
 export interface ChangeQuestion {
   readonly wait: Until;
   readonly dryRun: boolean;
   readonly force: boolean;
-  /** Absent: as the configuration says. */
+  /** Whether to write the change to the configuration file. Default: the supervisor's own setting. */
   readonly persist?: boolean;
 }
 
+/** A configuration in the supervisor's history. */
 export interface PastConfig {
   readonly kind: "configuration";
   readonly id: number;
@@ -101,38 +116,43 @@ export interface PastConfig {
   readonly running: boolean;
 }
 
+/** A refused configuration change in the supervisor's history. */
 export interface PastRefusal extends RefusedChange {
   readonly kind: "refusal";
 }
 
+/** A handoff in the supervisor's history. */
 export interface PastHandoff extends LedgerEntry {
   readonly kind: "handoff";
 }
 
+/** The response of `GET /v1/history`. */
 export interface History {
   readonly handoffs: readonly PastHandoff[];
   readonly configurations: readonly PastConfig[];
-  /** Changes of the configuration that were not taken, since the start of the supervisor; newest first. */
+  /** The configuration changes refused since the supervisor started, newest first. */
   readonly refusals: readonly PastRefusal[];
 }
 
+/** The response to a request to upgrade epochd itself. */
 export interface Upgraded {
   readonly executable: string;
   readonly version: string;
-  /** Absent with `dryRun`. */
+  /** The pid of the new supervisor. Absent for a dry run. */
   readonly pid?: number;
 }
 
+/** The operations of a supervisor's API. Failures are returned as results, not thrown. */
 export interface Client {
   status(options?: { readonly connections: boolean }): Promise<Answer<SupervisorStatus>>;
   restart(service: string, question: RestartQuestion): Promise<Answer<Restarted>>;
-  /** Of this node in its fleet. */
+  /** Releases the fleet lock that this node holds for the service. */
   releasePlace(service: string): Promise<Answer<{ readonly service: string }>>;
-  /** Does nothing. */
+  /** Reports how many connections a drained restart would close, without restarting. */
   planRestart(service: string): Promise<Answer<RestartPlan>>;
-  /** Ends what drains. */
+  /** Ends the drain early by terminating the draining predecessor. */
   finishDrain(service: string): Promise<Answer<{ readonly service: string; readonly epoch: number }>>;
-  /** Waits for the checks, not for the new epoch. */
+  /** Uploads an Envoy binary and switches to it. Resolves after the checks, without waiting for the new epoch. */
   push(service: string, upload: PushQuestion): Promise<Answer<SwitchAnswer>>;
   rollBackBinary(
     service: string,
@@ -146,14 +166,24 @@ export interface Client {
   rollback(to: string | undefined, question: ChangeQuestion): Promise<Answer<Changed>>;
   history(): Promise<Answer<History>>;
   upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<Answer<Upgraded>>;
-  /** Resolves once subscribed: nothing that happens from then on is missed. `follow: false` ends after what is held. */
+  /**
+   * Subscribes to the supervisor's events. No event is missed once this has resolved. With `follow: false`, the stream
+   * ends after the buffered events.
+   */
   events(options?: { readonly afterSeq?: number; readonly follow?: boolean }): Promise<Answer<EventStream>>;
 }
 
-/** A supervisor answers in milliseconds; one that hangs must not hang its client. */
+/**
+ * The default response timeout. A healthy supervisor responds in milliseconds; this keeps a hung one from hanging the
+ * command.
+ */
 const DEFAULT_ANSWER_MS = 10_000;
 
-/** `reason`: goes along with everything that changes something. */
+/**
+ * Creates a client for the supervisor's unix socket. Each call opens its own connection.
+ *
+ * @param options.reason The user's reason for the audit log, sent with every request except GET.
+ */
 export function connectTo(
   socketPath: string,
   { answerMs = DEFAULT_ANSWER_MS, reason }: { readonly answerMs?: number; readonly reason?: string | undefined } = {},
@@ -224,7 +254,7 @@ export function connectTo(
   };
 }
 
-/** A preflight asks Envoy itself, so a change may take its time. */
+/** The response timeout for changes. It is long because a change runs a preflight, which executes Envoy. */
 const CHANGE_ANSWER_MS = 120_000;
 
 function change(
@@ -309,9 +339,9 @@ function isSymlink(path: string): boolean {
   }
 }
 
-/** A supervisor sends the body together with the head. */
+/** The timeout for reading a response body. A healthy supervisor sends the body together with the headers. */
 const BODY_TIMEOUT_MS = 30_000;
-/** The largest response is the history: up to 512 kB for each service. */
+/** The response size limit. The largest response is the history, with up to 512 kB per service. */
 const MAX_BODY_BYTES = 33_554_432;
 
 async function readAnswer<T>(socket: string, response: OpenResponse): Promise<Answer<T>> {
@@ -349,7 +379,7 @@ async function* recordsOf(response: OpenResponse): AsyncGenerator<RecordedFact> 
   try {
     for await (const piece of response.body) yield* read(decoder.decode(piece, { stream: true }));
   } catch {
-    // The supervisor ended in the middle, or `close` was called: the end of the records says so.
+    // The supervisor has exited or `close` was called. Either way, the stream simply ends.
   }
 }
 

@@ -1,10 +1,11 @@
-// Owns: reading records from the text of an event stream. Must not: open the stream.
-
 import type { RecordedFact } from "../../observe/record.ts";
 
 const MAX_EVENT_LENGTH = 1_048_576;
 
-/** Feed it pieces of text as they come; it answers with the records that are complete. */
+/**
+ * Creates a parser for server-sent events. Each call takes the next piece of text and returns the events that it
+ * completes. The parser throws if an event is too long or is not JSON.
+ */
 export function eventReader(): (piece: string) => readonly RecordedFact[] {
   let rest = "";
   return (piece) => {

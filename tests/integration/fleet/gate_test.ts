@@ -81,7 +81,7 @@ Deno.test("an edit waits until the approval file lists its digest, but a manual 
     async () => (await fetchServiceStatus(epochd)).waiting?.why,
   );
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
-  assert.equal(why, `bootstrap ${digest} is not admitted yet, ${file} names none`);
+  assert.equal(why, `bootstrap ${digest} is not approved yet; ${file} lists none`);
   Deno.writeTextFileSync(file, `${digest}\n`);
   await waitForHandoff(epochd, 1);
   node.editBootstrap({ generation: "third" });

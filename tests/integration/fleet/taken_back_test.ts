@@ -62,7 +62,7 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
   await waitForHandoff(epochd, 2);
   const { why } = await epochd.waitForEvent("gate_closed");
-  assert.match(String(why), /^bootstrap [0-9a-f]{12} was taken back on this node, expected .* DIGEST@MARK$/);
+  assert.match(String(why), /^bootstrap [0-9a-f]{12} was rolled back on this node; to retry it, .* DIGEST@MARK$/);
   // The next verdict needs a baseline, and epoch 2's counters include its predecessor's until that has exited.
   const { requests } = traffic.snapshot();
   await until("epoch 2 has served alone", () => traffic.snapshot().requests > requests + 600);

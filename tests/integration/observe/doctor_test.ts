@@ -35,7 +35,7 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
     new RegExp(`base id ${epochd.baseId} is held by this supervisor's epoch 0`),
   );
   assert.equal(getFinding("hot_restart_version").verdict, "ok");
-  assert.match(getFinding("admin").found, /answers as epoch 0, LIVE/);
+  assert.match(getFinding("admin").found, /reports epoch 0, LIVE/);
   assert.equal(getFinding("memory").verdict, "ok");
   assert.equal(getFinding("preflight").verdict, "ok");
   const text = await epochd.command("doctor");

@@ -104,7 +104,7 @@ Deno.test("a pod whose user does not own the shared memory segment exits with 3 
   assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
-    /segment_foreign: join .* belongs to uid 0, epochd and Envoy run as uid 65534; roll delete-first/,
+    /segment_foreign: join .* belongs to uid 0, epochd and Envoy run as uid 65534; delete the old pod before/,
   );
   assert.equal((await a.status()).ready, true);
 });

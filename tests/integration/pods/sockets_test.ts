@@ -38,8 +38,8 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   assert.deepEqual(await readSocketKinds(b), ["abstract", "abstract"]);
   assertNoFailures(await traffic.stop());
   const { stdout, stderr } = await b.command("status");
-  assert.match(stdout + stderr, /abstract names.*epochd restart --drained changes them/);
-  assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 was joined with abstract names/);
+  assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained` to switch/);
+  assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 inherited abstract sockets/);
   await restartDrained(b);
   assert.deepEqual(await readSocketKinds(b), ["files", undefined]);
   traffic = node.startTraffic();

@@ -253,9 +253,9 @@ Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled 
   assert.deepEqual([back.code, /signature.missing/.test(back.stderr)], [1, true], back.stderr);
   await assertPushRefused(epochd, [copy], /signature.missing/);
   Deno.writeTextFileSync(`${copy}.minisig`, other.sign(bytes));
-  await assertPushRefused(epochd, [copy], /signature.invalid.*is by key/);
+  await assertPushRefused(epochd, [copy], /signature.invalid.*was made with key/);
   Deno.writeTextFileSync(`${copy}.minisig`, mine.sign(bytes.subarray(1)));
-  await assertPushRefused(epochd, [copy], /signature.invalid.*does not belong/);
+  await assertPushRefused(epochd, [copy], /signature.invalid.*does not match/);
   Deno.writeTextFileSync(fixture.directory.at("legacy.minisig"), mine.sign(bytes, { legacy: true }));
   const good = await epochd.command("push", copy, "--signature", fixture.directory.at("legacy.minisig"), "--wait=live");
   assert.equal(good.code, 0, good.stderr);

@@ -30,7 +30,7 @@ Deno.test("the FleetLock client goes by the status of a response that is too lar
   const lock = new FleetLock({ url, group: "edge", id: "a", timeoutMs: 60_000 });
   assert.deepEqual(await lock.ask(), { kind: "open" });
   status = 500;
-  const why = `${url}/v1/pre-reboot answers 500: the response is larger than 65536 bytes`;
+  const why = `${url}/v1/pre-reboot returned status 500: the response is larger than 65536 bytes`;
   assert.deepEqual(await lock.ask(), { kind: "closed", why });
 });
 

@@ -44,14 +44,14 @@ Deno.test("minisign: takes what minisign 0.11 signed, prehashed and legacy, by b
 Deno.test("minisign: refuses another content, and names what is wrong", async () => {
   const other = new TextEncoder().encode("an executable, so to speak!\n");
   for (const signature of [prehashed, legacy]) {
-    strictEqual(await problemOf(signature, [publicKey], other), "does not belong to this content");
+    strictEqual(await problemOf(signature, [publicKey], other), "does not match the content");
   }
 });
 
 Deno.test("minisign: refuses a signature by another key, with both ids", async () => {
   strictEqual(
     await problemOf(prehashed, [otherKey]),
-    "is by key 50CC9478B32ED225, expected one of 40E98031EB27C260",
+    "was made with key 50CC9478B32ED225, expected one of 40E98031EB27C260",
   );
 });
 
@@ -101,7 +101,7 @@ Deno.test("minisign: what is too large to be read whole needs a signature over i
   strictEqual(await problemOf(prehashed, [publicKey], content, large), undefined);
   ok(
     (await problemOf(legacy, [publicKey], content, large))?.startsWith(
-      "is over the content itself, which has 300000000",
+      "is a legacy signature, which is supported only up to 268435456 bytes, but the file has 300000000",
     ),
   );
 });

@@ -20,7 +20,7 @@ Deno.test("doctor + UDP without QUIC is dark where the predecessor is older than
   assert.equal(old.verdict, "fail");
   assert.match(
     old.found,
-    /dns: with Envoy 1\.39\.3 as the predecessor it gets no answers from LIVE until the predecessor ends \(parent_shutdown_time 45s\)/,
+    /dns: with Envoy 1\.39\.3 as the predecessor, clients get no responses from LIVE until the predecessor exits \(parent_shutdown_time 45s\)/,
   );
   assert.equal((await findingsOf(raw, "x/1.40.0/y"))("udp").verdict, "ok");
   assert.equal((await findingsOf(raw, "x/2.1.0/y"))("udp").verdict, "ok");
@@ -30,7 +30,7 @@ Deno.test("doctor + HTTP/3 and TCP go on, dynamic listeners are said to be unsee
   const quic = { name: "h3", address: address("UDP"), udpListenerConfig: { quicOptions: {} } };
   const found =
     (await findingsOf({ staticResources: { listeners: [quic, { name: "tcp", address: address("TCP") }] } }))("udp");
-  assert.deepEqual([found.verdict, found.found], ["ok", "1 HTTP/3 listener, which go on"]);
+  assert.deepEqual([found.verdict, found.found], ["ok", "1 HTTP/3 listener, not interrupted by a handoff"]);
   const camel = {
     staticResources: {
       listeners: [{ address: { socketAddress: { protocol: "UDP", address: "::1", portValue: 53 } } }],
@@ -40,7 +40,7 @@ Deno.test("doctor + HTTP/3 and TCP go on, dynamic listeners are said to be unsee
   const lds = (await findingsOf({ dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout: "0s" } } }))(
     "udp",
   );
-  assert.match(lds.found, /those of a control plane are not looked at/);
+  assert.match(lds.found, /listeners from a control plane were not checked/);
 });
 
 Deno.test("doctor + a control plane that is not waited for is a warning with the field, its value and what to set", async () => {
@@ -55,16 +55,16 @@ Deno.test("doctor + a control plane that is not waited for is a warning with the
   const byDefault = (await findingsOf(dynamic({})))("control_plane");
   assert.equal(byDefault.verdict, "warn");
   assert.match(byDefault.found, /initial_fetch_timeout of cds_config, lds_config is 15s \(default\)/);
-  assert.match(byDefault.found, /after 30s a successor is LIVE without/);
+  assert.match(byDefault.found, /after 30s a successor becomes LIVE without/);
   const impatient = (await findingsOf(dynamic({}), "x/1.40.0/y", { live_timeout: "20s" }))("control_plane");
-  assert.deepEqual([impatient.verdict, /live_timeout 20s gives a successor up/.test(impatient.found)], ["ok", true]);
+  assert.deepEqual([impatient.verdict, /live_timeout 20s expires first/.test(impatient.found)], ["ok", true]);
   assert.match(byDefault.todo ?? "", /initial_fetch_timeout: 0s/);
   assert.match((await findingsOf(dynamic({ initial_fetch_timeout: "5s" })))("control_plane").found, /is 5s/);
   assert.equal((await findingsOf(dynamic({ initial_fetch_timeout: "0s" })))("control_plane").verdict, "ok");
   assert.equal((await findingsOf(dynamic({ initialFetchTimeout: "0s" })))("control_plane").verdict, "ok");
-  assert.equal((await findingsOf({}))("control_plane").found, "everything is static");
+  assert.equal((await findingsOf({}))("control_plane").found, "the bootstrap uses no control plane");
   const files = { dynamic_resources: { cds_config: { path_config_source: { path: "/x" } } } };
-  assert.equal((await findingsOf(files))("control_plane").found, "everything is static");
+  assert.equal((await findingsOf(files))("control_plane").found, "the bootstrap uses no control plane");
 });
 
 Deno.test("doctor + --config-yaml counts, a bootstrap that can't be read is left to preflight", async () => {

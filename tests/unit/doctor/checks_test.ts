@@ -32,54 +32,54 @@ Deno.test("doctor + /dev/shm is missing, is a file, is writable", async () => {
   Deno.removeSync(here.dir.at("dev/shm"));
   says(checkShmDir(here.service()), "fail", /does not exist/);
   here.write("/dev/shm", "");
-  says(checkShmDir(here.service()), "fail", /no directory/);
+  says(checkShmDir(here.service()), "fail", /not a directory/);
 });
 
 Deno.test("doctor + an update that the serving epoch rejected is a reason why the next handoff fails", async () => {
   await using here = machine();
-  says(checkUpdates(here.service()), "unknown", /no supervisor runs/);
+  says(checkUpdates(here.service()), "unknown", /no supervisor is running/);
   const by = (rejected: string[]) =>
     here.running({ supervisor: { pid: EPOCHD, epochs: [], loaded: { listeners: 1, clusters: 1, rejected } } });
-  says(checkUpdates(by([])), "ok", /has rejected no update/);
+  says(checkUpdates(by([])), "ok", /has no outstanding rejected xDS update/);
   says(checkUpdates(by(["http.a.rds.b"])), "fail", /rejected the last update of http\.a\.rds\.b: /);
 });
 
 Deno.test("doctor + the segment is absent, healthy, poisoned, of another layout, or no segment", async () => {
   await using here = machine();
   const path = "/dev/shm/envoy_shared_memory_70";
-  says(await checkSegment(here.service()), "ok", /does not exist, epoch 0 makes it/);
-  says(await checkSegment(here.running()), "fail", /does not exist while epoch 4 serves/);
+  says(await checkSegment(here.service()), "ok", /does not exist; epoch 0 will create it/);
+  says(await checkSegment(here.running()), "fail", /does not exist although epoch 4 is serving/);
   here.write(path, segment());
   here.link(`/proc/${ENVOY}/root`, here.dir.path);
-  says(await checkSegment(here.running()), "ok", /layout 11\.104, no epoch initialises/);
+  says(await checkSegment(here.running()), "ok", /layout 11\.104, no epoch is initializing/);
   here.write(path, segment({ initializing: true }));
-  says(await checkSegment(here.running()), "warn", /while none does/);
+  says(await checkSegment(here.running()), "warn", /left set by a successor that died$/);
   const child = { pid: EPOCHD, epochs: [epoch(5, "child"), epoch(4, "newest")] };
-  says(await checkSegment(here.running({ supervisor: child })), "ok", /an epoch initialises now/);
-  says(await checkSegment(here.service()), "ok", /poisoned by a child that died; epoch 0 makes it anew/);
+  says(await checkSegment(here.running({ supervisor: child })), "ok", /an epoch is initializing now/);
+  says(await checkSegment(here.service()), "ok", /left set by a successor that died, but epoch 0 will recreate it/);
   here.write("/proc/net/unix", socketLine(7, 1));
-  says(await checkSegment(here.service()), "fail", /poisoned/);
+  says(await checkSegment(here.service()), "fail", /every new epoch exits immediately/);
   here.write(path, segment({ layout: 12 }));
   says(await checkSegment(here.service()), "warn", /layout 12\.104/);
   here.write(path, "hello");
-  says(await checkSegment(here.service()), "fail", /not made by an Envoy/);
+  says(await checkSegment(here.service()), "fail", /not created by an Envoy/);
 });
 
 Deno.test("doctor + hot restart sockets as they are, and as they are asked for", async () => {
   await using here = machine();
-  says(checkHotRestartSockets(here.service()), "ok", /^files in .*, closed to other users$/);
-  says(checkHotRestartSockets(here.service({}, { cross_pod: true })), "ok", /^files in /);
+  says(checkHotRestartSockets(here.service()), "ok", /^socket files in .*, not accessible to other users$/);
+  says(checkHotRestartSockets(here.service({}, { cross_pod: true })), "ok", /^socket files in /);
   const abstract = { hot_restart_sockets: "abstract" } as const;
-  says(checkHotRestartSockets(here.service({}, abstract)), "ok", /^abstract names: each process/);
-  says(checkHotRestartSockets(here.running()), "warn", /^epoch 4 was joined with abstract names.*asked for: files$/);
-  says(checkHotRestartSockets(here.running({}, abstract)), "ok", /^abstract names/);
+  says(checkHotRestartSockets(here.service({}, abstract)), "ok", /^abstract sockets: any process/);
+  says(checkHotRestartSockets(here.running()), "warn", /^epoch 4 inherited abstract sockets.*configured: files$/);
+  says(checkHotRestartSockets(here.running({}, abstract)), "ok", /^abstract sockets/);
 });
 
 Deno.test("doctor + another mount at /dev/shm than Envoy's is found", async () => {
   await using here = machine();
   here.write("/dev/shm/envoy_shared_memory_70", segment());
   here.link(`/proc/${ENVOY}/root`, here.dir.at("elsewhere"));
-  says(await checkSegment(here.running()), "fail", /has no .*envoy_shared_memory_70 of its own/);
+  says(await checkSegment(here.running()), "fail", /does not see .*envoy_shared_memory_70/);
   here.write("/elsewhere/dev/shm/envoy_shared_memory_70", segment());
   says(await checkSegment(here.running()), "fail", /is not the file that epoch 4/);
 });
@@ -87,23 +87,23 @@ Deno.test("doctor + another mount at /dev/shm than Envoy's is found", async () =
 Deno.test("doctor + the base id is free, this supervisor's, or another process's, which is named", async () => {
   await using here = machine();
   says(await checkBaseId(here.service()), "ok", /base id 7 is free/);
-  says(await checkBaseId(here.running()), "fail", /epoch 4 serves and its sockets can't be seen/);
+  says(await checkBaseId(here.running()), "fail", /epoch 4 is serving, but its hot restart sockets are not visible/);
   here.write("/proc/net/unix", socketLine(7, 1));
   says(await checkBaseId(here.running()), "ok", /this supervisor's epoch 4/);
-  says(await checkBaseId(here.service()), "fail", /can't be seen from here/);
+  says(await checkBaseId(here.service()), "fail", /not visible to epochd/);
   here.link("/proc/4711/fd/3", "socket:[99]");
   here.write("/proc/4711/comm", "envoy\n");
   says(await checkBaseId(here.service()), "fail", /held by process 4711 \(envoy\)/);
   says(await checkBaseId(here.service({}, { cross_pod: true })), "ok", /takes over from/);
   here.write("/proc/net/unix", socketLine(7, 1) + socketLine(7, 2, 98));
-  says(await checkBaseId(here.running()), "fail", /beside this supervisor's own epochs/);
+  says(await checkBaseId(here.running()), "fail", /in addition to this supervisor's own epochs/);
 });
 
 Deno.test("doctor + epochd and Envoy in different network namespaces are found", async () => {
   await using here = machine();
   says(checkNetworkNamespace(here.service()), "ok", /\[1\]/);
-  says(checkNetworkNamespace(here.service({}, { cross_pod: true })), "warn", /shows only when it runs/);
-  says(checkNetworkNamespace(here.running()), "unknown", /can't be seen/);
+  says(checkNetworkNamespace(here.service({}, { cross_pod: true })), "warn", /cannot be checked until that pod runs/);
+  says(checkNetworkNamespace(here.running()), "unknown", /cannot determine/);
   here.link(`/proc/${EPOCHD}/ns/net`, "net:[1]");
   here.link(`/proc/${ENVOY}/ns/net`, "net:[2]");
   says(checkNetworkNamespace(here.running()), "fail", /epochd is in network namespace \[1\] and epoch 4 in \[2\]/);
@@ -115,9 +115,9 @@ Deno.test("doctor + epochd and Envoy in different network namespaces are found",
 Deno.test("doctor + times that do not fit into each other or into the grace period", async () => {
   await using here = machine();
   const of = (config: Record<string, unknown>, inPod = false) => checkTiming(here.service({ inPod }, config));
-  says(of({})[0]!, "ok", /drain_time 30s < parent_shutdown_time 45s, nothing bounds a stop/);
+  says(of({})[0]!, "ok", /drain_time 30s < parent_shutdown_time 45s, shutdown has no deadline/);
   says(of({ grace_period: "60s" }, true)[0]!, "ok", /grace_period 60s|grace_period 1m/);
-  says(of({}, true)[0]!, "warn", /grace_period is not set in a pod/);
+  says(of({}, true)[0]!, "warn", /grace_period is not set in this pod/);
   says(of({ drain_time: "45s" })[0]!, "fail", /must be greater than drain_time \(45s\)/);
   says(of({ grace_period: "50s" })[0]!, "fail", /kubelet kills a predecessor/);
   says(
@@ -131,19 +131,23 @@ Deno.test("doctor + times that do not fit into each other or into the grace peri
 Deno.test("doctor + workers are as many as the CPUs, more than a quota, or not those of the running epoch", async () => {
   await using here = machine();
   says(checkWorkers(here.service()), "ok", /4 workers on 4 usable CPUs/);
-  says(checkWorkers(here.service({}, { concurrency: 8 })), "warn", /8 workers on 4 usable CPUs: they are throttled/);
+  says(
+    checkWorkers(here.service({}, { concurrency: 8 })),
+    "warn",
+    /8 workers on 4 usable CPUs: the workers are throttled/,
+  );
   says(checkWorkers(here.running({}, { concurrency: 4 })), "fail", /runs 2 workers, the next one would run 4/);
   says(checkWorkers(here.running()), "warn", /2 workers on 4 usable CPUs: the CPU limit was raised/);
   says(checkWorkers(here.running({}, { concurrency: 2 })), "ok", /2 workers on 4/);
   here.write("/proc/self/cgroup", "0::/\n");
   here.write("/proc/self/mountinfo", "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
   here.write("/sys/fs/cgroup/cpu.max", "100000 100000\n");
-  says(checkWorkers(here.running()), "warn", /2 workers on 1 usable CPU: they are throttled/);
+  says(checkWorkers(here.running()), "warn", /2 workers on 1 usable CPU: the workers are throttled/);
 });
 
 Deno.test("doctor + threads of two generations have room, or not", async () => {
   await using here = machine();
-  says(checkThreads(here.service()), "unknown", /no serving Envoy is known/);
+  says(checkThreads(here.service()), "unknown", /no serving Envoy was found/);
   here.write(`/proc/${ENVOY}/status`, "Threads:\t20\n");
   says(checkThreads(here.running()), "ok", /20 threads, no limit/);
   here.write("/proc/self/cgroup", "0::/\n");
@@ -157,7 +161,7 @@ Deno.test("doctor + threads of two generations have room, or not", async () => {
 
 Deno.test("doctor + memory of two generations against the cgroup's limit, of version 1 and 2", async () => {
   await using here = machine();
-  says(checkMemory(here.service()), "unknown", /no serving Envoy is known/);
+  says(checkMemory(here.service()), "unknown", /no serving Envoy was found/);
   here.write(`/proc/${ENVOY}/status`, "VmRSS:\t  102400 kB\n");
   here.write(`/proc/${EPOCHD}/status`, "VmRSS:\t  51200 kB\n");
   here.write("/proc/meminfo", "MemAvailable:    900000 kB\n");
@@ -172,7 +176,7 @@ Deno.test("doctor + memory of two generations against the cgroup's limit, of ver
   limit(270 * 1_048_576);
   says(checkMemory(here.running()), "warn", /of 270 MiB/);
   limit(200 * 1_048_576);
-  says(checkMemory(here.running()), "fail", /the next handoff would be killed/);
+  says(checkMemory(here.running()), "fail", /the next handoff would run out of memory/);
   here.write(`/proc/${EPOCHD}/cgroup`, "0::/\n");
   here.write("/proc/self/mountinfo", "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
   here.write("/sys/fs/cgroup/memory.max", `${200 * 1_048_576}\n`);
@@ -198,17 +202,17 @@ Deno.test("doctor + watched paths: a subPath mount never changes, a directory th
   await using here = machine();
   const bootstrap = here.dir.write("envoy.yaml", "{}");
   says(checkWatch(here.service({}, { envoy_config: bootstrap }))[0]!, "ok", /can be watched/);
-  says(checkWatch(here.service({}, { watch_config: false }))[0]!, "ok", /nothing is watched/);
+  says(checkWatch(here.service({}, { watch_config: false }))[0]!, "ok", /no files are watched/);
   here.write("/proc/self/mountinfo", `50 23 0:28 / ${bootstrap} ro - ext4 disk rw\n`);
   says(
     checkWatch(here.service({}, { envoy_config: bootstrap }))[0]!,
     "warn",
-    /never seen here \(a ConfigMap's file by subPath\)/,
+    /never sees it being replaced \(as with a ConfigMap mounted by subPath\)/,
   );
   says(
     checkWatch(here.service({}, { envoy_config: here.dir.at("absent/envoy.yaml") }))[0]!,
     "warn",
-    /can't be watched/,
+    /cannot watch/,
   );
 });
 
@@ -217,32 +221,32 @@ Deno.test("doctor + named files: which Envoy reads once, which never again, whic
   const { dir } = here;
   const found = (text: string, more = {}) =>
     checkNamedFiles(here.service({}, { envoy_config: dir.write("envoy.yaml", text), ...more }));
-  says(found("{}")[0]!, "ok", /names no files/);
+  says(found("{}")[0]!, "ok", /refers to no files/);
   const lds = (path: string) => `lds_config: {path_config_source: {path: ${path}}}\n`;
-  says(found("a: {filename: /etc/tls.crt}")[0]!, "ok", /reads \/etc\/tls\.crt once/);
-  says(found(lds(dir.write("lds.yaml", "{}")))[0]!, "ok", /lds\.yaml again when another file is moved there/);
+  says(found("a: {filename: /etc/tls.crt}")[0]!, "ok", /reads \/etc\/tls\.crt only at startup/);
+  says(found(lds(dir.write("lds.yaml", "{}")))[0]!, "ok", /lds\.yaml when a new file is renamed into place/);
   here.link("/linked.yaml", dir.at("lds.yaml"));
   const linked = lds(dir.at("linked.yaml"));
-  says(found(linked)[0]!, "warn", /never reads \S+linked\.yaml again/);
-  says(found(linked, { watch_files: true })[0]!, "ok", /epochd hot restarts for 1 file/);
+  says(found(linked)[0]!, "warn", /never reloads \S+linked\.yaml/);
+  says(found(linked, { watch_files: true })[0]!, "ok", /epochd watches 1 file and hot restarts/);
 });
 
 Deno.test("doctor + state directory and marker: missing, wrong, writable; and nothing is left there", async () => {
   await using here = machine();
   const at = (path: string) => ({ state_dir: here.dir.at(path), ready_marker: here.dir.at(`${path}/ready`) });
-  says(checkStateDir(here.service({}, at("new/state"))), "ok", /does not exist, epochd makes it/);
+  says(checkStateDir(here.service({}, at("new/state"))), "ok", /does not exist; epochd will create it/);
   says(checkMarker(here.service({}, at("new/state"))), "fail", /does not exist/);
   here.write("/file", "");
-  says(checkStateDir(here.service({}, at("file"))), "fail", /no directory/);
+  says(checkStateDir(here.service({}, at("file"))), "fail", /not a directory/);
   Deno.mkdirSync(here.dir.at("state"));
-  says(checkStateDir(here.service({}, at("state"))), "ok", /can be written/);
-  says(checkMarker(here.service({}, at("state"))), "ok", /can be written/);
+  says(checkStateDir(here.service({}, at("state"))), "ok", /is writable/);
+  says(checkMarker(here.service({}, at("state"))), "ok", /is writable/);
   assert.deepEqual([...Deno.readDirSync(here.dir.at("state"))], []);
   here.link("/state/ready", "/etc/passwd");
   says(checkMarker(here.service({}, at("state"))), "fail", /symbolic link/);
-  says(checkMarker(here.service({ inPod: true })), "warn", /no ready marker in a pod/);
+  says(checkMarker(here.service({ inPod: true })), "warn", /no ready marker is configured in this pod/);
   // A read-only file system.
-  says(checkStateDir(here.service({}, { state_dir: "/proc/1/epochd" })), "fail", /can't be made/);
+  says(checkStateDir(here.service({}, { state_dir: "/proc/1/epochd" })), "fail", /cannot be created/);
 });
 
 Deno.test("doctor + what stands in for a dead predecessor is there, is missing, can't be executed", async () => {
@@ -257,10 +261,10 @@ Deno.test("doctor + what stands in for a dead predecessor is there, is missing, 
 Deno.test("doctor + whether Envoy outlives epochd is read from its parent, not from what was asked for", async () => {
   await using here = machine();
   const serve = { on_supervisor_death: "serve" };
-  says(checkSupervisorDeath(here.running()), "ok", /ends with epochd/);
-  says(checkSupervisorDeath(here.running({}, serve)), "unknown", /can't be seen/);
+  says(checkSupervisorDeath(here.running()), "ok", /exits when epochd does/);
+  says(checkSupervisorDeath(here.running({}, serve)), "unknown", /cannot determine/);
   here.write(`/proc/${ENVOY}/status`, `Name:\tenvoy\nPPid:\t${EPOCHD}\n`);
-  says(checkSupervisorDeath(here.running({}, serve)), "fail", /a child of epochd and ends with it/);
+  says(checkSupervisorDeath(here.running({}, serve)), "fail", /a child of epochd and exits with it/);
   here.write(`/proc/${ENVOY}/status`, "Name:\tenvoy\nPPid:\t1\n");
   says(checkSupervisorDeath(here.running({}, serve)), "ok", /child of process 1 and outlives epochd/);
   says(checkSupervisorDeath(here.service({ inPod: true }, serve)), "fail", /Kubernetes pod/);

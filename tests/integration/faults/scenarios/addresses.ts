@@ -94,7 +94,7 @@ const UNBINDABLE_CASES: readonly UnbindableCase[] = [
       return { adminPath: fixture.directory.at("taken") };
     },
     refusal: "address_unavailable",
-    detailPattern: /taken for admin: a directory is there$/,
+    detailPattern: /taken for admin: the path is a directory$/,
   },
 ];
 
@@ -130,7 +130,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(failed.refusal, "address_unavailable");
     assert.match(
       String(failed.detail),
-      /^bind tcp 127\.0\.0\.1:1011 for .*: uid 0 may not bind it without CAP_NET_BIND_SERVICE$/,
+      /^bind tcp 127\.0\.0\.1:1011 for .*: uid 0 cannot bind it without CAP_NET_BIND_SERVICE$/,
     );
     assert.equal(fixture.countEvents("epoch_spawned", since), 0);
     await fixture.assertHealthy(0);

@@ -118,7 +118,7 @@ const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
     description: "that is an unrelated script",
     install: (path) => replaceWithText(path, "#!/bin/sh\necho usage: not Envoy >&2\nexit 64\n"),
     refusal: "spawn_failed",
-    detailPattern: /ended with 64 and said usage: not Envoy/,
+    detailPattern: /exited with code 64 and printed usage: not Envoy/,
   },
   {
     description: "whose interpreter is missing",
@@ -130,13 +130,13 @@ const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
     description: "that exits without output",
     install: (path) => replaceWithText(path, "#!/bin/sh\nexit 0\n"),
     refusal: "spawn_failed",
-    detailPattern: /said nothing/,
+    detailPattern: /printed nothing/,
   },
   {
     description: "that is killed during preflight (as by the OOM killer)",
     install: (path) => replaceWithText(path, "#!/bin/sh\nkill -9 $$\n"),
     refusal: "spawn_failed",
-    detailPattern: /ended with 137/,
+    detailPattern: /exited with code 137/,
   },
   {
     description: "with another hot restart version",
@@ -151,7 +151,7 @@ const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
     description: "that hangs during preflight",
     install: (path) => replaceWithText(path, "#!/bin/sh\nexec sleep 600\n"),
     refusal: "binary_hangs",
-    detailPattern: /did not end within 5000 ms/,
+    detailPattern: /did not exit within 5000 ms/,
   },
 ];
 

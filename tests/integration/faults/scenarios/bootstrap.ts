@@ -94,7 +94,7 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
     text: (fixture) =>
       renderWithChange(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
     refusal: "admin_paths_missing",
-    detailPattern: /leaves out \/server_info, .*; expected to allow/,
+    detailPattern: /does not allow \/server_info, .*; expected it to allow/,
   },
   {
     description: "a list at the top level",

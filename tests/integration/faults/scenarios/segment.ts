@@ -40,7 +40,7 @@ const INVALID_SEGMENTS: readonly InvalidSegmentCase[] = [
   {
     description: "whose size does not match its header",
     create: (path) => Deno.writeFileSync(path, buildSegment(208, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
-    detailPattern: /not made by an Envoy/,
+    detailPattern: /not created by an Envoy/,
   },
   {
     description: "of another size",
@@ -55,7 +55,7 @@ const INVALID_SEGMENTS: readonly InvalidSegmentCase[] = [
   {
     description: "that is truncated",
     create: (path) => Deno.writeFileSync(path, buildSegment(16, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
-    detailPattern: /not made by an Envoy/,
+    detailPattern: /not created by an Envoy/,
   },
   {
     description: "that is a directory",

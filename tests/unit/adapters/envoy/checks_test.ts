@@ -64,12 +64,12 @@ Deno.test("hotRestartVersion: what is not Envoy, what fails, what hangs", async 
     );
     return printed.kind === "refused" ? `${printed.refusal.name}: ${printed.refusal.detail}` : printed.version;
   };
-  match(await ask("echo hello world", "1"), /^spawn_failed: .*ended with 0 and said hello world; is it Envoy/);
-  match(await ask("echo broken >&2; exit 3", "2"), /^spawn_failed: .*ended with 3 and said broken/);
-  match(await ask("exit 0", "3"), /^spawn_failed: .*said nothing/);
+  match(await ask("echo hello world", "1"), /^spawn_failed: .*exited with code 0 and printed hello world; is it Envoy/);
+  match(await ask("echo broken >&2; exit 3", "2"), /^spawn_failed: .*exited with code 3 and printed broken/);
+  match(await ask("exit 0", "3"), /^spawn_failed: .*printed nothing/);
   match(
     await ask("exec sleep 600", "4", 150),
-    /^binary_hangs: run .* --hot-restart-version: did not end within 150 ms$/,
+    /^binary_hangs: run .* --hot-restart-version: did not exit within 150 ms$/,
   );
 });
 
@@ -130,11 +130,11 @@ Deno.test("validate: what is true today only is asked again", async () => {
   const verdict = await checks.validate(hangs, flags, "", never);
   deepStrictEqual(verdict.refusal, {
     name: "binary_hangs",
-    detail: `run ${hangs.binaryPath} --mode validate: did not end within 2000 ms`,
+    detail: `run ${hangs.binaryPath} --mode validate: did not exit within 2000 ms`,
   });
   const killed = await new EnvoyChecks().validate(planOf(dir, "kill -9 $$"), flags, "", never);
   deepStrictEqual(killed.refusal?.name, "spawn_failed");
-  match(killed.refusal?.detail ?? "", /killed by SIGKILL before its verdict, as where memory runs out/);
+  match(killed.refusal?.detail ?? "", /killed by SIGKILL, possibly because memory ran out/);
   deepStrictEqual(await checks.validate(planOf(dir, "exit 0"), flags, "", never), {
     refusal: undefined,
     cached: false,

@@ -215,7 +215,7 @@ Deno.test("preflight: --admin-address wins, and doesn't make up for a bootstrap 
       fixture.bootstrap(text);
       const { name, detail } = no(await fixture.preflight.run(first, never)).refusal;
       strictEqual(name, "admin_address_missing");
-      match(detail, /, so nothing would answer at --admin-address; expected an admin with a fixed address$/);
+      match(detail, /, so nothing would listen on --admin-address; expected an admin with a fixed address$/);
     }
   }, { adminAddress: { kind: "tcp", host: "10.0.0.5", port: 9901 } }));
 
@@ -225,7 +225,10 @@ Deno.test("preflight: allow_paths that leaves out what epochd asks of admin is r
     allow("[{exact: /ready}, {prefix: /stats}, {safe_regex: {regex: '/drain.*'}}, {exact: /config_dump}]");
     const { name, detail } = no(await fixture.preflight.run(first, never)).refusal;
     strictEqual(name, "admin_paths_missing");
-    match(detail, /leaves out \/server_info, \/config_dump, \/healthcheck\/fail; expected to allow \/server_info, /);
+    match(
+      detail,
+      /does not allow \/server_info, \/config_dump, \/healthcheck\/fail; expected it to allow \/server_info, /,
+    );
     allow("[{prefix: /}]");
     passed(await fixture.preflight.run(first, never));
     allow("[{contains: INFO, ignoreCase: true}, {suffix: x}, {safeRegex: {regex: '/(stats|drain|health).*'}}]");
@@ -239,7 +242,7 @@ Deno.test("preflight: a bootstrap whose admin is elsewhere than --admin-address 
     for (const depth of [first, full]) {
       const { name, detail } = no(await fixture.preflight.run(depth, never)).refusal;
       strictEqual(name, "admin_address_differs");
-      match(detail, /has its admin at 127\.0\.0\.1:9901, --admin-address says .*\/run\/admin\.sock: expected the same/);
+      match(detail, /has its admin at 127\.0\.0\.1:9901, but --admin-address is .*\/run\/admin\.sock; make them match/);
     }
   }, { adminAddress: { kind: "unix", path: "/run/admin.sock" } }));
 

@@ -54,7 +54,7 @@ Deno.test("repair: leaves a segment of another size or layout alone and says wha
       if (options.size === 0) Deno.writeFileSync(fake.segment.path, bytes);
       const outcome = await fake.segment.repair();
       strictEqual(outcome.kind, "failed", JSON.stringify(options));
-      if (outcome.kind === "failed") match(outcome.detail, /expected 104 bytes of layout 11, found/);
+      if (outcome.kind === "failed") match(outcome.detail, /expected 104 bytes with layout 11, found/);
       deepStrictEqual(Deno.readFileSync(fake.segment.path), bytes);
     }
   }));
@@ -113,11 +113,11 @@ Deno.test("vitals: alive needs a running process and its own generation's parent
     const own = ["envoy_domain_socket_parent_71"];
     deepStrictEqual(await vitals("S", own), {
       alive: true,
-      detail: "process 42 lives, the parent socket of epoch 4 is there",
+      detail: "process 42 is running, the parent socket of epoch 4 is present",
     });
     deepStrictEqual(await vitals("D", own), {
       alive: true,
-      detail: "process 42 lives, the parent socket of epoch 4 is there",
+      detail: "process 42 is running, the parent socket of epoch 4 is present",
     });
     deepStrictEqual(await vitals("T", own), { alive: false, detail: "process 42 is stopped" });
     deepStrictEqual(await vitals("Z", own), { alive: false, detail: "process 42 is a zombie" });
@@ -130,7 +130,7 @@ Deno.test("vitals: alive needs a running process and its own generation's parent
     ) {
       deepStrictEqual(await vitals("S", [other]), {
         alive: false,
-        detail: "process 42 lives, the parent socket of epoch 4 is gone",
+        detail: "process 42 is running, the parent socket of epoch 4 is gone",
       });
     }
     deepStrictEqual(await fake.segment.vitals(43, 4), { alive: false, detail: "process 43 is gone" });
@@ -186,7 +186,7 @@ Deno.test("startObstacle: a living generation of this base id holds it, another 
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_72"));
     const obstacle = await fake.segment.startObstacle();
     strictEqual(obstacle?.name, "base_id_held");
-    match(obstacle.detail, /base id 7: .*sockets 72.*a process that can't be seen from here.*another --base-id$/);
+    match(obstacle.detail, /base id 7: .*sockets 72.*a process that is not visible to epochd.*another --base-id$/);
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/9"));
     match((await fake.segment.startObstacle())?.detail ?? "", /held by process 4711;/);
@@ -211,7 +211,7 @@ Deno.test("startObstacle: what no Envoy made is named, with what to do", () =>
       write(fake, options);
       const obstacle = await fake.segment.startObstacle();
       strictEqual(obstacle?.name, "segment_foreign", JSON.stringify(options));
-      match(obstacle.detail, /was not made by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
+      match(obstacle.detail, /was not created by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
     }
   }));
 

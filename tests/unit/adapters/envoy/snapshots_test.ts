@@ -85,7 +85,7 @@ Deno.test("Snapshots: says why it can't write, and leaves nothing behind", async
   const taken = await new Snapshots(dir.path).take(sha256("a"), "a.yaml", bytesOf("a"));
   strictEqual(taken.kind, "failed");
   if (taken.kind === "failed") {
-    match(taken.problem, /^write the bootstrap's snapshot .*\.yaml: (file exists|not a directory)$/);
+    match(taken.problem, /^write the bootstrap snapshot .*\.yaml: (file exists|not a directory)$/);
   }
 });
 

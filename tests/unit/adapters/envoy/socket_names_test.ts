@@ -94,5 +94,8 @@ Deno.test("SocketNames: says what its names had to do with an end", async () => 
   strictEqual(await own.whyEnded(3, path), undefined);
   strictEqual(await own.whyEnded(1, undefined), undefined);
   await using _other = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10 + 1}`, "x").bound();
-  match(await own.whyEnded(1, undefined) ?? "", /^process \d+ has its name envoy_domain_socket_parent_\d+1$/);
+  match(
+    await own.whyEnded(1, undefined) ?? "",
+    /^process \d+ has bound its hot restart socket envoy_domain_socket_parent_\d+1$/,
+  );
 });

@@ -32,9 +32,9 @@ Deno.test("a bootstrap + let through as the file says", async () => {
   };
   assert.deepEqual([await again(digest), await again("*"), await again(`${digest}@1`)], ["closed", "closed", "1"]);
   assert.deepEqual([await again(`${digest}@1`, "1"), await again(`${digest},${digest}@2`, "1")], ["closed", "2"]);
-  const why = (names: string) => `bootstrap ${digest.slice(0, 12)} is not admitted yet, ${path} names ${names}`;
+  const why = (names: string) => `bootstrap ${digest.slice(0, 12)} is not approved yet; ${path} lists ${names}`;
   assert.deepEqual(await ask(""), { kind: "closed", why: why("none") });
   assert.deepEqual(await ask(OTHER), { kind: "closed", why: why("0123456789ab") });
-  const problem = `${path} names "latest", expected digests of bootstraps, or *`;
+  const problem = `${path} contains "latest", expected bootstrap digests or *`;
   assert.deepEqual(await ask(`${digest} latest`), { kind: "away", problem });
 });

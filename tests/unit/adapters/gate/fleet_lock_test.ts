@@ -9,7 +9,7 @@ Deno.test("a place + taken, taken again by the same node, given back to another"
   await using server = new FleetLockServer(1);
   const [one, other] = ["a", "b"].map((id) => new FleetLock({ url: server.url, group: "edge", id }));
   assert.deepEqual([await one!.ask(), await one!.ask()], [{ kind: "open" }, { kind: "open" }]);
-  const why = `${server.url}v1/pre-reboot answers 500: all 1 semaphore slots currently locked`;
+  const why = `${server.url}v1/pre-reboot returned status 500: all 1 semaphore slots currently locked`;
   assert.deepEqual(await other!.ask(), { kind: "closed", why });
   assert.equal(await one!.leave(), undefined);
   assert.deepEqual(await other!.ask(), { kind: "open" });
@@ -35,7 +35,7 @@ Deno.test("a server that says nothing + away in time", async () => {
   try {
     const url = `http://127.0.0.1:${(listener.addr as Deno.NetAddr).port}`;
     const answer = await new FleetLock({ url, group: "edge", id: "a", timeoutMs: 100 }).ask();
-    assert.deepEqual(answer, { kind: "away", problem: `ask ${url}/v1/pre-reboot: no answer in 100 ms` });
+    assert.deepEqual(answer, { kind: "away", problem: `POST ${url}/v1/pre-reboot: no response within 100 ms` });
   } finally {
     listener.close();
   }
@@ -48,5 +48,8 @@ Deno.test("an answer in JSON, as Poseidon's fleetlock has it + its text", async 
   );
   const url = `http://127.0.0.1:${server.addr.port}`;
   const answer = await new FleetLock({ url, group: "edge", id: "a" }).ask();
-  assert.deepEqual(answer, { kind: "closed", why: `${url}/v1/pre-reboot answers 423: reboot lease unavailable` });
+  assert.deepEqual(answer, {
+    kind: "closed",
+    why: `${url}/v1/pre-reboot returned status 423: reboot lease unavailable`,
+  });
 });

@@ -109,7 +109,7 @@ Deno.test("push: a client that falls silent in the middle is given up", async ()
   await using api = await serve({ stallMs: 100 });
   await sendRaw(api.path, put("", ["content-length: 1000"], "hello"));
   await until("it is told", () => api.binaries.pushed.length === 1);
-  assert.match(String(api.binaries.pushed[0]!.broken), /not within 100 ms/);
+  assert.match(String(api.binaries.pushed[0]!.broken), /timed out after 100 ms/);
 });
 
 Deno.test("push: 100-continue is answered when the body is wanted, and not before", async () => {
