@@ -1,5 +1,9 @@
-// Owns: the one step: (state, event, settings) -> next state, effects, facts. Pure: no clock, no promise, no randomness.
-// Must not: know a phase's rules; each phase has its file.
+/**
+ * The entry point of the core: a pure function from state, event and settings to the next state, effects and facts. It
+ * uses no clock, promise or randomness.
+ *
+ * @module
+ */
 
 import type { Event, TimerName } from "./model/event.ts";
 import type { Settings } from "./model/settings.ts";
@@ -34,7 +38,7 @@ import { afterPredecessor, keepStandIn, standInHeard, standInWaited } from "./dr
 import { enterStopping, lastLeft, predecessorGone, stopAsked, stopping } from "./lifecycle/shutdown.ts";
 import { accept, checkedEarly, contentSeen, debounceOver, namedFileChanged, unchanged } from "./triggers/triggers.ts";
 
-/** One step. An ended service takes no more events. */
+/** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
   const b = new StepBuilder(state, event.atMs, settings);
   if (state.phase.kind === "ended") return b.step();
@@ -133,7 +137,7 @@ function dispatch(b: StepBuilder, event: Event): void {
   }
 }
 
-/** What drains is reaped here, whatever the service does; the activity sees the exits of child and newest. */
+/** Handles an Envoy's exit. Draining Envoys are reaped here in any phase; other exits go to the phase's handler. */
 function childExited(b: StepBuilder, event: Extract<Event, { kind: "child_exited" }>): void {
   const { attempt, exit } = event;
   hearOfLiveChild(b, attempt, exit);
@@ -211,7 +215,7 @@ function byPhase(b: StepBuilder, event: Event): void {
   }
 }
 
-/** The phases that others can't enter, since they would have to know each other. */
+/** Carries out a phase change that a handler requested with `b.next`. */
 function enter(b: StepBuilder, change: PhaseChange): void {
   switch (change.kind) {
     case "join":

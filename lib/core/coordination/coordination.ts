@@ -1,5 +1,9 @@
-// Owns: living beside another pod's supervisor: heartbeat, looking out for a successor, the handoff lock's release.
-// Must not: decide what a successor means for the phase; handing_over.ts does.
+/**
+ * Coordinates with peers in cross-pod mode: publishes the heartbeat and owner.json, polls for a peer's successor, and
+ * releases handoff.lock.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Epoch } from "../model/epoch.ts";
@@ -10,7 +14,7 @@ import { readyEpoch } from "../status/readiness.ts";
 import { relievedEpoch } from "../drain/stand_in.ts";
 import { trafficBefore } from "../probation/sampling.ts";
 
-/** The epoch that is told to other pods: only one that serves. */
+/** Returns the epoch to publish to peers. An epoch is published only while it serves. */
 export function publishedEpoch(phase: Phase): Epoch | undefined {
   switch (phase.kind) {
     case "serving":
@@ -26,7 +30,9 @@ export function publishedEpoch(phase: Phase): Epoch | undefined {
   }
 }
 
-/** Called after every step where the base id is shared. */
+/**
+ * In cross-pod mode, publishes what changed since `before`, and releases handoff.lock if the phase no longer needs it.
+ */
 export function keepPeersInformed(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
@@ -40,18 +46,18 @@ export function keepPeersInformed(b: StepBuilder, before: State): void {
     before.envoys.peerEpoch?.isAsked !== b.state.envoys.peerEpoch?.isAsked ||
     (b.settings.slot !== undefined && isSlotNews(before, b.state));
   if (is !== undefined && isNews) publish(b);
-  // A trigger that has waited makes it `replacing` in the step of its LIVE.
+  // Include `replacing`: a queued trigger can start a handoff in the same step in which the epoch became LIVE.
   const looks = phase.kind === "serving" || phase.kind === "replacing";
   if (is !== undefined && was === undefined && looks) b.timer("observe_peers", LOOK_MS);
   if (is === undefined && was !== undefined) b.stopTimer("heartbeat");
-  // A wish for it that is over must not be granted later.
+  // Also release a lock that was only requested, so that it is not granted later.
   if (!needsLock(phase) && (b.state.handoffLock || needsLock(before.phase))) {
     b.set({ handoffLock: false });
     b.do({ kind: "release_handoff_lock" });
   }
 }
 
-/** Tells the other pods who serves here, and goes on telling. */
+/** Writes the heartbeat and owner.json for the serving epoch, and schedules the next heartbeat. */
 export function publish(b: StepBuilder): void {
   const epoch = publishedEpoch(b.state.phase);
   if (epoch === undefined) return;
@@ -97,12 +103,12 @@ function isSlotNews(before: State, now: State): boolean {
   return before.slotWish.settled !== now.slotWish.settled || leaves(before) !== leaves(now);
 }
 
-/** Told to stop, and waits whether another supervisor takes over. A drained restart is to serve here again. */
+/** Whether the service is shutting down and waiting for a peer to take over. False during a cold restart. */
 export function leaves({ phase }: Pick<State, "phase">): boolean {
   return phase.kind === "stopping" && phase.after === undefined && phase.step.kind === "awaiting_successor";
 }
 
-/** As long as this holds, the other slot ends its Envoy, and starts none. */
+/** Whether this slot needs the other slot to stop its Envoy and not start another. */
 function asksForEnd(phase: Phase): boolean {
   switch (phase.kind) {
     case "standing_by":
@@ -116,7 +122,10 @@ function asksForEnd(phase: Phase): boolean {
   }
 }
 
-/** Looks for a successor of another pod, and goes on looking. `ask`: admin as well, which costs Envoy more than all the rest. */
+/**
+ * Polls for a peer's successor and schedules the next poll. With "ask" it also queries the admin endpoint, which costs
+ * Envoy more.
+ */
 export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
@@ -124,7 +133,10 @@ export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "socket
   b.timer("observe_peers", LOOK_MS);
 }
 
-/** From before a spawn until LIVE, or until the dead child is reaped and the flag it left is cleared. */
+/**
+ * Whether a phase needs handoff.lock: from before a spawn until LIVE, or until a dead child is reaped and the shared
+ * memory repaired.
+ */
 function needsLock(phase: Phase): boolean {
   switch (phase.kind) {
     case "joining":
@@ -148,18 +160,20 @@ function needsLock(phase: Phase): boolean {
   }
 }
 
-/** A parent socket of the next number, where none of this supervisor's own can have it. */
+/**
+ * Whether a peer has started a successor of `epoch`: the next epoch's hot restart socket exists and is not one of ours.
+ */
 export function hasPeerSuccessor(state: State, epoch: Epoch, seen: PeerObservation): boolean {
   const slot = (epoch.number + 1) % 3;
   const ownInSlot = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === slot);
-  // Started, and its socket not there yet.
+  // A successor that was just spawned has not bound its socket yet.
   const comes = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === slot;
   return !ownInSlot && (seen.slots.includes(slot) || comes);
 }
 
 /**
- * As long as a start may take, and not so long that kubelet would cut what follows: the drain of an epoch that stays alone, or the
- * parent shutdown time of one whose successor comes at the last moment.
+ * Returns how long a shutdown waits for a peer's successor: `live_timeout`, shortened so that the drain or parent
+ * shutdown time that follows still fits into the pod's grace period.
  */
 export function successorBoundMs(b: StepBuilder): number {
   const { liveTimeoutMs, gracePeriodMs, drainTimeMs, parentShutdownTimeMs } = b.settings;

@@ -1,5 +1,8 @@
-// Owns: what a takeover means to the slot that serves, how it is told, and what follows one that fails. Must not: begin one;
-// standing_by.ts does.
+/**
+ * Reports the outcome of a slot takeover, and handles the outgoing slot's part. standing_by.ts starts takeovers.
+ *
+ * @module
+ */
 
 import { type Epoch, type Exit, exitText } from "../model/epoch.ts";
 import type { PeerEpoch, StartGoal, Takeover } from "../model/envoys.ts";
@@ -11,7 +14,7 @@ import { exited } from "../envoys/termination.ts";
 import { dropPending } from "../triggers/triggers.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
 
-/** This slot serves. Returns what it still waits for: the end of the other one's epoch, with which the handoff is done. */
+/** Reports a takeover as LIVE, if this start was one. Returns the peer's epoch that is now draining, if any. */
 export function tookOver(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): PeerEpoch | undefined {
   const waitsFor = peerEpoch && { ...peerEpoch, sinceMs: b.nowMs };
   if (takeover === undefined) return waitsFor;
@@ -32,14 +35,14 @@ export function tookOver(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epo
   return undefined;
 }
 
-/** The other slot's epoch has ended. */
+/** Reports a slot takeover as done, because the other slot's epoch has exited. */
 export function takeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
   if (takeover === undefined) return;
   const { handoff: { id, requests }, from } = takeover;
   b.say({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
 }
 
-/** This slot stands by again; the other one serves on, or goes on from where it was. */
+/** Reports a failed takeover and returns this slot to standby. */
 export function takeoverFailed(b: StepBuilder, { handoff, from, leaves }: Takeover, why: Refusal): void {
   const { id, requests, beganAtMs } = handoff;
   const tookMs = b.nowMs - beganAtMs;
@@ -58,14 +61,14 @@ export function takeoverFailed(b: StepBuilder, { handoff, from, leaves }: Takeov
   b.next({ kind: "stand_by", mayStartAtMs, refusal: why, ...(leaves && { misses: handoff.tries + 1 }) });
 }
 
-/** The other slot asks for the place of this one's Envoy, which can't hand over to its own: it drains, ends, and this slot stands by. */
+/** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */
 export function makeWay(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
-  dropPending(b, refusal("superseded", "the other slot of this pod takes over"));
+  dropPending(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.say({ kind: "makes_way", slot, epoch: epoch.number });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
-    reason: "the other slot takes over",
+    reason: "the other slot is taking over",
     times: 0,
     child: undefined,
     newest: epoch,
@@ -75,7 +78,10 @@ export function makeWay(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
   b.next({ kind: "stop", stopping });
 }
 
-/** The new epoch died while the epoch of the other slot still drains: the other slot has a proven plan, and starts it again. */
+/**
+ * Fails a takeover whose epoch died while the other slot's was still draining. The other slot then restarts its own
+ * plan.
+ */
 export function handBack(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
   b.say(exited(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "failover" });
   takeoverFailed(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${exitText(exit)}`));

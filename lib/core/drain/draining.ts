@@ -1,5 +1,9 @@
-// Owns: Envoys whose successor is LIVE: the predecessor and third generations, from the handoff until they are reaped.
-// Must not: know what the service does meanwhile; the activity hears that an epoch has ended.
+/**
+ * Tracks draining Envoys from their successor's LIVE until they are reaped. A "third generation" is a draining epoch
+ * whose successor has a successor of its own; Envoy's protocol terminates it immediately.
+ *
+ * @module
+ */
 
 import { KILL_AFTER_MS, overdueAfterMs, PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import type { Exit, Plan } from "../model/epoch.ts";
@@ -8,7 +12,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { beginEmptying } from "./emptying.ts";
 import { endChild, exited } from "../envoys/termination.ts";
 
-/** From now on the protocol ends it: a successor of this plan is LIVE, or was. */
+/** Records an epoch as the draining predecessor, with a deadline based on its successor's parent shutdown time. */
 export function beginDraining(
   b: StepBuilder,
   { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "boundMs" | "emptying">,
@@ -20,7 +24,7 @@ export function beginDraining(
   beginEmptying(b);
 }
 
-/** The predecessor's successor has one of its own, or is gone: the protocol has ended the predecessor, or nothing else will. */
+/** Moves the predecessor to the third generations, because its successor has been replaced or has exited. */
 export function becomeThirdGeneration(b: StepBuilder): void {
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor === undefined) return;
@@ -28,7 +32,7 @@ export function becomeThirdGeneration(b: StepBuilder): void {
   b.timer("third_generation", Math.max(0, overdueAtMs(predecessor) - b.nowMs));
 }
 
-/** The predecessor serves another supervisor's successor: the activity has it from here on. */
+/** Removes the predecessor from the state and returns it, for when a peer's Envoy has become its successor. */
 export function handOverPredecessor(b: StepBuilder): Predecessor | undefined {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return undefined;
@@ -36,7 +40,10 @@ export function handOverPredecessor(b: StepBuilder): Predecessor | undefined {
   return predecessor;
 }
 
-/** Takes out the one that has exited, and tells that its handoff is done. Undefined: it was none of these. */
+/**
+ * Removes a draining Envoy that has exited and reports its handoff as done. Returns undefined if `attempt` was not
+ * draining.
+ */
 export function reapDraining(
   b: StepBuilder,
   attempt: number,
@@ -56,7 +63,7 @@ export function reapDraining(
   return "third_generation";
 }
 
-/** Its exit, and the end of the handoff that began with it. */
+/** Reports a predecessor's exit and the completion of the handoff that replaced it. */
 export function tellDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Predecessor, exit: Exit): void {
   b.say(exited(b, epoch, exit, "predecessor"), {
     kind: "handoff_done",
@@ -69,8 +76,10 @@ export function tellDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Pred
 }
 
 /**
- * The successor tells its predecessor to terminate and closes the relation at parent-shutdown-time. An Envoy that still lives so long
- * after it is stopped or dead-locked, drains nothing, and would block every later handoff (docs/adr/0003).
+ * Kills a predecessor that is still running well after the parent shutdown time.
+ *
+ * Its successor has already sent Terminate, so it is stopped or deadlocked and would block every later handoff
+ * (docs/adr/0003).
  */
 export function predecessorIsOverdue(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
@@ -79,7 +88,7 @@ export function predecessorIsOverdue(b: StepBuilder): void {
   b.timer("predecessor", PREDECESSOR_MARGIN_MS);
 }
 
-/** The bound of the first third generation is over. */
+/** Kills the third generations that have passed their deadline. */
 export function thirdGenerationIsOverdue(b: StepBuilder): void {
   const { thirdGenerations } = b.state.envoys;
   for (const one of thirdGenerations) if (overdueAtMs(one) <= b.nowMs) killOverdue(b, one);
@@ -95,14 +104,17 @@ function overdueAtMs({ drainsSinceMs, boundMs }: Predecessor): number {
   return drainsSinceMs + boundMs;
 }
 
-/** No other Envoy lives, so none is attached to the third generations and none ends them. */
+/** Kills all third generations. Call it only when no other Envoy is running, so that none is attached to them. */
 export function killThirdGenerations(b: StepBuilder): void {
   for (const { epoch } of b.state.envoys.thirdGenerations) {
     endChild(b, epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
   }
 }
 
-/** A predecessor that is stopped holds its successor up, which asks it for counters and waits: SIGCONT harms no other. */
+/**
+ * Sends SIGCONT to the predecessor. If it is stopped, its successor blocks waiting for its statistics; otherwise the
+ * signal is harmless.
+ */
 export function wakePredecessor(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor !== undefined) b.do({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });

@@ -1,5 +1,9 @@
-// Owns: the end of a predecessor before its time, the one signal to an Envoy with a successor: of one that is proven empty (`drain:
-// until_empty`), or by `epochd drain --finish`. Must not: signal one before what takes its place is ready, here or at the peer whose epoch succeeds it.
+/**
+ * Terminates a predecessor before the parent shutdown time: when it has no connections (`drain: until_empty`), or on
+ * `epochd drain --finish`. A stand-in must be ready first, or the successor would abort.
+ *
+ * @module
+ */
 
 import { HELD_POLL_FIRST_MS, HELD_POLL_MS, KILL_AFTER_MS, SETTLED_MS } from "../model/timing.ts";
 import type { Emptying, StandIn } from "../model/envoys.ts";
@@ -14,7 +18,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { hasPeerSuccessor } from "../coordination/coordination.ts";
 import { endStandIn, relievedEpoch, standIn } from "./stand_in.ts";
 
-/** From LIVE of its successor on, or from the setting on; the longer it drains, the less often it is looked at. */
+/** Schedules the next check of the predecessor's connections. The interval grows the longer it drains. */
 export function beginEmptying(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (b.settings.drain !== "until_empty" || predecessor === undefined) return;
@@ -22,7 +26,7 @@ export function beginEmptying(b: StepBuilder): void {
   b.timer("held", Math.min(HELD_POLL_MS, Math.max(HELD_POLL_FIRST_MS, paceMs)));
 }
 
-/** Asks what the predecessor still holds, as long as it drains. */
+/** Queries the draining predecessor's remaining connections. */
 export function askHeld(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined || predecessor.emptying?.isEnding) return;
@@ -35,8 +39,8 @@ export function askHeld(b: StepBuilder): void {
 }
 
 /**
- * The same of an epoch with another supervisor's successor, once that supervisor says that its stand-in is ready. Where an operator has asked that
- * supervisor for its end, it ends now.
+ * Queries the remaining connections of an epoch that a peer's Envoy succeeds, once the peer's stand-in is ready.
+ * Terminates the epoch immediately if the peer received `epochd drain --finish`.
  */
 export function askHeldByPeers(
   b: StepBuilder,
@@ -46,7 +50,7 @@ export function askHeldByPeers(
   const { epoch: { number, attempt, plan: { admin } }, emptying } = phase;
   if (emptying?.isEnding) return emptying;
   const { handoffUnderWay, mine, owner, sameBoot } = seen;
-  // A new successor holds the lock until its own word is there: what is read meanwhile is that of a dead one.
+  // A peer holds the lock until it has published its new successor. Until then owner.json may describe a dead one.
   const isPresent = !mine && sameBoot === true && handoffUnderWay !== true &&
     hasPeerSuccessor(b.state, phase.epoch, seen);
   if (!isPresent || owner?.epoch !== number + 1 || owner.standsInFor !== number) return emptying;
@@ -58,7 +62,7 @@ export function askHeldByPeers(
   return emptying;
 }
 
-/** What the predecessor holds, or that it can't be known. One that is empty gets a stand-in, and then its end. */
+/** Records the predecessor's remaining connections, and starts a stand-in if there are none. */
 export function heldSeen(b: StepBuilder, { attempt, held }: Extract<Event, { kind: "held" }>): void {
   const { phase } = b.state;
   if (phase.kind === "handing_over" && phase.epoch.attempt === attempt) return heldByPeersSeen(b, phase, held);
@@ -66,14 +70,17 @@ export function heldSeen(b: StepBuilder, { attempt, held }: Extract<Event, { kin
   if (predecessor?.epoch.attempt !== attempt || predecessor.emptying?.isEnding || predecessor.emptying?.isAsked) return;
   const emptying = judge(b.nowMs, predecessor.emptying, held);
   b.setEnvoys({ predecessor: { ...predecessor, emptying } });
-  // Where it may end then; a look at its sockets goes through those of the whole machine.
+  // Poll again only when the predecessor may be terminated, because each poll scans all sockets of the machine.
   if (emptying.quietSinceMs === b.nowMs) b.timer("held", SETTLED_MS);
   const successor = b.settings.drain === "until_empty" ? successorOf(b.state, b.settings) : undefined;
   if (emptying.heldBy !== "nothing" || successor === undefined || now?.early === "preparing") return;
   standIn(b, predecessor.epoch.number, successor, "preparing");
 }
 
-/** Its stand-in waits at the peer. The setting may have changed since the question. */
+/**
+ * Like `onRemainingConnections`, for an epoch whose stand-in runs at a peer. The setting may have changed since the
+ * query.
+ */
 function heldByPeersSeen(b: StepBuilder, phase: HandingOver, held: Held | undefined): void {
   if (b.settings.drain !== "until_empty" || phase.emptying?.isEnding || phase.vanishedSinceMs !== undefined) return;
   const emptying = judge(b.nowMs, phase.emptying, held);
@@ -93,10 +100,12 @@ function endForPeer(
 }
 
 /**
- * It accepts no more once it listens no more, so that connections only become fewer. The kernel shows sockets that Envoy does not count (a
- * client that has said nothing yet), Envoy counts connections that can't be told from upstream ones (transparent listeners): both have to say
- * that there is none, and Envoy by a flush that came after the last listener was closed, which hands over its counters too. One that was idle all
- * the time has none to hand over.
+ * Decides whether a predecessor is empty. It must have stopped listening, and both the kernel and Envoy must report no
+ * connections.
+ *
+ * The kernel sees sockets that Envoy does not count yet (a client that has sent nothing). Envoy counts connections that
+ * look like upstream sockets to the kernel (transparent listeners). Envoy's count must come from a stats flush after
+ * the last listener closed, which also transfers the final counters, unless the predecessor was idle throughout.
  */
 function judge(nowMs: number, before: Emptying | undefined, held: Held | undefined): Emptying {
   const problem = before?.problem === undefined ? {} : { problem: before.problem };
@@ -110,7 +119,7 @@ function judge(nowMs: number, before: Emptying | undefined, held: Held | undefin
   return { heldBy: isEmpty ? "nothing" : "connections", connections, closedAtFlush, quietSinceMs, ...problem };
 }
 
-/** Why what drains can't be ended now; undefined where it can. */
+/** Returns why `epochd drain --finish` cannot terminate the draining epoch now, or undefined if it can. */
 export function finishingRefusal(state: State, settings: Settings): Refusal | undefined {
   const { phase, envoys: { predecessor, peerEpoch } } = state;
   const number = drainingEpoch(state);
@@ -132,12 +141,12 @@ export function finishingRefusal(state: State, settings: Settings): Refusal | un
   return no(`epoch ${number} can't be ended while a handoff is under way or the serving epoch is silent`);
 }
 
-/** What drains beside the newest epoch, here or at a peer. */
+/** Returns the number of the draining epoch, whether it belongs to this supervisor or a peer. */
 export function drainingEpoch({ envoys: { peerEpoch, predecessor } }: State): number | undefined {
   return predecessor?.epoch.number ?? peerEpoch?.epoch;
 }
 
-/** Ends what drains, with the connections that it still holds. */
+/** Starts terminating the draining epoch, which closes its remaining connections. */
 export function finishDrain(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
   const number = drainingEpoch(b.state);
@@ -151,8 +160,8 @@ export function finishDrain(b: StepBuilder): void {
 }
 
 /**
- * The stand-in is ready: the predecessor is ended, if it is still to end by the setting of now, or was asked to. A peer's is ended by that peer, which
- * reads of this in owner.json.
+ * Terminates the predecessor now that its stand-in is ready, if that is still wanted. A peer's epoch is terminated by
+ * the peer, which learns of the stand-in from owner.json.
  */
 export function standInReady(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
@@ -175,7 +184,7 @@ export function standInReady(b: StepBuilder): void {
   b.timer("predecessor", KILL_AFTER_MS);
 }
 
-/** The stand-in `failed`: the predecessor keeps its full time, unless a later try works. Told once. */
+/** Lets the predecessor keep draining after its stand-in failed to start. Reports the problem once. */
 export function keepPredecessor(b: StepBuilder, failed: StandIn | undefined, end: StandInEnd): void {
   const { peerEpoch, predecessor } = b.state.envoys;
   if (failed?.early !== "preparing" || failed.step.kind === "ending" || !("problem" in end)) return;
@@ -191,12 +200,15 @@ export function keepPredecessor(b: StepBuilder, failed: StandIn | undefined, end
   if (emptying.problem === undefined) b.say({ kind: "predecessor_kept", epoch: epoch.number, problem });
 }
 
-/** The epoch that serves well beside what drains, or waits for its predecessor's end at a stop. None while a third generation is left. */
+/**
+ * Returns the healthy successor of the draining epoch, or undefined if there is none or a third generation is still
+ * running.
+ */
 function successorOf(state: State, { onSupervisorDeath }: Settings): Epoch | undefined {
   const { phase, envoys: { predecessor, thirdGenerations } } = state;
   const number = drainingEpoch(state);
   if (onSupervisorDeath === "serve" || number === undefined || thirdGenerations.length > 0) return undefined;
-  // A peer hears only of an epoch that serves.
+  // Only a serving epoch is published to peers, so during a shutdown only our own predecessor qualifies.
   const isWaiting = predecessor !== undefined && phase.kind === "stopping" &&
     phase.step.kind === "awaiting_predecessor";
   const isWell = phase.kind === "serving" && phase.health.kind === "answering";

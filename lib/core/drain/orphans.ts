@@ -1,5 +1,9 @@
-// Owns: Envoys that have outlived their supervisor: one that still initialises when the next supervisor comes, and those that a stop
-// must not leave behind. Must not: signal an orphan that a living supervisor's Envoy succeeds: its successor ends it.
+/**
+ * Handles orphans, which are Envoys that outlived their supervisor: waits for one that is still starting, and
+ * terminates the rest at shutdown. An orphan with a supervised successor is left to that successor.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
@@ -11,39 +15,40 @@ import type { Stopping, StopStep } from "../model/state.ts";
 import { KILL_AFTER_MS, LOOK_FAST_MS } from "../model/timing.ts";
 import { standBy } from "./stand_in.ts";
 
-/** The step of a stop in which orphans are ended. */
+/** The shutdown step that terminates orphans. */
 export type EndingOrphans = Extract<StopStep, { kind: "ending_orphans" }>;
 
-/** How long an orphan may initialise whose parent is gone: as long as a start takes that waits for no parent. */
+/** How long an orphan whose parent has exited may take to become LIVE. A start without a parent needs no longer. */
 const ALONE_MS = 3_000;
-/** A process that SIGKILL does not end within this is stuck in the kernel. */
+/** A process that survives SIGKILL for this long is stuck in the kernel. */
 const UNENDING_MS = 3 * KILL_AFTER_MS;
 
 /**
- * An Envoy that was started last and is not LIVE: its flag must not be cleared, nor another one be started. It gets what is left of its
- * live_timeout, since its control plane may come back as for any other; then it is killed (docs/adr/0007). Returns whether it is waited
- * for, or why that is over.
+ * Waits for another supervisor's Envoy that is still starting, since no other Envoy may start until then. It gets the
+ * rest of its `live_timeout`, and an orphan is then killed (docs/adr/0007).
+ *
+ * @returns "none" if no Envoy is starting, "waiting", or an error message if the wait has timed out.
  */
 export function awaitUnfinished(b: StepBuilder, phase: Joining, seen: PeerObservation): "none" | "waiting" | string {
   const unfinished = seen.launches?.unfinished;
-  // If it answers LIVE, the flag belongs to a dead child that no supervisor recorded (without `serve`).
+  // If it responds LIVE, the INITIALIZING flag was left by a dead child that no supervisor recorded.
   if (unfinished === undefined || isLive(seen, unfinished.epoch)) return "none";
   const { epoch, pid, ageMs, isOrphan } = unfinished;
-  // Without its parent it waits for the parent's answers for ever, and no epoch serves while it is waited for.
+  // A child whose parent has exited may wait for it forever, and nothing serves meanwhile. Use a short timeout.
   const isAlone = isOrphan && epoch > 0 && !seen.slots.some((slot) => slot !== epoch % 3);
   const leftMs = (isAlone ? Math.min(ALONE_MS, b.settings.liveTimeoutMs) : b.settings.liveTimeoutMs) - ageMs;
   if (leftMs < -UNENDING_MS - (isOrphan ? 0 : b.settings.liveTimeoutMs)) {
-    return `epoch ${epoch} (pid ${pid}) of another supervisor initialises for ${
+    return `epoch ${epoch} (pid ${pid}) of another supervisor has been initialising for ${
       Math.round(ageMs / 1000)
-    } s and can't be ended`;
+    } s ` + "and cannot be killed";
   }
-  // The parent of this one may have lost its own; that is asked once.
+  // The orphan's parent may have lost its own parent and need a stand-in. Check that once.
   if (isOrphan && epoch > 0 && phase.awaited !== pid && seen.slots.includes((epoch - 1) % 3)) {
     standBy(b, epoch - 1, seen);
   }
   if (isOrphan && leftMs <= 0) endUnfinished(b, unfinished);
   else if (phase.awaited !== pid) b.say({ kind: "orphan_awaited", epoch, pid, boundMs: Math.max(0, leftMs) });
-  // What is decided next begins when it is LIVE, or gone.
+  // Reset `sinceMs`: the join's own timeouts start when this Envoy is LIVE or has exited.
   b.to({ ...phase, awaited: pid, sinceMs: b.nowMs });
   b.timer("observe_peers", LOOK_FAST_MS);
   return "waiting";
@@ -53,7 +58,7 @@ function isLive({ identity }: PeerObservation, epoch: number): boolean {
   return identity?.epoch === epoch && identity.state === "LIVE";
 }
 
-/** The successor that an epoch hands over to: its supervisor was killed and will not end it. */
+/** Kills a successor that is not LIVE after `live_timeout` and has no supervisor left to kill it. */
 export function endStuckSuccessor(b: StepBuilder, seen: PeerObservation): void {
   const unfinished = seen.launches?.unfinished;
   if (unfinished?.isOrphan === true && unfinished.ageMs >= b.settings.liveTimeoutMs) endUnfinished(b, unfinished);
@@ -64,12 +69,12 @@ function endUnfinished(b: StepBuilder, { epoch, pid }: Unfinished, why: "not_liv
   b.do({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
 }
 
-/** Whether a stop that has ended all that is its own may find Envoys of supervisors that are gone. */
+/** Whether a requested shutdown has to look for orphans after terminating its own Envoys. */
 export function mayLeaveOrphans({ onSupervisorDeath }: Settings, { times, exitCode, step }: Stopping): boolean {
   return onSupervisorDeath === "serve" && times > 0 && exitCode === 0 && step.kind !== "ending_orphans";
 }
 
-/** Nothing of this supervisor lives any more: on to what others have left. */
+/** Starts looking for orphans, after all of this supervisor's own Envoys have exited. */
 export function beginEndingOrphans(b: StepBuilder, phase: Stopping): void {
   b.to({
     ...phase,
@@ -83,7 +88,9 @@ function lookForOrphans(b: StepBuilder): void {
   b.timer("observe_peers", LOOK_FAST_MS);
 }
 
-/** Every event while orphans are drained and ended. Returns true when none is left, or another supervisor is in charge. */
+/**
+ * Handles an event while orphans are drained and terminated. Returns true when none is left or a peer has taken charge.
+ */
 export function endingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
   if (event.kind === "timer" && event.name === "observe_peers") lookForOrphans(b);
   if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) hurry(b, phase, step);
@@ -91,7 +98,7 @@ export function endingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrpha
   const { launches, handoffUnderWay } = event.observation;
   const newest = launches?.orphans[0];
   const isOver = step.stage !== "draining" && b.nowMs - step.sinceMs > b.settings.drainTimeMs + UNENDING_MS;
-  // A supervisor that starts now takes over from it.
+  // A peer that is starting now will take over from the orphan.
   if (newest === undefined || handoffUnderWay === true || isOver) {
     return true;
   }
@@ -99,7 +106,7 @@ export function endingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrpha
   return false;
 }
 
-/** Drains an orphan like an own epoch: its listeners close gracefully, and at the end of the drain time it is told to end. */
+/** Drains an orphan's listeners gracefully. It gets SIGTERM when the drain time is over. */
 function drain(
   b: StepBuilder,
   phase: Stopping,
@@ -107,7 +114,7 @@ function drain(
   newest: Orphan,
   { owner, sameBoot, launches }: PeerObservation,
 ): void {
-  // SIGTERM would also end its parent, which serves and has not drained (docs/adr/0007).
+  // Kill a starting orphan first. SIGTERM would also terminate its parent, which has not drained (docs/adr/0007).
   if (launches?.unfinished !== undefined) return endUnfinished(b, launches.unfinished, "stop");
   const isDrained = phase.times > 1;
   if (isDrained || owner === undefined || sameBoot !== true) return tell(b, phase, step, newest, "SIGTERM");
@@ -119,13 +126,13 @@ function drain(
   b.say({ kind: "drain_began", epoch: newest.epoch, boundMs, form: "listeners" });
 }
 
-/** The drain is over, or is cut short: SIGTERM, then SIGKILL for an orphan that is still there. */
+/** Ends the current wait for an orphan: sends SIGTERM if it was draining, SIGKILL if it already had SIGTERM. */
 export function hurry(b: StepBuilder, phase: Stopping, step: EndingOrphans): void {
   const { newest } = step;
   if (newest !== undefined) tell(b, phase, step, newest, step.stage === "draining" ? "SIGTERM" : "SIGKILL");
 }
 
-/** An orphan that gets SIGTERM also ends its own predecessor (1.38.3 to 1.40.0). */
+/** Signals an orphan. On SIGTERM it also terminates its own predecessor (Envoy 1.38.3 to 1.40.0). */
 function tell(
   b: StepBuilder,
   phase: Stopping,

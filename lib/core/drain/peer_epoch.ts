@@ -1,5 +1,9 @@
-// Owns: another supervisor's epoch that drains beside the newest, which ends it by protocol: seen by its sockets, until it is gone.
-// Must not: know what the service does meanwhile, or end one that has a supervisor.
+/**
+ * Tracks a peer's epoch that drains as the predecessor of our serving epoch. It is visible only by its hot restart
+ * socket.
+ *
+ * @module
+ */
 
 import { EARLY_MS, LATE_WORD_MS } from "../model/timing.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -11,8 +15,8 @@ import { newestEpoch } from "../envoys/running.ts";
 import { boundStandIn, endStandIn, relievedEpoch, standBy, standIn } from "./stand_in.ts";
 
 /**
- * Its successor, of this supervisor, is LIVE. With `drain: until_empty` a stand-in waits for its end from now on: the peer may then end it as soon as
- * it is empty. No supervisor is there to end an orphan.
+ * Records the peer's draining epoch once our successor is LIVE. With `drain: until_empty` it also prepares a stand-in,
+ * so that the peer can terminate its epoch as soon as that is empty.
  */
 export function peerEpochDrains(b: StepBuilder, peerEpoch: PeerEpoch | undefined, newest: Epoch): void {
   b.setEnvoys({ peerEpoch });
@@ -20,7 +24,7 @@ export function peerEpochDrains(b: StepBuilder, peerEpoch: PeerEpoch | undefined
   standIn(b, peerEpoch.epoch, newest, "preparing");
 }
 
-/** Tells once that the peer's epoch is gone, or overdue. */
+/** Reports, once, that the peer's draining epoch has exited or is overdue. */
 export function peerEpochObserved(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
   const { peerEpoch } = b.state.envoys;
   const newest = newestEpoch(b.state);
@@ -33,7 +37,7 @@ export function peerEpochObserved(b: StepBuilder, askedAtMs: number, seen: PeerO
   b.setEnvoys({ peerEpoch: undefined });
   if (!isGone) {
     if (isRelieved) endStandIn(b);
-    // It can't be ended from here; that it hangs does not make the newest less ready.
+    // Only its own supervisor can kill it. A hung predecessor does not affect our readiness.
     b.say({ kind: "peer_overdue", epoch, boundMs });
     if (orphanPid !== undefined) b.do({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
     return takeoverDone(b, peerEpoch, newest.number);
@@ -41,21 +45,24 @@ export function peerEpochObserved(b: StepBuilder, askedAtMs: number, seen: PeerO
   const isEarly = drainedMs < (newest.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) - EARLY_MS;
   b.say({ kind: isEarly && !isRelieved ? "peer_lost" : "peer_ended", epoch, drainedMs });
   takeoverDone(b, peerEpoch, newest.number);
-  // At its time it was told to end, and what has its name now will hear nothing more.
+  // If it exited on time it has received Terminate, so the stand-in is needed only for a late repeat of that message.
   if (isRelieved) return isEarly ? undefined : boundStandIn(b, LATE_WORD_MS);
   if (isEarly) standIn(b, epoch, newest);
-  // It may have been killed between two looks, just before its time.
+  // It may have been killed between two polls, just before it would have received Terminate.
   else standBy(b, newest.number, seen, LATE_WORD_MS);
 }
 
-/** Called after every step. The protocol ends it together with the newest, and when the newest gets a successor. */
+/**
+ * Stops tracking the peer's epoch when our serving epoch exits or gets a successor. Envoy's protocol terminates it in
+ * both cases.
+ */
 export function keepPeerEpoch(b: StepBuilder): void {
   const { phase, envoys: { peerEpoch } } = b.state;
   if (peerEpoch === undefined || phase.kind === "serving") return;
   if (phase.kind !== "stopping" || phase.newest === undefined) b.setEnvoys({ peerEpoch: undefined });
 }
 
-/** An orphan has no supervisor to wake it. */
+/** Sends SIGCONT to the peer's draining epoch if it is an orphan, since it has no supervisor to do that. */
 export function wakePeerEpoch(b: StepBuilder): void {
   const pid = b.state.envoys.peerEpoch?.orphanPid;
   if (pid !== undefined) b.do({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });

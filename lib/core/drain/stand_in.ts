@@ -1,5 +1,9 @@
-// Owns: the stand-in for a predecessor that died while it drained: its successor would abort some ten seconds later (1.38.3 to 1.40.0).
-// Must not: end it while its successor may still ask.
+/**
+ * Manages the stand-in, a process that responds to an Envoy in place of its dead predecessor. Without it the Envoy
+ * would abort after about ten seconds (1.38.3 to 1.40.0).
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Child, Epoch, Exit } from "../model/epoch.ts";
@@ -10,16 +14,16 @@ import type { Phase, State } from "../model/state.ts";
 import { backoffMs, EARLY_MS, PREDECESSOR_MARGIN_MS, STAND_IN_TRIES } from "../model/timing.ts";
 import { livingEnvoys } from "../envoys/running.ts";
 
-/** When the successor tells its parent to terminate: its own flag rules, from LIVE on. */
+/** Returns when the successor will send Terminate to its parent: its own parent shutdown time after LIVE. */
 function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
   const liveAtMs = "liveAtMs" in successor ? successor.liveAtMs : successor.spawnedAtMs + b.settings.liveTimeoutMs;
   return liveAtMs + (successor.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
 }
 
 /**
- * The predecessor of `successor` has ended. If the successor did not tell it to, a stand-in takes its place: an orderly end before its
- * time is a SIGTERM that epochd has not sent, unless the successor has had reason to end it (`isTold`: its own successor, or its own
- * end). A predecessor that is killed when its time is over was told to end by then.
+ * Starts a stand-in if a predecessor exited before its successor sent Terminate.
+ *
+ * @param isTold Whether the successor may have sent Terminate early, because it is being replaced or stopped.
  */
 export function afterPredecessor(
   b: StepBuilder,
@@ -29,7 +33,7 @@ export function afterPredecessor(
   isTold: boolean,
 ): void {
   const { standIn: now } = b.state.envoys;
-  // It was ended empty, and this has waited for it.
+  // The predecessor was terminated because it was empty, and its stand-in is already running.
   if (now?.early === "needed" && now.epoch === epoch && now.step.kind !== "ending") return;
   const isOrderly = exit.code === 0 && exit.signal === undefined;
   const atMs = terminatesAtMs(b, successor);
@@ -37,19 +41,22 @@ export function afterPredecessor(
   if (isEarly) standIn(b, epoch, successor);
 }
 
-/** From now on until `successor` tells its parent to terminate. `early`: the epoch still lives, and ends when this is ready. */
+/**
+ * Starts a stand-in for `epoch` that runs until `successor` sends Terminate. With `early`, the epoch is still running.
+ */
 export function standIn(b: StepBuilder, epoch: number, successor: Child | Epoch, early?: "preparing"): void {
   const before = b.state.envoys.standIn;
-  // Of an older generation: told to terminate when the next one came.
+  // An existing stand-in is for an older epoch and is no longer needed.
   if (before !== undefined) b.do({ kind: "end_stand_in", attempt: before.attempt });
   const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
   begin(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, ...(early === undefined ? {} : { early }) });
 }
 
 /**
- * An orphan may still have to tell its predecessor something, of which nothing is left: as its own successor comes, or is ended, it
- * would tell its predecessor to terminate, in vain for ten seconds, and abort. An orphan that has nothing to tell is not disturbed.
- * False while an older stand-in is on its way out.
+ * Starts a stand-in for an orphan's missing predecessor as a precaution. An orphan that still has to send Terminate
+ * would otherwise retry for ten seconds and abort.
+ *
+ * @returns False while an older stand-in is still exiting.
  */
 export function standBy(
   b: StepBuilder,
@@ -74,7 +81,7 @@ function begin(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): void {
   b.do({ kind: "stand_in", attempt, epoch, boundMs, ...how });
 }
 
-/** How the stand-in has ended. */
+/** Handles the start or exit of the stand-in process. */
 export function standInHeard(
   b: StepBuilder,
   event: Extract<Event, { kind: "stand_in_began" | "stand_in_ended" }>,
@@ -85,14 +92,14 @@ export function standInHeard(
   if (now.step.kind !== "starting") return;
   const { epoch, early, isPrecaution, tries, untilMs } = now;
   b.setEnvoys({ standIn: { ...now, step: { kind: "standing", pid: event.pid, sinceMs: b.nowMs } } });
-  // As planned, unless another one has failed.
+  // A planned stand-in is reported only if an earlier attempt failed.
   const isPlanned = early !== undefined && tries === 0;
   if (isPrecaution !== true && !isPlanned) {
     b.say({ kind: "stand_in_began", epoch, pid: event.pid, boundMs: untilMs - b.nowMs });
   }
 }
 
-/** The pause before its next try is over, or its whole time is. */
+/** Restarts the stand-in after its backoff, or stops it at its deadline. */
 export function standInWaited(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
   if (now?.step.kind === "pausing") begin(b, now);
@@ -103,10 +110,10 @@ function ended(b: StepBuilder, now: StandIn, end: StandInEnd): void {
   const { early, epoch, isPrecaution = false, sinceMs, step, tries, untilMs } = now;
   const isEnding = step.kind === "ending";
   const hasFailed = end.kind === "failed" || end.kind === "name_taken";
-  // Its epoch lives, and answers for itself.
+  // The epoch is still running and responds for itself.
   const hasWaitedInVain = early === "needed" && end.kind === "name_taken" && b.nowMs >= untilMs;
   if (early === "preparing" || hasWaitedInVain) return b.setEnvoys({ standIn: undefined });
-  // As a precaution it is not needed for certain; that of a supervisor that is gone may stand already.
+  // A precautionary stand-in may be unnecessary, or a dead supervisor's stand-in may already hold the socket name.
   if (!hasFailed || isEnding || isPrecaution) {
     b.setEnvoys({ standIn: undefined });
     const why = hasFailed ? "not_needed" : end.kind;
@@ -120,13 +127,13 @@ function ended(b: StepBuilder, now: StandIn, end: StandInEnd): void {
   b.timer("stand_in", isOver ? Math.max(0, untilMs - b.nowMs) : waitMs);
 }
 
-/** Its successor would collide with the socket name of a stand-in that is still there, and of no use by then. */
+/** Whether a stand-in holds the hot restart socket name that `epoch` would use. */
 export function isInTheWay(state: State, epoch: number): boolean {
   const { standIn: now } = state.envoys;
   return now !== undefined && now.step.kind !== "given_up" && now.epoch % 3 === epoch % 3;
 }
 
-/** Ends the stand-in; an epoch that waits for its name starts when it is gone. */
+/** Stops the stand-in. An epoch that needs its socket name can start once it has exited. */
 export function endStandIn(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined || now.step.kind === "ending") return;
@@ -135,14 +142,14 @@ export function endStandIn(b: StepBuilder): void {
   b.do({ kind: "end_stand_in", attempt: now.attempt });
 }
 
-/** The successor is LIVE only now: from here on it is known when it will tell the stand-in to terminate. */
+/** Sets the stand-in's deadline now that the successor's LIVE time is known. */
 export function timeStandIn(b: StepBuilder, successor: Epoch): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined || now.epoch + 1 !== successor.number || now.step.kind === "pausing") return;
   boundStandIn(b, terminatesAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
 }
 
-/** No longer than this from now on. */
+/** Shortens the stand-in's deadline to at most `boundMs` from now. */
 export function boundStandIn(b: StepBuilder, boundMs: number): void {
   const { standIn: now } = b.state.envoys;
   const untilMs = b.nowMs + boundMs;
@@ -151,23 +158,23 @@ export function boundStandIn(b: StepBuilder, boundMs: number): void {
   b.timer("stand_in", boundMs);
 }
 
-/** The peer's epoch whose place a stand-in takes as soon as it ends. */
+/** Returns the peer's epoch for which a stand-in is ready to take over, if any. */
 export function relievedEpoch({ envoys: { peerEpoch, standIn: now } }: State): number | undefined {
   const isReady = now?.early === "needed" && (now.step.kind === "starting" || now.step.kind === "standing");
   return isReady && now.epoch === peerEpoch?.epoch ? now.epoch : undefined;
 }
 
-/** Called after every step: only the successor of the epoch whose place it takes has a use for it. */
+/** Stops the stand-in if the Envoy that needed it has exited or has been replaced. */
 export function keepStandIn(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
   const { phase } = b.state;
   if (now === undefined || (now.isPrecaution && isStoodBy(phase, now))) return;
-  // A successor tells its parent to terminate before one of its own is LIVE.
+  // An Envoy sends Terminate to its parent before its own successor is LIVE.
   const hasSaidAll = phase.kind === "handing_over" && phase.successorLive;
   if (hasSaidAll || !livingEnvoys(b.state).some(([{ number }]) => number === now.epoch + 1)) endStandIn(b);
 }
 
-/** The successor is an orphan, and an epoch of this supervisor joins it or is about to. */
+/** Whether the stand-in serves an orphan that this supervisor is joining. */
 function isStoodBy(phase: Phase, { epoch }: StandIn): boolean {
   switch (phase.kind) {
     case "joining":
@@ -182,15 +189,15 @@ function isStoodBy(phase: Phase, { epoch }: StandIn): boolean {
 }
 
 /**
- * Whether an epoch of this number meets the socket names of an older generation, or of a stand-in. A predecessor that is ended empty
- * is waited for: for a moment its successor has neither the predecessor nor a stand-in.
+ * Whether `epoch` can be spawned without its socket name colliding with an older epoch or a stand-in. Also false while
+ * an empty predecessor is being replaced by its stand-in.
  */
 export function mayFork(state: State, epoch: number): boolean {
   const { predecessor, thirdGenerations } = state.envoys;
   return thirdGenerations.length === 0 && predecessor?.emptying?.isEnding !== true && !isInTheWay(state, epoch);
 }
 
-/** A stand-in that an epoch of this number would meet is ended: the epoch can start when it is gone. */
+/** Stops a stand-in that holds the socket name that `epoch` needs. */
 export function clearWay(b: StepBuilder, epoch: number): void {
   if (isInTheWay(b.state, epoch)) endStandIn(b);
 }

@@ -1,18 +1,22 @@
-// Owns: how well the serving epoch is, by its admin's answers, its process and its sockets. Must not: start a successor for it.
+/**
+ * Derives the serving epoch's health from its admin responses, its process and its sockets.
+ *
+ * @module
+ */
 
 import type { Epoch } from "../model/epoch.ts";
 import type { IdentityAnswer, Vitals } from "../model/event.ts";
 import type { Health } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** How often the watchdog asks: three chances within the bound. */
+/** Returns the watchdog's poll interval, which gives Envoy three chances to respond within the timeout. */
 export function watchdogTickMs(watchdogMs: number): number {
   return Math.max(100, Math.floor(watchdogMs / 3));
 }
 
 /**
- * An Envoy that hangs still holds its admin's socket. One that runs and does not hold it has given it to a successor, whatever answers
- * there now: it is not hung, it has lost its admin.
+ * Distinguishes a lost admin endpoint from a hang. A hung Envoy still holds its admin socket, so an unresponsive one
+ * without that socket has handed it to a successor.
  */
 export function hearVitals(b: StepBuilder, epoch: Epoch, health: Health, { alive, listens }: Vitals): Health {
   const isMute = health.kind === "silent" || (health.kind === "hung" && health.by === "admin");
@@ -21,7 +25,7 @@ export function hearVitals(b: StepBuilder, epoch: Epoch, health: Health, { alive
   return { kind: "admin_lost", sinceMs: health.sinceMs, recoveries: 0, unwellSinceMs: undefined };
 }
 
-/** What an answer, or none, says about the newest epoch. */
+/** Returns the serving epoch's health after a /server_info request succeeded or failed. */
 export function hearAdmin(
   b: StepBuilder,
   epoch: Epoch,
@@ -29,7 +33,7 @@ export function hearAdmin(
   askedAtMs: number,
   answer: IdentityAnswer,
 ): Health {
-  // Asked of its parent, or before the admin was lost: late, and it says nothing about now.
+  // Ignore a request that was sent before LIVE or before the current problem began.
   if (askedAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
   if (answer.kind === "answered" && answer.identity.epoch === epoch.number) {
     if (health.kind === "hung" || health.kind === "admin_lost") {
@@ -39,22 +43,22 @@ export function hearAdmin(
   }
   if (health.kind === "admin_lost" || health.kind === "hung") return health;
   if (answer.kind === "silent" && answer.why === "unasked") return health;
-  // Its workers serve on: to end it, or to take its traffic away, would only do harm.
+  // Only the main thread is blocked, on writing its log. The workers still serve, so do not kill it or mark it unready.
   if (answer.kind === "silent" && answer.why === "timeout" && answer.stalled !== undefined) return health;
-  // Counted from the first unanswered question, so a supervisor that was itself stopped does not blame Envoy.
+  // Count from the first failed request, so that Envoy is not blamed for time in which the supervisor was paused.
   const sinceMs = health.kind === "silent" ? health.sinceMs : askedAtMs;
-  // The epoch may have been silent for one tick before it was asked.
+  // The epoch may have been unresponsive for one poll interval before that request.
   const { watchdogMs } = b.settings;
   if (b.nowMs - sinceMs < watchdogMs - watchdogTickMs(watchdogMs)) return { kind: "silent", sinceMs, lost: undefined };
   return becomeHung(
     b,
     epoch,
     sinceMs,
-    answer.kind === "silent" ? answer.detail : `epoch ${answer.identity.epoch} answers`,
+    answer.kind === "silent" ? answer.detail : `epoch ${answer.identity.epoch} responds instead`,
   );
 }
 
-/** The word of the watchdog, and what `on_hang` does about it. */
+/** Reports the serving epoch as hung, applies `on_hang`, and returns the new health. */
 export function becomeHung(
   b: StepBuilder,
   epoch: Epoch,
@@ -63,7 +67,7 @@ export function becomeHung(
 ): Extract<Health, { kind: "hung" }> {
   const policy = b.settings.onHang;
   b.say({ kind: "epoch_hung", epoch: epoch.number, silentMs: b.nowMs - sinceMs, policy, detail });
-  // The newest epoch has no successor, so ending it breaks no protocol; SIGKILL, since a stopped process takes no SIGTERM.
+  // The serving epoch has no successor, so killing it harms no other Envoy. A stopped process would ignore SIGTERM.
   if (policy === "kill") b.do({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
   return { kind: "hung", sinceMs, by: "admin", lost: undefined };
 }

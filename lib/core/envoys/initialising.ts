@@ -1,5 +1,8 @@
-// Owns: what is seen of a child between spawn and LIVE, the same for a successor and for an epoch without a parent.
-// Must not: decide what follows; its callers do.
+/**
+ * Tracks a child Envoy from its spawn until it is LIVE or times out. Used by handoffs and by starts.
+ *
+ * @module
+ */
 
 import type { Child, Epoch } from "../model/epoch.ts";
 import type { Event, IdentityAnswer } from "../model/event.ts";
@@ -8,7 +11,7 @@ import type { Initialising } from "../model/state.ts";
 import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 
-/** What an event means for a child. */
+/** How an event changed a starting child. */
 export type Progress =
   | { readonly kind: "nothing" }
   | { readonly kind: "going"; readonly seen: Initialising }
@@ -16,7 +19,7 @@ export type Progress =
   | { readonly kind: "not_spawned"; readonly refusal: Refusal }
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
-/** What an event says about a child: slow is shown and not repeated, and nothing but LIVE extends its deadline. */
+/** Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout. */
 export function progress(b: StepBuilder, seen: Initialising, event: Event): Progress {
   const { child } = seen;
   switch (event.kind) {
@@ -43,7 +46,7 @@ function answered(b: StepBuilder, seen: Initialising, askedAtMs: number, answer:
   const { child, heard, deadlineAtMs } = seen;
   const told = heard?.identity.state;
   const tookMs = b.nowMs - child.spawnedAtMs;
-  // Until the child has taken the admin its parent answers there, at its own epoch: not progress, not a failure.
+  // The parent responds at the admin address until the child takes it over. That is neither progress nor a failure.
   const mine = answer.kind === "answered" && answer.identity.epoch === child.number ? answer.identity : undefined;
   if (mine?.state === "LIVE") {
     const { version, hotRestartVersion } = mine;
@@ -62,8 +65,10 @@ function answered(b: StepBuilder, seen: Initialising, askedAtMs: number, answer:
 function tooLate(b: StepBuilder, child: Child, told: string | undefined, answer: IdentityAnswer): Progress {
   const tookMs = Math.min(b.settings.liveTimeoutMs, b.nowMs - child.spawnedAtMs);
   const seconds = Math.round(tookMs / 100) / 10;
-  const unknown = answer.kind === "silent" && answer.why === "garbage" ? answer.detail : "its admin never answered";
-  const state = told === undefined ? unknown : `its admin said ${told}`;
+  const unknown = answer.kind === "silent" && answer.why === "garbage"
+    ? answer.detail
+    : "its admin endpoint never responded";
+  const state = told === undefined ? unknown : `its last state was ${told}`;
   const stalled = answer.kind === "silent" && answer.stalled !== undefined ? `; ${answer.stalled}` : "";
   return {
     kind: "too_late",
@@ -75,12 +80,12 @@ function askChild(b: StepBuilder, { attempt, plan }: Child): void {
   b.do({ kind: "ask_identity", attempt, admin: plan.admin });
 }
 
-/** Polls fast while a start is as fast as it usually is. */
+/** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */
 export function pollAfterMs(tookMs: number): number {
   return tookMs < POLL_FAST_FOR_MS ? POLL_FAST_MS : POLL_SLOW_MS;
 }
 
-/** The first look at a child that is spawned in this step; its two timers start with it. */
+/** Starts the poll and deadline timers for a child that is spawned in this step, and returns its initial state. */
 export function watchChild(b: StepBuilder, child: Child): Initialising {
   b.timer("deadline", b.settings.liveTimeoutMs);
   b.timer("poll", pollAfterMs(0));

@@ -1,5 +1,8 @@
-// Owns: what the newest epoch has loaded: how much, since when its control plane is connected, which updates it has rejected.
-// Must not: judge whether it is Ready (intake.ts does), or hold back a handoff.
+/**
+ * Tracks the serving epoch's inventory: its listeners, clusters, xDS subscriptions and control plane connection.
+ *
+ * @module
+ */
 
 import type { Epoch } from "../model/epoch.ts";
 import type { Inventory, Subscription } from "../model/event.ts";
@@ -7,7 +10,7 @@ import type { KnownInventory, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { CONTROL_PLANE_POLL_MS, INVENTORY_MS } from "../model/timing.ts";
 
-/** What is loaded, and whether the control plane is there. */
+/** Queries an epoch's loaded resources and its control plane connection. */
 export function askInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
   b.do({
     kind: "ask_inventory",
@@ -17,19 +20,22 @@ export function askInventory(b: StepBuilder, { attempt, plan: { admin, controlPl
   });
 }
 
-/** Undefined until this epoch has answered. */
+/** Returns the stored inventory of an epoch, or undefined before its first response. */
 export function inventoryOf({ inventory }: State, { attempt }: Pick<Epoch, "attempt">): KnownInventory | undefined {
   return inventory?.attempt === attempt ? inventory : undefined;
 }
 
-/** As it begins to serve, and as it serves again: what is static is asked for once. */
+/** Starts or resumes polling the serving epoch's inventory. A fully static configuration is queried only once. */
 export function keepInventory(b: StepBuilder, epoch: Epoch): void {
   const known = inventoryOf(b.state, epoch);
   if (known === undefined) return askInventory(b, epoch);
   if (known.last.subscriptions !== undefined) b.timer("inventory", INVENTORY_MS);
 }
 
-/** An answer of the newest epoch; true where it has taken again what it had rejected. */
+/**
+ * Stores the serving epoch's inventory and reports rejected xDS updates. Returns true if all rejections have been
+ * resolved.
+ */
 export function inventorySeen(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
   const before = inventoryOf(b.state, epoch);
   const isSame = before?.last.controlPlaneConnected === inventory.controlPlaneConnected;
@@ -50,14 +56,20 @@ export function inventorySeen(b: StepBuilder, epoch: Epoch, inventory: Inventory
   return isMended;
 }
 
-/** The next question, where its answer may be another one. `isUrgent`: Ready waits for it. */
+/**
+ * Schedules the next inventory query if the epoch uses xDS. `isUrgent` polls faster, because readiness depends on the
+ * result.
+ */
 export function planInventory(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
   const known = inventoryOf(b.state, epoch);
   if (known !== undefined && known.last.subscriptions === undefined) return;
   b.timer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_MS);
 }
 
-/** Envoy counts both and does not tell which came last: what grew since the last look does. Of both, the good one is believed. */
+/**
+ * Returns the subscriptions whose last update was rejected. Envoy only counts accepted and rejected updates, so this
+ * compares with the previous poll. If both counters grew, the update counts as accepted.
+ */
 function rejectedOf({ subscriptions = [] }: Inventory, before: KnownInventory | undefined): readonly string[] {
   const was = new Map(before?.last.subscriptions?.map((one) => [one.name, one]));
   const isRejected = ({ name, isAnswered, accepted, rejected }: Subscription) => {
@@ -69,8 +81,8 @@ function rejectedOf({ subscriptions = [] }: Inventory, before: KnownInventory | 
 }
 
 /**
- * Of what the serving epoch has: subscriptions that its successor soon stops waiting for, and would be LIVE without. The last quarter of its time is left
- * for a busy machine.
+ * Returns the missing subscriptions that a starting successor is about to give up on, after which it would become LIVE
+ * without them. "About to" is the last quarter of `initial_fetch_timeout`, which leaves time on a busy machine.
  */
 export function soonLacking(before: Inventory, now: Inventory): readonly string[] {
   const lacks = lacking(before, now);
@@ -79,7 +91,7 @@ export function soonLacking(before: Inventory, now: Inventory): readonly string[
   ).map(({ name }) => name);
 }
 
-/** Of what its predecessor had: subscriptions to which no answer came before this epoch was LIVE. */
+/** Returns the subscriptions that had an xDS response in `before` (the predecessor) but have none in `now`. */
 export function lacking(before: Inventory, now: Inventory): readonly string[] {
   const had = new Set(before.subscriptions?.filter(({ isAnswered }) => isAnswered).map(({ name }) => name));
   return (now.subscriptions ?? []).filter(({ name, isAnswered }) => !isAnswered && had.has(name)).map(({ name }) =>

@@ -1,6 +1,10 @@
-// Owns: whether the newest epoch takes new connections: listeners that it does not have yet, or that its control plane took away, or that
-// another program closed (POST /drain_listeners), a health check that was failed on purpose (POST /healthcheck/fail).
-// Must not: heal it: shutdown managers do the last two before a stop.
+/**
+ * Detects that the serving epoch is not accepting connections: its control plane has sent no listeners or removed them,
+ * or another program called /drain_listeners or /healthcheck/fail. epochd only reports this, because shutdown managers
+ * make those calls on purpose.
+ *
+ * @module
+ */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
 import type { Inventory, Vitals } from "../model/event.ts";
@@ -10,10 +14,13 @@ import type { StepBuilder } from "../model/step_builder.ts";
 
 const LISTENERS = "listener_manager.lds";
 
-/** A successor that is LIVE and not seen yet has closed the listeners as well: by the second look it is seen. */
+/**
+ * Consecutive checks without a listening socket before it counts. One is not enough: a successor that has just become
+ * LIVE also closes them.
+ */
 const LOOKS = 2;
 
-/** `listeners_unasked`: for a moment after LIVE. */
+/** Why an epoch is not accepting connections. `listeners_unasked` lasts only until the first query after LIVE. */
 export type IntakeProblem =
   | "listeners_unasked"
   | "listeners_awaited"
@@ -21,19 +28,19 @@ export type IntakeProblem =
   | "listeners_removed"
   | "health_failed";
 
-/** Undefined while it takes connections; else why not. */
+/** Returns why an epoch is not accepting connections, or undefined if it is. */
 export function intakeProblem(state: State, epoch: Epoch): IntakeProblem | undefined {
   const { intake } = state;
   if (intake?.attempt !== epoch.attempt) return undefined;
   if (intake.listeners !== "there") return `listeners_${intake.listeners}`;
   if (intake.misses >= LOOKS) {
-    // Envoy counts those that another program closed as active (1.38 to 1.40).
+    // Envoy still counts listeners closed by /drain_listeners as active (1.38 to 1.40).
     return inventoryOf(state, epoch)?.last.listeners === 0 ? "listeners_removed" : "listeners_closed";
   }
   return intake.hasFailedHealth ? "health_failed" : undefined;
 }
 
-/** An epoch without a predecessor is LIVE: whether it has a listener is known in a moment. */
+/** Holds back readiness of a newly LIVE epoch that gets its listeners by xDS, until it is known to have one. */
 export function awaitListeners(b: StepBuilder, epoch: Epoch): void {
   if (mayLackListeners(b, epoch)) b.set({ intake: { ...intakeOf(b.state, epoch), listeners: "unasked" } });
 }
@@ -42,30 +49,36 @@ function mayLackListeners(b: StepBuilder, { plan }: Epoch): boolean {
   return plan.hasDynamicListeners === true && b.settings.readyWhen === "listeners";
 }
 
-/** Asked for as often as the marker is refreshed. */
+/** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
 export function askIntake(b: StepBuilder, { attempt, number, plan: { admin } }: Epoch): void {
   b.do({ kind: "ask_vitals", attempt, epoch: number, admin });
 }
 
-/** What its sockets say. */
+/** Updates the listener health from the epoch's listening sockets. */
 export function listeningSeen(b: StepBuilder, epoch: Epoch, { alive, listens }: Vitals): void {
   if (!alive || listens === undefined) return;
   const intake = intakeOf(b.state, epoch);
   if (!listens.traffic && !intake.hasListened) return;
   const isMeant = b.settings.readyWhen === "live" && inventoryOf(b.state, epoch)?.last.listeners === 0;
   const misses = listens.traffic || isMeant ? 0 : intake.misses + 1;
-  // The inventory tells whether they were removed, or closed.
+  // The inventory shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) askInventory(b, epoch);
   update(b, epoch, { ...intake, hasListened: true, misses, ...(listens.traffic ? { listeners: "there" } : {}) });
 }
 
-/** An answer of the newest epoch, whatever the service does; true where it has taken again what it had rejected. */
+/**
+ * Records the serving epoch's inventory and listener health. Returns true if its rejected xDS updates have been
+ * resolved.
+ */
 export function inventoryHeard(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
   listenersSeen(b, epoch, inventory);
   return inventorySeen(b, epoch, inventory);
 }
 
-/** Before this is kept as the last inventory. */
+/**
+ * Updates the listener health from an inventory. Call it before storing the inventory, since it compares with the
+ * previous one.
+ */
 function listenersSeen(b: StepBuilder, epoch: Epoch, { listeners, subscriptions = [] }: Inventory): void {
   const isTold = subscriptions.some(({ name, isAnswered }) => name === LISTENERS && isAnswered);
   const isAwaited = listeners === 0 && !isTold && mayLackListeners(b, epoch);
@@ -78,7 +91,7 @@ function listenersSeen(b: StepBuilder, epoch: Epoch, { listeners, subscriptions 
   });
 }
 
-/** What its admin says: DRAINING is a failed health check (1.38 to 1.40). */
+/** Updates the listener health from /server_info, where DRAINING means a failed health check (Envoy 1.38 to 1.40). */
 export function stateSeen(b: StepBuilder, epoch: Epoch, { state }: Identity): void {
   update(b, epoch, { ...intakeOf(b.state, epoch), hasFailedHealth: state === "DRAINING" });
 }
@@ -95,7 +108,7 @@ function update(b: StepBuilder, epoch: Epoch, intake: Intake): void {
   if (why === before || why === "listeners_unasked") return;
   if (why === "listeners_awaited") return b.say({ kind: "listeners_awaited", epoch: epoch.number });
   if (why !== undefined) return b.say({ kind: "epoch_withdrawn", epoch: epoch.number, why });
-  // What it has never taken it does not take again.
+  // The first listener is not reported as a restoration.
   const isFirst = before === "listeners_unasked" || before === "listeners_awaited";
   if (!isFirst) b.say({ kind: "epoch_restored", epoch: epoch.number });
 }

@@ -1,26 +1,29 @@
-// Owns: which Envoys of this supervisor live, derived once from the state: their roles, their attempts, what a stop has to end.
-// Must not: end any, or hold anything.
+/**
+ * Derives from the state which of this supervisor's Envoys are running, and in which role.
+ *
+ * @module
+ */
 
 import type { Child, Epoch } from "../model/epoch.ts";
 import type { Role } from "../model/fact.ts";
 import type { Phase, ReplaceStep, State, Stopping } from "../model/state.ts";
 
-/** One living Envoy and its role. */
+/** A running Envoy and its role. */
 export type Living = readonly [Child | Epoch, Role];
 
-/** Newest first. */
+/** Returns all running Envoys of this supervisor, newest first. */
 export function livingEnvoys({ phase, envoys: { predecessor, thirdGenerations } }: State): readonly Living[] {
   const draining = [...(predecessor === undefined ? [] : [predecessor]), ...thirdGenerations];
   return [...inActivity(phase), ...draining.map(({ epoch }) => [epoch, "predecessor"] as const)];
 }
 
-/** The epoch that serves, or served last; undefined before the first is LIVE. */
+/** Returns the serving epoch, or undefined if there is none. */
 export function newestEpoch(state: State): Epoch | undefined {
   const found = inActivity(state.phase).find(([, role]) => role === "newest")?.[0];
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }
 
-/** What the activity works with; the others drain. */
+/** Returns the Envoys that the phase itself holds, which excludes the draining ones. */
 function inActivity(phase: Phase): readonly Living[] {
   switch (phase.kind) {
     case "idle":
@@ -47,18 +50,18 @@ function some(of: Child | Epoch | undefined, role: Role): readonly Living[] {
   return of === undefined ? [] : [[of, role]];
 }
 
-/** The child that is not LIVE, where there is one. */
+/** Returns the child that is starting or being killed, if any. */
 function childOf({ step }: Extract<Phase, { kind: "starting" | "replacing" }>): Child | undefined {
   return "child" in step ? step.child : undefined;
 }
 
-/** Child and newest, as a stop has to treat them when it begins. */
+/** The starting child and the serving epoch that a shutdown has to terminate. */
 export type ToEnd = Pick<Stopping, "child" | "newest">;
 
-/** Nothing lives but what drains. */
+/** Neither a starting child nor a serving epoch. */
 export const NOTHING: ToEnd = { child: undefined, newest: undefined };
 
-/** What a stop that begins now has to end, beside what drains. */
+/** Returns the Envoys that a shutdown beginning now has to terminate, apart from the draining ones. */
 export function toEnd(phase: Phase): ToEnd {
   switch (phase.kind) {
     case "idle":
@@ -80,11 +83,14 @@ export function toEnd(phase: Phase): ToEnd {
   }
 }
 
-/** The living successor of the predecessor. `isTold`: it had reason to end its predecessor before its time. */
+/**
+ * Returns the running successor of the draining predecessor. `mayHaveTerminatedParent` is true if it had a reason to
+ * send Terminate before the parent shutdown time.
+ */
 export function successorOf(phase: Phase): { readonly epoch: Child | Epoch; readonly isTold: boolean } | undefined {
   switch (phase.kind) {
     case "serving":
-      // The failed successor that took the admin made this epoch end its predecessor.
+      // The failed successor that took the admin endpoint made this epoch terminate its predecessor.
       return { epoch: phase.epoch, isTold: phase.health.kind === "admin_lost" };
     case "replacing":
       return { epoch: phase.from, isTold: hasTakenAdmin(phase.step) || phase.health.kind === "admin_lost" };
@@ -95,7 +101,7 @@ export function successorOf(phase: Phase): { readonly epoch: Child | Epoch; read
       return epoch && { epoch, isTold: child !== undefined || step.kind === "terminating" };
     }
     case "starting":
-      // A child that has not attached comes up alone.
+      // A child that has not attached starts without a parent.
       return phase.step.kind === "initialising" && phase.step.heard !== undefined
         ? { epoch: phase.step.child, isTold: false }
         : undefined;
@@ -109,7 +115,10 @@ export function successorOf(phase: Phase): { readonly epoch: Child | Epoch; read
   }
 }
 
-/** Together with its admin the serving epoch gives up the predecessor that it still has. */
+/**
+ * Whether the successor has taken the admin endpoint. At that point the serving epoch also terminates its own
+ * predecessor.
+ */
 function hasTakenAdmin(step: ReplaceStep): boolean {
   return step.kind === "initialising" ? step.heard !== undefined : "tookAdmin" in step && step.tookAdmin;
 }

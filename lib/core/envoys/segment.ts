@@ -1,9 +1,7 @@
-// Owns: what is remembered of the flag in the shared segment that a dead child left. Must not: ask for a repair.
-
 import type { RepairOutcome } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** A repair that failed is tried again before the next fork. */
+/** Reports the result of a shared memory repair. A failed repair is remembered and repeated before the next spawn. */
 export function tellRepair(b: StepBuilder, outcome: RepairOutcome): void {
   b.set({ flagLeft: outcome.kind === "failed" });
   if (outcome.kind === "failed") b.say({ kind: "segment_repair_failed", detail: outcome.detail });

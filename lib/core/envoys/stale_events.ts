@@ -1,17 +1,21 @@
-// Owns: which answers still have an asker. Must not: say what an answer means.
+/**
+ * Recognises events that belong to a finished attempt, such as the result of a cancelled preflight.
+ *
+ * @module
+ */
 
 import { checkAttempt } from "../model/peer_phases.ts";
 import type { Event } from "../model/event.ts";
 import type { Phase, State } from "../model/state.ts";
 import { livingEnvoys } from "./running.ts";
 
-/** Attempts that the state still speaks of: of living Envoys, and of questions under way. */
+/** Returns the attempt ids that are still in use, by running Envoys or by pending requests. */
 export function awaitedAttempts(state: State): readonly number[] {
   const living = livingEnvoys(state).map(([{ attempt }]) => attempt);
   return [...living, ...asked(state.phase), ...some(state.envoys.standIn?.attempt)];
 }
 
-/** Preflights, locks and repairs, which have no process. */
+/** Returns the attempt ids of pending preflights, lock requests and repairs, which have no Envoy process. */
 function asked(phase: Phase): readonly number[] {
   switch (phase.kind) {
     case "joining":
@@ -37,12 +41,12 @@ function some(attempt: number | undefined): readonly number[] {
   return attempt === undefined ? [] : [attempt];
 }
 
-/** False for an answer about an epoch or attempt that is over: it is counted and ignored. */
+/** Whether an event is still relevant. Events of a finished attempt are counted and ignored. */
 export function isAwaited(state: State, event: Event): boolean {
   if (!("attempt" in event)) return true;
-  // A repair outlives the attempt it follows: asked for when the child is reaped, answered after the stop went on.
+  // A shutdown requests the repair when it reaps the child, so the result arrives after that attempt has finished.
   if (event.kind === "segment_repaired" && state.phase.kind === "stopping") return true;
-  // A lock that was granted is this supervisor's whatever became of the wish: the next step lets it go.
+  // A granted lock must be recorded even if it is no longer needed, so that it gets released.
   if (event.kind === "handoff_lock") return true;
   return awaitedAttempts(state).includes(event.attempt);
 }

@@ -1,11 +1,15 @@
-// Owns: how one Envoy of this supervisor is ended, and how its exit is told. Must not: decide which one is ended, or when.
+/**
+ * Helpers for terminating one Envoy and reporting its exit.
+ *
+ * @module
+ */
 
 import type { Child, Epoch, Exit } from "../model/epoch.ts";
 import type { Fact, Role } from "../model/fact.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
 
-/** The fact of an exit; each attempt has exactly one. */
+/** Builds the `epoch_exited` fact. Exactly one is reported for each spawned Envoy. */
 export function exited(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
   return {
     kind: "epoch_exited",
@@ -18,7 +22,7 @@ export function exited(b: StepBuilder, child: Child, exit: Exit, role: Role): Fa
   };
 }
 
-/** Asks a child to end, and says so; `kill` is armed for one that does not. */
+/** Sends a terminating signal to an Envoy, reports it, and sets the `kill` timer in case the Envoy does not exit. */
 export function endChild(
   b: StepBuilder,
   child: Child,
@@ -38,14 +42,17 @@ export function endChild(
 }
 
 /**
- * A child that is not LIVE has nothing to drain and gets no SIGTERM: it would end its parent, which serves, together with itself
- * (1.38.3 to 1.40.0, once it has attached).
+ * Kills a child that is not LIVE yet. It has nothing to drain, and once it has attached, SIGTERM would make it
+ * terminate its serving parent too (Envoy 1.38.3 to 1.40.0).
  */
 export function killChild(b: StepBuilder, child: Child): void {
   endChild(b, child, "child", "SIGKILL", KILL_AFTER_MS);
 }
 
-/** Envoy takes the time that its own flags say, whatever was set since. */
+/**
+ * Returns the drain timeout of an epoch: the current setting, or the --drain-time-s it was started with if that is
+ * longer.
+ */
 export function drainBoundMs(b: StepBuilder, { plan }: Epoch): number {
   return Math.max(b.settings.drainTimeMs, plan.drainTimeMs ?? 0);
 }

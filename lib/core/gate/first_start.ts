@@ -1,29 +1,35 @@
-// Owns: which bootstrap the first epoch of a supervisor starts with, where the node's fleet has a gate. Must not: read files, or start anything.
+/**
+ * Chooses the bootstrap for a supervisor's first epoch on a node whose fleet has a gate.
+ *
+ * @module
+ */
 
-/** By the file names of their snapshots. */
+/** The approved bootstraps available for the first start, as file names of their snapshots. */
 export interface FirstChoices {
-  /** What the gate let through last and has proved itself on this node. */
+  /** The last approved bootstrap that passed probation on this node. */
   readonly own?: string | undefined;
-  /** What the whole fleet had last. */
+  /** The last bootstrap that was rolled out to the whole fleet. */
   readonly fleet?: string | undefined;
-  /** First starts of this node since an epoch of such a bootstrap was LIVE last. */
+  /** The number of supervisor starts since an approved bootstrap was last LIVE on this node. */
   readonly starts: number;
 }
 
-/** `givenUp`: what had its turns before and did not come up. */
+/**
+ * The bootstrap chosen for the first start. `givenUp` is the snapshot that was just abandoned after repeated failures.
+ */
 export interface FirstStart {
-  /** Undefined: the bootstrap that is configured, admitted or not. */
+  /** The snapshot to start. Undefined means the configured bootstrap, even if it is not approved. */
   readonly snapshot?: string;
   readonly from: "own" | "fleet" | "configured";
   readonly givenUp?: string;
 }
 
-/** A start may fail by circumstance. */
+/** Start attempts for each approved bootstrap. One failure may be transient. */
 const TURNS = 2;
 
 /**
- * What has been admitted comes first. A node on which that does not come up takes what is configured: an Envoy that serves is worth more than
- * the order of the fleet. If that fails as well, all begins anew.
+ * Chooses the bootstrap for this start. Approved bootstraps come first. If they keep failing, the configured one is
+ * used, because serving matters more than the rollout order. If that fails too, the cycle repeats.
  */
 export function firstStart({ own, fleet, starts }: FirstChoices): FirstStart {
   const admitted = [

@@ -1,5 +1,8 @@
-// Owns: when a trigger has to ask the gate of the fleet, when this node's place there goes back, and when it is kept.
-// Must not: know a kind of gate, or begin a handoff.
+/**
+ * Decides when a trigger needs approval from the fleet's gate, and when this node releases or keeps the fleet lock.
+ *
+ * @module
+ */
 
 import type { Epoch, Plan } from "../model/epoch.ts";
 import type { AtGate, Gate, GateAnswer, GateRecord, Place } from "../model/gate.ts";
@@ -25,7 +28,7 @@ function change(b: StepBuilder, gate: Gate, patch: Partial<Gate>): void {
   b.set({ gate: { ...gate, ...patch } });
 }
 
-/** Before the first start: this service has a gate, and perhaps the place of the supervisor before it. */
+/** Enables the gate before the first start, and inherits any lock that the previous supervisor held. */
 export function gateFound(b: StepBuilder, { place, admitted, isByDigest }: GateRecord): void {
   const held: Place | undefined = place &&
     { ...place, sinceMs: b.nowMs, isCertain: true, isInherited: true, leaves: 0 };
@@ -35,7 +38,7 @@ export function gateFound(b: StepBuilder, { place, admitted, isByDigest }: GateR
   });
 }
 
-/** Whether what waits may begin, now that nothing else is in its way. Asks the gate where that is not known. */
+/** Returns whether the queued triggers may start as far as the gate is concerned. If not, requests approval. */
 export function mayPass(b: StepBuilder, pending: Pending): boolean {
   const { gate } = b.state;
   if (gate === undefined || !pending.isGated) return true;
@@ -61,24 +64,24 @@ export function mayPass(b: StepBuilder, pending: Pending): boolean {
   return false;
 }
 
-/** Whether this trigger takes the fleet's lock before its handoff. */
+/** Whether these triggers must acquire the fleet lock before their handoff. */
 export function needsLock({ gate }: State, { isGated }: Pending): boolean {
   return isGated === true && gate !== undefined && !gate.isByDigest;
 }
 
-/** The gate let another bootstrap through than the one that the preflight has found. */
+/** Whether the preflight found a different bootstrap from the one that the gate approved. */
 export function passedOther({ gate }: State, { isGated }: Handoff, { bootstrapDigest }: Plan): boolean {
   return isGated === true && gate?.digest !== undefined && gate.digest !== bootstrapDigest;
 }
 
-/** What came of a question. */
+/** Handles the gate's response to an approval request. */
 export function gateAnswered(b: StepBuilder, answer: GateAnswer): void {
   const { gate } = b.state;
   if (gate === undefined || gate.talk !== "asking") return;
   const { trigger, place } = gate;
   switch (answer.kind) {
     case "open": {
-      // A gate that names a digest has no places.
+      // A gate that approves by digest has no locks.
       const held = answer.digest === undefined && place ? { ...place, isCertain: true, isInherited: false } : undefined;
       change(b, gate, { talk: "none", place: held, digest: answer.digest, mark: answer.mark });
       if (answer.isAgain && answer.digest !== undefined) forgetRefused(b, answer.digest);
@@ -107,7 +110,10 @@ function open(b: StepBuilder, isAway: boolean): void {
   b.say({ kind: "gate_passed", waitedMs: b.nowMs - gate.trigger.sinceMs, isAway });
 }
 
-/** A gate that does not answer is waited for; after `gate_wait` that is worth an alarm, or the handoff goes on without it. */
+/**
+ * Retries an unreachable gate. After `gate_wait` it reports the outage again, or proceeds without approval if so
+ * configured.
+ */
 function away(b: StepBuilder, trigger: AtGate, problem: string): void {
   const { gateWaitMs, gateWhenUnreachable: policy } = b.settings;
   const awaySinceMs = trigger.awaySinceMs ?? b.nowMs;
@@ -139,25 +145,27 @@ function restMs(tries: number): number {
   return Math.min(GATE_REST_MAX_MS, GATE_REST_FIRST_MS * 2 ** Math.min(tries, 10));
 }
 
-/** What is still wanted is asked for again by the next look at the triggers. */
+/** Ends the backoff, so that the next step repeats any request that is still needed. */
 export function gateRested(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate?.talk === "resting") change(b, gate, { talk: "none" });
 }
 
-/** Called after every step: a trigger that is gone waits no longer, and a place that nothing needs goes back. */
+/**
+ * Cancels the approval request of a trigger that no longer waits, and releases the fleet lock once nothing needs it.
+ */
 export function keepGate(b: StepBuilder): void {
   const { gate, pending } = b.state;
   if (gate === undefined) return;
   if (gate.trigger !== undefined && pending?.told !== "gate") change(b, gate, { trigger: undefined });
-  // A permission is for now.
+  // An approval is valid only in the step in which it arrives.
   else if (gate.trigger?.isOpen) change(b, gate, { trigger: { ...gate.trigger, isOpen: false } });
   const now = b.state.gate ?? gate;
   const { place, talk } = now;
   if (place === undefined || !mayGo(b.state, place)) return;
-  // A stop has no time for a rest.
+  // The first release attempt skips the backoff, because a shutdown has no time for it.
   if (talk !== "none" && !(talk === "resting" && place.leaves === 0)) return;
-  // What has failed would take it again.
+  // Cancel the retry, or it would reacquire the lock that was just released.
   if (place.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
   change(b, now, { talk: "leaving" });
   b.do({ kind: "leave_gate" });
@@ -167,7 +175,7 @@ function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boole
   const { gate, phase, retry } = state;
   if (isReleased && phase.kind !== "replacing") return true;
   if (keptFor !== undefined) return false;
-  // A start that is refused, as for a base id in use, must not release the lock of the supervisor that runs.
+  // A start that is refused, for example because the base id is in use, must not release the running supervisor's lock.
   if (isInherited && (phase.kind === "stopping" || phase.kind === "ended")) return false;
   switch (phase.kind) {
     case "serving":
@@ -188,12 +196,12 @@ function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boole
   }
 }
 
-/** Its traffic is still judged, or its executable. */
+/** Whether the serving epoch still awaits a verdict on its traffic, or its binary is on probation. */
 function isOnTrial({ trial, verdict }: State): boolean {
   return trial !== undefined || (verdict !== undefined && verdict.step.kind !== "over");
 }
 
-/** The place is given back, or could not be. */
+/** Handles the result of releasing the fleet lock. A failed release is retried with backoff. */
 export function gateLeft(b: StepBuilder, problem: string | undefined): void {
   const { gate } = b.state;
   if (gate?.talk !== "leaving") return;
@@ -208,7 +216,7 @@ export function gateLeft(b: StepBuilder, problem: string | undefined): void {
   b.timer("gate", restMs(place.leaves));
 }
 
-/** By a person: also a place that this supervisor does not know of. */
+/** Releases the fleet lock at an operator's request, even if this supervisor has no record of holding it. */
 export function releasePlace(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate === undefined) return;
@@ -216,7 +224,7 @@ export function releasePlace(b: StepBuilder): void {
   change(b, gate, { place: { sinceMs, leaves, isCertain: true, isReleased: true } });
 }
 
-/** A handoff failed, or its epoch died soon: no other node is to follow. */
+/** Keeps the fleet lock after a failed handoff or an early crash, so that no other node applies the change. */
 export function keepPlace(b: StepBuilder, { name, detail }: Refusal): void {
   const { gate } = b.state;
   if (!gate?.place?.isCertain || gate.place.isReleased || NO_FAILURE.includes(name)) return;
@@ -226,28 +234,28 @@ export function keepPlace(b: StepBuilder, { name, detail }: Refusal): void {
   b.say({ kind: "gate_kept", why: detail });
 }
 
-/** The files hold again what runs: nothing is left of what failed. */
+/** Allows the fleet lock to be released again, because the failed change has been reverted or replaced. */
 export function putBack(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate?.place?.keptFor === undefined) return;
   change(b, gate, { place: { ...gate.place, keptFor: undefined } });
 }
 
-/** An epoch is LIVE. Others follow once it has lived for a while; until then the next start takes the bootstrap before it. */
+/** Starts the probation of a LIVE epoch. Until it ends, other nodes wait and a restart uses the previous bootstrap. */
 export function beginProving(b: StepBuilder, { plan }: Epoch, isWished: boolean): void {
   if (isWished) putBack(b);
   const { gate } = b.state;
   if (gate === undefined) return;
   change(b, gate, { isProving: true });
   b.timer("proving", Math.max(PROVING_MS, b.settings.rollbackWithinMs));
-  // A start from it has worked.
+  // The approved bootstrap has started successfully, so reset its count of failed starts.
   if (snapshotOf(plan) === gate.admitted) b.do({ kind: "keep_admitted", bootstrap: gate.admitted });
 }
 
 /**
- * The serving epoch has lived for long enough.
+ * Ends the probation, and saves the serving bootstrap as the one for the next start.
  *
- * @param runsWatchedFiles Whether that epoch runs what the watched files hold now.
+ * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
  */
 export function proved(b: StepBuilder, runsWatchedFiles: boolean): void {
   const { gate } = b.state;
@@ -261,7 +269,7 @@ export function proved(b: StepBuilder, runsWatchedFiles: boolean): void {
   if (admitted !== undefined && admitted !== gate.admitted) b.do({ kind: "keep_admitted", bootstrap: admitted });
 }
 
-/** Its traffic does not tell whether it is good: others wait for as long as for a gate that is silent. */
+/** Extends the probation to `gate_wait` when the epoch's traffic was inconclusive. */
 export function notJudged(b: StepBuilder): void {
   if (b.state.gate?.isProving) b.timer("proving", b.settings.gateWaitMs);
 }
@@ -270,7 +278,7 @@ function snapshotOf({ bootstrapPath }: Plan): string {
   return bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
 }
 
-/** The digest in the name of the snapshot that the next start may take. */
+/** Returns the digest of the approved bootstrap that the next start may use, as a list of zero or one. */
 export function admittedDigest({ gate }: State): readonly string[] {
   return gate?.admitted === undefined ? [] : [gate.admitted.split(".", 1)[0]!];
 }

@@ -1,4 +1,8 @@
-// Owns: the beginning of a handoff: its number, its preflight, its fork. Must not: look at how it goes on; replacing.ts does.
+/**
+ * Starts a handoff: assigns its id, requests the preflight and spawns the successor. replacing.ts continues it.
+ *
+ * @module
+ */
 
 import type { Child, Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
@@ -13,12 +17,15 @@ import { countWayBack, wayBack } from "../probation/judgement.ts";
 import { beginSampling } from "../probation/sampling.ts";
 import { drop, unchanged } from "../triggers/triggers.ts";
 
-/** The turn of what waited has come: a preflight of the newest content, unless nothing changed. */
+/**
+ * Starts a handoff for the queued triggers by requesting a preflight. Drops them if they need a change and there is
+ * none.
+ */
 export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): void {
   const source = pending.sources[0] ?? "signal";
   if (pending.when === "changed" && unchanged(b.state)) {
     b.set({ retry: undefined });
-    return drop(b, source, pending.requests, refusal("unchanged", "content is what the newest epoch runs"));
+    return drop(b, source, pending.requests, refusal("unchanged", "the serving epoch already runs this content"));
   }
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
   const { requests, when, force, drained = false, isGated = false } = pending;
@@ -31,7 +38,7 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
     kind: "preflight",
     attempt,
     depth: "full",
-    // Without a handoff nothing has to fit.
+    // A cold restart does not use the hot restart protocol, so the versions need not match.
     ...(drained ? {} : { hotRestartVersion: phase.epoch.hotRestartVersion }),
     provenKeys: b.state.proven.map((plan) => plan.key),
     ...(force ? { force } : {}),
@@ -40,8 +47,8 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
 }
 
 /**
- * The serving epoch lost its admin to a failed successor, or its verdict is bad: a new epoch of the same plan, or of the one before, takes
- * over at once.
+ * Starts a handoff without a preflight, to a plan that has already served: the current plan if a failed successor took
+ * the admin endpoint, or the previous plan after a bad verdict.
  */
 export function beginRecovery(b: StepBuilder, phase: Serving): void {
   const back = wayBack(b.state);
@@ -55,7 +62,7 @@ export function beginRecovery(b: StepBuilder, phase: Serving): void {
   else fork(b, plan, inventoryOf(b.state, phase.epoch)?.last);
 }
 
-/** One that epochd needs, and no caller has asked for. */
+/** Creates the record of a handoff that epochd starts by itself. */
 export function recoveryHandoff(b: StepBuilder, source: "recovery" | "verdict" = "recovery"): Handoff {
   return number(b, { source, requests: [], when: "always", force: true, tries: 0, onTrial: false });
 }
@@ -79,7 +86,7 @@ function enter(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing
   beginSampling(b);
 }
 
-/** Starts the successor of the plan that has passed; where the base id is shared, under handoff.lock. */
+/** Spawns the successor for a plan that passed preflight. In cross-pod mode it acquires handoff.lock first. */
 export function fork(b: StepBuilder, plan: Plan, before: Inventory | undefined): void {
   const { phase } = b.state;
   if (phase.kind !== "replacing" || phase.step.kind !== "awaiting_control_plane") return;
@@ -90,7 +97,7 @@ export function fork(b: StepBuilder, plan: Plan, before: Inventory | undefined):
   b.do({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
 }
 
-/** Forks the successor; from here on the serving epoch has one. */
+/** Spawns the successor of the serving epoch and starts polling it for LIVE. */
 export function spawnSuccessor(
   b: StepBuilder,
   phase: Replacing,

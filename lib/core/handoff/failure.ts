@@ -1,5 +1,9 @@
-// Owns: the way back to serving after a handoff that did not work: end, reap, repair, look at the admin, remember.
-// Must not: signal anything but the child that failed.
+/**
+ * Returns to `serving` after a failed handoff: kills and reaps the successor, repairs the shared memory, checks the
+ * serving epoch's admin endpoint, records the refusal and schedules a retry. Only the failed successor is signalled.
+ *
+ * @module
+ */
 
 import { type Child, type Exit, exitText, type Plan } from "../model/epoch.ts";
 import type { IdentityAnswer, RepairOutcome, Vitals } from "../model/event.ts";
@@ -20,13 +24,13 @@ import { tellRepair } from "../envoys/segment.ts";
 import { handoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { catchUp, refusedBefore } from "../triggers/triggers.ts";
 
-/** The step after a failed successor has been reaped and the shared segment repaired. */
+/** The handoff step that follows once a failed successor has been reaped and the shared memory repaired. */
 export type CheckingAdmin = Extract<Replacing["step"], { kind: "checking_admin" }>;
 
-/** The content that a preflight looked at. */
+/** The digests of the bootstrap and the binary that a preflight checked. */
 export type Looked = { readonly bootstrapDigest: string; readonly binaryDigest: string };
 
-/** No child was made, so nothing needs repair and the admin is where it was. */
+/** Fails a handoff whose successor was never spawned. The shared memory and the admin endpoint need no repair. */
 export function failBeforeFork(b: StepBuilder, phase: Replacing, why: Refusal, looked: Looked | undefined): void {
   const { health, handoff } = phase;
   const lost = lostOf(health);
@@ -36,15 +40,17 @@ export function failBeforeFork(b: StepBuilder, phase: Replacing, why: Refusal, l
   planRecovery(b);
 }
 
-/** The child has to go; the serving epoch is looked after once it is reaped. */
+/** Kills a successor that failed. The serving epoch is checked after the successor has been reaped. */
 export function endSuccessor(b: StepBuilder, phase: Replacing, child: Child, why: Refusal, tookAdmin: boolean): void {
   b.to({ ...phase, step: { kind: "ending", child, refusal: why, tookAdmin } });
   killChild(b, child);
 }
 
 /**
- * A child that died before it was initialised leaves INITIALIZING set in the shared segment, and every later epoch would exit with
- * "previous envoy process is still initializing" (1.38.3 to 1.40.0). It is reaped, so the flag can be cleared.
+ * Requests a repair of the shared memory after a failed successor has been reaped.
+ *
+ * A child that dies while initialising leaves the INITIALIZING flag set, and every later epoch would exit with
+ * "previous envoy process is still initializing" (Envoy 1.38.3 to 1.40.0).
  */
 export function reaped(
   b: StepBuilder,
@@ -55,14 +61,14 @@ export function reaped(
   const { child } = step;
   const why = step.kind === "ending"
     ? step.refusal
-    : refusal("child_died", `epoch ${child.number} ended before LIVE: ${exitText(exit)}`);
+    : refusal("child_died", `epoch ${child.number} exited before LIVE: ${exitText(exit)}`);
   const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.heard !== undefined;
   const { attempt, plan } = child;
   b.to({ ...phase, step: { kind: "repairing", attempt, plan, refusal: why, tookAdmin, sinceMs: b.nowMs, exit } });
   b.do({ kind: "repair_segment", attempt });
 }
 
-/** The flag is clear, or can't be cleared now: on to the admin. */
+/** Continues after the shared memory repair, successful or not, by checking the serving epoch's admin endpoint. */
 export function repaired(
   b: StepBuilder,
   phase: Replacing,
@@ -79,7 +85,7 @@ export function repaired(
   checkAdmin(b, phase, checking);
 }
 
-/** Queries what the failed successor left of the serving epoch: its admin address and, if in doubt, its listeners. */
+/** Queries whether the serving epoch still has its admin endpoint and, if in doubt, its listeners. */
 export function checkAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
   const { attempt, number, plan: { admin } } = phase.from;
   if (!step.isClean && wasAccepting(b.state, phase)) b.do({ kind: "ask_vitals", attempt, epoch: number, admin });
@@ -107,7 +113,11 @@ function wasAccepting(state: State, { from, health }: Replacing): boolean {
   return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
 }
 
-/** Did the failed child take the admin of the serving epoch with it? Refused for a while means yes; a timeout is the watchdog's. */
+/**
+ * Decides from a /server_info response whether the failed successor took the serving epoch's admin endpoint.
+ *
+ * Connections refused for `ADMIN_CHECK_MS` mean that it did. A timeout is left to the watchdog.
+ */
 export function checkedAdmin(
   b: StepBuilder,
   phase: Replacing,
@@ -116,7 +126,7 @@ export function checkedAdmin(
   answer: IdentityAnswer,
 ): void {
   const { from, health } = phase;
-  // The watchdog's question from before the child took the admin proves nothing.
+  // Ignore a watchdog request that was sent before the successor was reaped.
   if (askedAtMs < step.sinceMs) return;
   if (answer.kind === "answered" && answer.identity.epoch === from.number) {
     if (health.kind === "admin_lost") {
@@ -144,7 +154,7 @@ export function checkedAdmin(
 function adminLost(b: StepBuilder, phase: Replacing, plan: Plan, why: Refusal): void {
   const { from, health, handoff } = phase;
   const before = lostOf(health);
-  // A silent control plane says nothing against the plan: one try is left for when it answers.
+  // An unresponsive control plane is not the plan's fault, so it never uses up the last recovery attempt.
   const isLastLeft = why.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
   const more = isOwn(handoff) && !isLastLeft ? 1 : 0;
   const lost: AdminLost = before === undefined
@@ -163,7 +173,10 @@ function policyOf(b: StepBuilder, lost: AdminLost): "handoff" | "keep" {
   return lost.recoveries < RECOVERY_TRIES ? b.settings.onLostAdmin : "keep";
 }
 
-/** A serving epoch whose admin is lost is replaced by its own plan: at once the first time, then with a growing pause. */
+/**
+ * Schedules a handoff to the same plan if the serving epoch has lost its admin endpoint. The first attempt starts
+ * immediately, later ones with backoff.
+ */
 export function planRecovery(b: StepBuilder): void {
   const { phase } = b.state;
   if (phase.kind !== "serving" || phase.health.kind !== "admin_lost") return;
@@ -192,25 +205,27 @@ function conclude(
   const { handoff, from } = phase;
   handoffFailed(b, phase, why);
   const { tries } = handoff;
-  // The child took the admin, so a new epoch of the old plan follows: a drain for each try, which cuts the streams of each.
+  // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and each
+  // handoff closes the long-lived streams.
   const costsDrain = health.kind === "admin_lost" && policyOf(b, health) === "handoff";
   const before = looked && refusedBefore(b.state, looked.bootstrapDigest, looked.binaryDigest);
-  // The executable is switched back, and the caller of the switch is told why. The way back from a bad verdict has a pace of its own, and a
-  // retry would bring what is refused.
+  // These sources are never retried. A failed push or rollback switches the binary back and reports to its caller. A
+  // rollback after a bad verdict has its own backoff, and a retry would start the refused plan.
   const isOnce = handoff.source === "push" || handoff.source === "rollback" || handoff.source === "verdict";
   if (why.name === "refused_before" && before !== undefined && retryable(before.refusal)) {
-    // The wish that came in between took the planned retry away; what is left of its tries is still due.
+    // A new trigger cancelled the scheduled retry of this content. Resume its remaining attempts.
     planRetry(b, handoff, before.tries, before.refusal);
   } else if (["control_plane_away", "gate_closed", "handoff_elsewhere"].includes(why.name)) {
     if (!isOnce) planRetry(b, handoff, tries, why);
   } else if (why.name === "resource_rejected") {
-    // Without a timer: the next update that it takes is the time to try again.
+    // No timer is needed: the retry runs when Envoy next accepts an xDS update.
     const isReplaced = isOnce || b.state.pending !== undefined;
     b.set({
       retry: isReplaced ? undefined : { when: handoff.when, tries, ...(handoff.isGated ? { isGated: true } : {}) },
     });
   } else if (!passing(why) && !isOwn(handoff)) {
-    // A named file that changed meanwhile may have mended it: nothing is held against the content.
+    // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
+    // digests.
     const { bootstrapDigest, binaryDigest } = (b.state.filesChangedAtMs < handoff.beganAtMs ? looked : undefined) ??
       { bootstrapDigest: undefined, binaryDigest: undefined };
     const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries };
@@ -222,10 +237,10 @@ function conclude(
   }
   const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
   const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
-  // While a successor may have been attached it was only told.
-  if (isToBeKilled) becomeHung(b, from, health.sinceMs, "still silent after the handoff failed");
+  // `on_hang: kill` was deferred during the handoff, because a successor may have been attached.
+  if (isToBeKilled) becomeHung(b, from, health.sinceMs, "still unresponsive after the handoff failed");
   enterServing(b, { epoch: from, health: settled });
-  // Edited while this handoff was on its way with what was there before.
+  // A watched file was edited during this handoff, which used the older content.
   if (looked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) catchUp(b);
 }
 
@@ -236,11 +251,11 @@ function retryable(why: Refusal): boolean {
 }
 
 function planRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
-  // An absent control plane or a full disk says nothing against the content, so these are retried without a limit.
+  // An unreachable control plane or a full disk is not the content's fault, so these are retried without a limit.
   const isUnlimited = why.name === "control_plane_away" || why.name === "snapshot_failed";
   const tries = isUnlimited ? 0 : tried;
   const isOver = !isUnlimited && tries >= b.settings.retryLimit;
-  // A newer wish is already waiting: it is the retry.
+  // A queued trigger makes the retry unnecessary.
   if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
   const waitMs = why.name === "snapshot_failed" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
   b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });

@@ -1,13 +1,13 @@
-// Owns: a successor that became LIVE while epochd was held up, known by the end of its parent. Must not: reap the parent; draining.ts does.
-
 import type { Exit } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { liveSinceMs } from "../lifecycle/recovery.ts";
 import { becomeLive } from "./replacing.ts";
 
 /**
- * A parent that its child has ended tells that the child is LIVE, where epochd has not heard that: it was held up itself, for as long as
- * the parent-shutdown-time. The parent drained meanwhile, and is reaped as any predecessor.
+ * Infers from the serving epoch's clean exit that its successor is LIVE, and completes the handoff.
+ *
+ * This happens if epochd itself was paused for longer than the parent shutdown time and missed the LIVE response. The
+ * caller then reaps the exited epoch like any predecessor.
  */
 export function hearOfLiveChild(b: StepBuilder, parent: number, exit: Exit): void {
   const { phase } = b.state;

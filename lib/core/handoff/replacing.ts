@@ -1,4 +1,8 @@
-// Owns: a handoff under way, until the successor is LIVE. Must not: touch the serving epoch; what goes wrong is failure.ts.
+/**
+ * The `replacing` phase: a handoff from its preflight until the successor is LIVE. failure.ts handles failures.
+ *
+ * @module
+ */
 
 import type { Epoch, Exit } from "../model/epoch.ts";
 import type { Event, Inventory, Vitals } from "../model/event.ts";
@@ -37,7 +41,7 @@ import { filesAreNewer, refusedBefore } from "../triggers/triggers.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
-/** Every event while a handoff is under way. */
+/** Handles an event while a handoff is in progress. */
 export function replacing(b: StepBuilder, phase: Replacing, event: Event): void {
   if (event.kind === "child_exited") return childExited(b, phase, event.attempt, event.exit);
   if (event.kind === "timer" && event.name === "watchdog") return watch(b, phase);
@@ -106,7 +110,7 @@ function preflight(
   });
   if (phase.handoff.when === "changed") {
     if (plan.key === phase.from.plan.key && !filesAreNewer(b.state)) {
-      return failBeforeFork(b, phase, refusal("unchanged", "content is what the newest epoch runs"), undefined);
+      return failBeforeFork(b, phase, refusal("unchanged", "the serving epoch already runs this content"), undefined);
     }
     const before = refusedBefore(b.state, bootstrapDigest, binaryDigest);
     if (before !== undefined && phase.handoff.source !== "retry") {
@@ -115,7 +119,7 @@ function preflight(
     }
   }
   if (passedOther(b.state, phase.handoff, plan)) {
-    const why = "the bootstrap has changed since the gate of the fleet was asked, which is asked again";
+    const why = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
     return failBeforeFork(b, phase, refusal("gate_closed", why), undefined);
   }
   const { attempt } = step;
@@ -126,7 +130,10 @@ function preflight(
   else askInventory(b, phase.from);
 }
 
-/** A successor made while the control plane is away would be LIVE without clusters, and answer 503 while the parent drains. */
+/**
+ * Delays the spawn until the serving epoch is connected to its control plane. Otherwise the successor would become LIVE
+ * without clusters and respond with 503 while its predecessor drains.
+ */
 function awaiting(
   b: StepBuilder,
   phase: Replacing,
@@ -162,14 +169,15 @@ function awaiting(
       ", ",
     );
     const detail =
-      `epoch ${phase.from.number} rejected the last update of ${names} and serves with the one before, which a new epoch can't get` +
-      "; if the control plane has gone back to that version, it sends nothing: `epochd restart --force`";
+      `epoch ${phase.from.number} rejected the last update of ${names} and still serves the previous version, ` +
+      "which a new epoch cannot fetch; if the control plane has already reverted to that version, it sends no update: " +
+      "run `epochd restart --force`";
     return failBeforeFork(b, phase, refusal("resource_rejected", detail), step.plan);
   }
   const away = event.inventory?.controlPlaneConnected === false;
   if (!away || phase.handoff.force) return fork(b, step.plan, event.inventory);
   if (b.state.pending?.force === true) {
-    // The forced handoff that waits is not held up by this one.
+    // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
     return failBeforeFork(b, phase, refusal("control_plane_away", detail), step.plan);
   }
@@ -181,7 +189,10 @@ function awaiting(
   b.timer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
-/** This supervisor holds the lock, so no other starts a successor. A successor that came before is seen by its socket. */
+/**
+ * Handles the cross-pod steps before a spawn: acquire handoff.lock, verify that no peer has already started a
+ * successor, and repair the shared memory.
+ */
 function locking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     if (!event.taken) {
@@ -198,17 +209,18 @@ function locking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, even
     return spawnSuccessor(b, phase, step);
   }
   if (event.kind !== "peers_observed" || lockedAtMs === undefined || event.askedAtMs < lockedAtMs) return;
-  // Another supervisor may have been killed while its child started, and the flag that child left would end this child.
+  // A peer may have been killed while its child was starting. The INITIALIZING flag left by that child would make ours
+  // exit.
   b.to({ ...phase, step: { ...step, isRepairing: true } });
   b.do({ kind: "repair_segment", attempt: step.attempt });
 }
 
-/** Whether another supervisor of this base id has a successor, before this one has started any. */
+/** Whether a peer has started a successor of the serving epoch before this supervisor spawned its own. */
 function isPreempted(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
   return (!isForked(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
 }
 
-/** The other supervisor reads the same files: its successor serves the request of this handoff. */
+/** Abandons this handoff in favour of a peer's. The peer reads the same files, so its successor applies the change. */
 function giveWay(b: StepBuilder, phase: Replacing): void {
   const { from, step } = phase;
   if (step.kind === "preflight") b.do({ kind: "cancel_preflight", attempt: step.attempt });
@@ -243,7 +255,7 @@ function initialising(
   }
 }
 
-/** A child is asked only if its start takes longer than most: then it may wait for its control plane. */
+/** Queries a slow successor for its xDS subscriptions, since it may be waiting for its control plane. */
 function askWhatItLacks(
   b: StepBuilder,
   { handoff }: Replacing,
@@ -255,11 +267,14 @@ function askWhatItLacks(
   b.do({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
 }
 
-/** Envoy is LIVE without what its control plane does not send within initial_fetch_timeout, and closes the listeners of what serves. */
+/**
+ * Kills a successor that is about to give up on its control plane. After `initial_fetch_timeout` Envoy would become
+ * LIVE without those resources and close the serving epoch's listeners.
+ */
 function waits(b: StepBuilder, phase: Replacing, { child, before }: StepOf<"initialising">, seen: Inventory): void {
   const lacks = before === undefined ? [] : soonLacking(before, seen);
   if (lacks.length === 0) return;
-  const detail = `epoch ${child.number} got no answer from its control plane to ${
+  const detail = `epoch ${child.number} got no response from its control plane for ${
     lacks.join(", ")
   }, and would soon serve without it`;
   endSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
@@ -274,7 +289,10 @@ function ending(b: StepBuilder, phase: Replacing, step: StepOf<"ending">, event:
   if (event.answer.identity.epoch === child.number) b.to({ ...phase, step: { ...step, tookAdmin: true } });
 }
 
-/** The successor serves, and its parent drains. `before`: what the parent had. */
+/**
+ * Makes the LIVE successor the serving epoch and starts draining its predecessor. `before` is the predecessor's
+ * inventory.
+ */
 export function becomeLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
   const { handoff, from } = phase;
   becomeThirdGeneration(b);
@@ -296,10 +314,11 @@ export function becomeLive(b: StepBuilder, phase: Replacing, epoch: Epoch, befor
 function childExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
-    // The serving epoch is gone. A child that has not attached may still come up (--skip-hot-restart-on-no-parent).
+    // The serving epoch has exited. A successor that has not attached yet may still start on its own
+    // (--skip-hot-restart-on-no-parent).
     if (step.kind === "initialising" && step.heard === undefined) return adoptChild(b, phase, step, exit);
     if (step.kind === "initialising") {
-      // It has attached, and would abort in the middle of its next talk with its parent (1.38.3 to 1.40.0).
+      // The successor has attached and would abort at its next request to its parent (Envoy 1.38.3 to 1.40.0).
       killChild(b, step.child);
       becomeThirdGeneration(b);
     }
@@ -314,7 +333,7 @@ function childExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Ex
   }
 }
 
-/** What a failed successor has left so far. */
+/** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */
 function remainsOf(step: Replacing["step"]): Remains | undefined {
   if (step.kind === "ending" || step.kind === "initialising") return { attempt: step.child.attempt, child: step.child };
   const isRepairing = step.kind === "repairing" ||
@@ -326,7 +345,10 @@ function isForked(step: Replacing["step"]): boolean {
   return step.kind !== "preflight" && step.kind !== "counting" && step.kind !== "awaiting_control_plane";
 }
 
-/** While a child initialises it may have taken the admin, so the serving epoch is judged by its process. */
+/**
+ * Runs the watchdog during a handoff. A spawned successor may have taken the admin endpoint, so the serving epoch is
+ * then checked only by its process and sockets.
+ */
 function watch(b: StepBuilder, phase: Replacing): void {
   b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   const { from, step } = phase;
@@ -336,11 +358,11 @@ function watch(b: StepBuilder, phase: Replacing): void {
 
 function judgeVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
   const { alive, detail } = vitals;
-  // A child takes the admin on its way, which is no loss yet.
+  // Every successor takes over the admin endpoint while it starts, so that does not count as losing it.
   const health = isForked(phase.step) ? phase.health : hearVitals(b, phase.from, phase.health, vitals);
   if (health !== phase.health) return b.to({ ...phase, health });
   if (alive) {
-    // A live process proves nothing where it was the admin that fell silent.
+    // A running process clears only a problem that the process check found, not an unresponsive admin endpoint.
     const isCured = (health.kind === "silent" && isForked(phase.step)) ||
       (health.kind === "hung" && health.by === "vitals");
     if (isCured) b.to({ ...phase, health: health.lost ?? { kind: "answering" } });
@@ -350,7 +372,7 @@ function judgeVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
   const lost = health.kind === "admin_lost" ? health : health.kind === "silent" ? health.lost : undefined;
   const sinceMs = health.kind === "silent" ? health.sinceMs : b.nowMs;
   if (b.nowMs - sinceMs < b.settings.watchdogMs) return b.to({ ...phase, health: { kind: "silent", sinceMs, lost } });
-  // No `kill` here: it may have an attached successor, which the protocol ends together with it.
+  // Only report the hang, even with `on_hang: kill`: killing this epoch would also abort an attached successor.
   b.say({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
   b.to({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
 }

@@ -1,4 +1,8 @@
-// Owns: when the turn of waiting triggers comes. Must not: say what is done then; beginning.ts does.
+/**
+ * Decides when queued triggers may start their handoff, and reports why they wait.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Pending, Serving, WaitReason } from "../model/state.ts";
@@ -8,7 +12,7 @@ import { clearWay, mayFork } from "../drain/stand_in.ts";
 import { mayPass } from "../gate/gate.ts";
 import { refuseWaiting, take } from "../triggers/triggers.ts";
 
-/** The turn of what waits, where nothing is under way. Called after every step. */
+/** Starts a pending rollback or the queued handoff if nothing blocks it. Otherwise records why it waits. */
 export function takeTurn(b: StepBuilder): void {
   const { phase, pending } = b.state;
   const back = wayBack(b.state);
@@ -16,7 +20,7 @@ export function takeTurn(b: StepBuilder): void {
   if (pending === undefined) return;
   const isOnItsWay = phase.kind === "replacing" || (phase.kind === "stopping" && phase.after !== undefined);
   if (isOnItsWay) return wait(b, pending, "handoff");
-  // A preflight in between would read a link that is about to go back.
+  // Wait until the binary store's links are written, or the preflight could read one that is about to be rolled back.
   if (phase.kind !== "serving" || b.state.switched?.kind === "settling") return;
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return wait(b, pending, "jitter", jitterMs);
@@ -26,7 +30,7 @@ export function takeTurn(b: StepBuilder): void {
   beginHandoff(b, phase, take(b, pending));
 }
 
-/** What served before comes in place of an epoch with a bad verdict; all else waits for it. */
+/** Starts the rollback after a bad verdict as soon as possible. Queued triggers wait behind it. */
 function goBack(b: StepBuilder, phase: Serving, notBeforeMs: number): void {
   const { pending, envoys: { predecessor } } = b.state;
   const isToWait = predecessor !== undefined && b.settings.verdict?.interruptDrain !== true;
@@ -43,14 +47,14 @@ interface Obstacle {
 
 const DRAINS: Obstacle = { reason: "predecessor_drains" };
 
-/** Why no successor can be made now. */
+/** Returns the reason why a successor cannot be spawned now, if there is one. */
 function obstacleOf(b: StepBuilder, phase: Serving, drained = false): Obstacle | undefined {
   const { peerEpoch, predecessor } = b.state.envoys;
-  // A fourth generation would collide with the socket names of the first.
+  // Envoy's hot restart socket names repeat every three epochs, so the successor's name may still be in use.
   clearWay(b, phase.epoch.number + 1);
   if (!mayFork(b.state, phase.epoch.number + 1) || peerEpoch !== undefined) return DRAINS;
-  // A successor asks it before anything else, and one that is given up meanwhile leaves questions whose answers no process takes: a parent
-  // that wakes to them aborts (1.38.3 to 1.40.0).
+  // A successor sends requests to its parent first. If the successor is killed while the parent hangs, the parent later
+  // responds to a closed socket and aborts (Envoy 1.38.3 to 1.40.0).
   const isHung = phase.health.kind === "hung" && phase.health.by === "admin";
   if (isHung && !drained) return { reason: "hung" };
   return drained && predecessor !== undefined ? DRAINS : undefined;
@@ -69,7 +73,9 @@ function wait(b: StepBuilder, pending: Pending, reason: WaitReason, waitMs?: num
   if (waitMs !== undefined && (reason === "jitter" || reason === "min_gap")) b.timer(reason, waitMs);
 }
 
-/** A wait is over: looked at afresh, so that a timer which fired a millisecond early is set again. */
+/**
+ * Clears the recorded wait reason, so that the next scheduling pass sets the timer again if it fired slightly early.
+ */
 export function waited(b: StepBuilder): void {
   const { pending } = b.state;
   if (pending !== undefined) b.set({ pending: { ...pending, told: undefined } });

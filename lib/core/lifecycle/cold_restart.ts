@@ -1,5 +1,9 @@
-// Owns: a restart without a handoff: the serving epoch drains and ends, then epoch 0 of the new plan starts in its place.
-// Must not: be a default: connections end and new ones are refused for a moment, so it is asked for by its name.
+/**
+ * Cold restart (`epochd restart --drained`): the serving epoch drains and exits, then epoch 0 of the new plan starts.
+ * It closes connections and briefly refuses new ones, so it only runs on explicit request.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Exit, Plan } from "../model/epoch.ts";
@@ -12,13 +16,13 @@ import { drainBoundMs } from "../envoys/termination.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
 import { beginTrial, switchFailed } from "../probation/trial.ts";
 
-/** The plan has passed: the connections that would be cut are counted before anything is done. */
+/** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function count(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
   b.to({ ...phase, step: { kind: "counting", attempt, plan } });
   b.do({ kind: "ask_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
 
-/** Counted, or not to be asked: the drain begins as on the way out, and goes on to `startAfterDrain`. */
+/** Starts draining the serving epoch as in a shutdown. `connections` is undefined if the admin did not respond. */
 export function counted(b: StepBuilder, phase: Replacing, plan: Plan, connections: Connections | undefined): void {
   const { handoff, from } = phase;
   b.say({
@@ -29,7 +33,7 @@ export function counted(b: StepBuilder, phase: Replacing, plan: Plan, connection
     boundMs: drainBoundMs(b, from),
     requests: handoff.requests,
   });
-  // Its file may hold something else by now, and its process is gone when it would be needed again.
+  // Keep the old binary for a rollback: its file may have been replaced, and its process will have exited by then.
   const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = from;
   const keepDigests = [...new Set([digest, ...b.state.proven.map((one) => one.binaryDigest)])];
   b.do({ kind: "keep_binary", attempt, digest, path, keepDigests });
@@ -46,14 +50,14 @@ export function counted(b: StepBuilder, phase: Replacing, plan: Plan, connection
   b.next({ kind: "stop", stopping });
 }
 
-/** The last Envoy is gone, so nothing of it has to fit to the next one. */
+/** Starts epoch 0 of the new plan after the last Envoy has exited. */
 export function startAfterDrain(b: StepBuilder, drained: ColdRestart): void {
   const after: ColdRestart = { ...drained, endedAtMs: b.nowMs };
   const goal: StartGoal = { ...alone(b, drained.plan), cause: "drained", drained: after };
   b.next({ kind: "start_afresh", goal });
 }
 
-/** It serves: both outcomes at once, since no predecessor drains. */
+/** Reports a cold restart as both LIVE and done, since no predecessor is left to drain, and starts its probation. */
 export function tellServes(b: StepBuilder, { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart, to: number): void {
   beginTrial(b, handoff, from.plan, plan);
   const of = { handoff: handoff.id, from: from.number, to, requests: handoff.requests };
@@ -70,13 +74,13 @@ export function tellServes(b: StepBuilder, { handoff, from, plan, sinceMs, ended
   beginVerdict(b, handoff, from, { number: to, plan });
 }
 
-/** The new plan did not come up: what served before does, or nothing can. False: that is what has just failed. */
+/** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */
 export function goBack(b: StepBuilder, drained: ColdRestart, why: Refusal, exit: Exit): boolean {
   const { from, plan } = drained;
   tellFailed(b, drained, why);
   const { bootstrapDigest, binaryDigest } = plan;
   if (plan.key === from.plan.key) return false;
-  // No try is left: each one would cost as many connections as this one did.
+  // Allow no retries: each one would close as many connections as this restart did.
   const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
   b.set({ refused: [entry, ...b.state.refused].slice(0, REFUSED_KEPT) });
   b.say({ kind: "newest_died", epoch: 0, exit, answer: "rollback" });
@@ -85,7 +89,7 @@ export function goBack(b: StepBuilder, drained: ColdRestart, why: Refusal, exit:
   return true;
 }
 
-/** The cold restart that this phase belongs to: its caller is told when the phase ends early. */
+/** Returns the cold restart that is in progress in this phase, if any. */
 export function drainedRestartOf(phase: Phase): ColdRestart | undefined {
   switch (phase.kind) {
     case "stopping":
@@ -100,15 +104,17 @@ export function drainedRestartOf(phase: Phase): ColdRestart | undefined {
   }
 }
 
-/** The service is to stop, or another supervisor has taken it: the caller of a cold restart is told. */
+/**
+ * Reports the cold restart in progress, if any, as failed because of a shutdown or a takeover by another supervisor.
+ */
 export function abandon(b: StepBuilder, phase: Phase, name: "stopping" | "superseded"): void {
   const drained = drainedRestartOf(phase);
   if (drained === undefined) return;
-  const why = name === "stopping" ? "supervisor is stopping" : "another supervisor's epoch came first";
+  const why = name === "stopping" ? "supervisor is stopping" : "another supervisor started an epoch first";
   tellFailed(b, drained, refusal(name, why));
 }
 
-/** A stop that began as this restart is a real one from now on. */
+/** Turns the drain of a cold restart into a real shutdown, after which nothing is started. */
 export function becomeStop(phase: Stopping, reason: string): Stopping {
   const { after: _, ...rest } = phase;
   return { ...rest, times: 1, reason };

@@ -1,5 +1,8 @@
-// Owns: what follows the death of the newest epoch, as an answer: revive, roll back, restart or exit. Pure: it reads, and does nothing.
-// Must not: enter a phase or start anything; recovery.ts carries the answer out.
+/**
+ * Decides what to do when the serving epoch dies. recovery.ts carries out the decision.
+ *
+ * @module
+ */
 
 import { REVIVAL_TRIES } from "../model/timing.ts";
 import type { Epoch, Plan } from "../model/epoch.ts";
@@ -8,33 +11,36 @@ import type { State } from "../model/state.ts";
 import { untested } from "../probation/judgement.ts";
 import { trialOf } from "../probation/trial.ts";
 
-/** `back`: what comes in place of the plan that died. */
+/** The action after the serving epoch has died. `back` is the plan to run instead of the one that died. */
 export type DeathAnswer =
-  /** The same epoch number again, against the predecessor that still drains. */
+  /** Start the same epoch number again, as the successor of the predecessor that is still draining. */
   | { readonly kind: "revive"; readonly back: Plan | undefined; readonly tries: number }
   | { readonly kind: "roll_back"; readonly back: Plan }
-  /** By `on_crash`: see CrashAnswer. */
+  /** Apply `on_crash`; see {@link CrashDecision}. */
   | { readonly kind: "crash" };
 
-/** By `on_crash`: no Envoy serves, and there are no sockets to inherit. */
+/** The result of applying `on_crash`, when no Envoy is serving and there are no sockets to inherit. */
 export type CrashAnswer =
   | { readonly kind: "restart" | "failover"; readonly crashesAtMs: readonly number[] }
   | { readonly kind: "exit" | "budget_used_up" };
 
-/** What follows the death of the newest epoch. */
+/** Chooses between restarting the dead epoch against its predecessor, rolling back, and applying `on_crash`. */
 export function afterDeath(state: State, settings: Settings, nowMs: number, epoch: Epoch): DeathAnswer {
   const trial = trialOf(state, epoch);
   const back = trial?.back ?? untested(state, epoch) ?? rollbackPlan(state, settings, nowMs, epoch);
   const { predecessor } = state.envoys;
   const tries = back === undefined ? predecessor?.revivals ?? 0 : 0;
-  // An epoch that dies soon after each LIVE would be revived for ever: its predecessor never gets to its end.
+  // Limit the attempts. An epoch that dies soon after every LIVE never terminates its predecessor, so it could be
+  // restarted forever.
   const isThere = predecessor !== undefined && predecessor.emptying?.isEnding !== true;
   const mayRevive = isThere && tries < REVIVAL_TRIES && trial?.afresh !== true;
   if (mayRevive) return { kind: "revive", back, tries };
   return back === undefined ? { kind: "crash" } : { kind: "roll_back", back };
 }
 
-/** Whether epoch 0 is started in place, the other slot of the pod comes first, or the supervisor exits. */
+/**
+ * Chooses between restarting at epoch 0, failing over to the pod's other slot, and exiting, within the crash budget.
+ */
 export function afterCrash(state: State, settings: Settings, nowMs: number): CrashAnswer {
   const { onCrash, crashWindowMs, crashBudget, slot } = settings;
   const canFailOver = slot?.failover === true;

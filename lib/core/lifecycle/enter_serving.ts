@@ -1,4 +1,8 @@
-// Owns: the moments every path shares: an epoch serves, a child becomes LIVE. Must not: decide whether either of them should happen.
+/**
+ * The two entry points into the `serving` phase, shared by starts, handoffs and recoveries.
+ *
+ * @module
+ */
 
 import type { Epoch } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
@@ -14,17 +18,17 @@ import { mayComeBack } from "../probation/judgement.ts";
 import { beginSampling } from "../probation/sampling.ts";
 import { isAbout, keepRefused } from "../probation/refused_plans.ts";
 
-/** What is known of an epoch on its way into serving. */
+/** The epoch that enters the `serving` phase, and what is already known about it. */
 export interface Arrival {
   readonly epoch: Epoch;
   readonly rejoins?: number;
   readonly health?: Health;
   readonly compare?: Inventory | undefined;
-  /** A trigger asked for it: no recovery, revival or rollback, which bring back what served. */
+  /** True if a trigger requested this epoch. False for a recovery or rollback, which only restores an earlier plan. */
   readonly isWished?: boolean;
 }
 
-/** Every way into serving goes through here, so that its timers always run. */
+/** Enters the `serving` phase and starts its timers. Every path into that phase must call this. */
 export function enterServing(b: StepBuilder, arrival: Arrival): void {
   b.to({
     kind: "serving",
@@ -38,7 +42,9 @@ export function enterServing(b: StepBuilder, arrival: Arrival): void {
   beginSampling(b);
 }
 
-/** A child became LIVE: it serves, its plan is proven, older snapshots go. */
+/**
+ * Enters the `serving` phase with an epoch that just became LIVE, records its plan as good and prunes old snapshots.
+ */
 export function enterLive(b: StepBuilder, arrival: Arrival): void {
   const { plan } = arrival.epoch;
   const proven = [plan, ...b.state.proven.filter((p) => p.key !== plan.key)].slice(0, 2);
@@ -49,11 +55,11 @@ export function enterLive(b: StepBuilder, arrival: Arrival): void {
     refused: refused.filter((one) => !isAbout(one, plan)),
     ...(arrival.isWished ? { wishedLiveAtMs: b.nowMs } : {}),
   });
-  // Beside a predecessor it is Ready until it is known to have less.
+  // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
   if (b.state.envoys.predecessor === undefined) awaitListeners(b, arrival.epoch);
   enterServing(b, arrival);
   timeStandIn(b, arrival.epoch);
-  // What may still be started again.
+  // These plans may be started again by a rollback, so their files must be kept.
   const kept = [...proven, ...[b.state.trial?.before, mayComeBack(b.state)].filter((plan) => plan !== undefined)];
   const digests = [...kept.map((p) => p.bootstrapDigest), ...admittedDigest(b.state)];
   b.do({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });

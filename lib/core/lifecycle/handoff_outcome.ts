@@ -1,12 +1,13 @@
-// Owns: how a handoff that did not get to LIVE is told. Must not: decide that it failed.
-
 import type { Refusal } from "../model/refusal.ts";
 import type { Replacing } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { keepPlace } from "../gate/gate.ts";
 import { switchFailed } from "../probation/trial.ts";
 
-/** The one outcome of a handoff that did not get to LIVE, for every request that waits for it. */
+/**
+ * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the
+ * handoff.
+ */
 export function handoffFailed(b: StepBuilder, phase: Replacing, why: Refusal): void {
   const { handoff, from } = phase;
   b.say({

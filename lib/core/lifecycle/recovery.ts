@@ -1,5 +1,9 @@
-// Owns: what follows the death of the newest epoch: revival, rollback, restart in place, or the end.
-// Must not: handle a live epoch, or start a successor of an epoch that serves.
+/**
+ * Recovers from the death of the serving epoch by restarting it, rolling back, or exiting. "Revival" means starting the
+ * same epoch number again while its predecessor is still draining.
+ *
+ * @module
+ */
 
 import { type Child, type Epoch, type Exit, exitText, mayBeClean, type Plan } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -31,13 +35,16 @@ import { keepPlace } from "../gate/gate.ts";
 import { takeoverFailed } from "../coordination/takeover.ts";
 import { beginVerdict, judgedDied, verdictDue } from "../probation/judgement.ts";
 
-/** What a failed successor left behind when the newest epoch died: its process, or after that the flag it set. */
+/**
+ * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
+ * left.
+ */
 export interface Remains {
   readonly attempt: number;
   readonly child: Child | undefined;
 }
 
-/** No Envoy accepts connections from here on: the quickest way back, or the end. */
+/** Handles the death of the serving epoch, after which no Envoy accepts connections, as the crash policy decides. */
 export function newestDied(
   b: StepBuilder,
   epoch: Epoch,
@@ -56,7 +63,7 @@ export function newestDied(
   switch (answer.kind) {
     case "revive":
       b.say({ kind: "newest_died", epoch: epoch.number, exit, answer: back === undefined ? "revival" : "rollback" });
-      // Connections of the predecessor live on (1.38.3 to 1.40.0).
+      // The predecessor's connections survive this restart (Envoy 1.38.3 to 1.40.0).
       return afterRemains(b, { ...goal, cause: "revival", number: epoch.number }, remains);
     case "roll_back":
       b.say({ kind: "newest_died", epoch: epoch.number, exit, answer: "rollback" });
@@ -107,30 +114,40 @@ function diedEarly(b: StepBuilder, epoch: number, exit: Exit): void {
   }
 }
 
-/** Two children at once would end or refuse each other, and a repair meant for one must not meet the other. */
+/**
+ * Starts `goal` once a failed successor has been cleaned up. Two children that start together would terminate or refuse
+ * each other, and the repair for one could clear the other's INITIALIZING flag.
+ */
 function afterRemains(b: StepBuilder, goal: StartGoal, remains: Remains | undefined): void {
   if (remains === undefined) return cleared(b, goal);
   b.to({ kind: "starting", goal, step: { kind: "clearing", ...remains } });
 }
 
-/** Nothing of a failed successor is left. */
+/** Starts `goal` now that no failed successor is left. */
 export function cleared(b: StepBuilder, goal: StartGoal): void {
   if (goal.cause !== "revival") return startOver(b, goal);
   if (b.state.envoys.predecessor !== undefined) return begin(b, goal);
-  const why = refusal("child_died", "predecessor ended before a successor could be revived");
+  const why = refusal("child_died", "the predecessor exited before its successor could be restarted");
   startFailed(b, goal, why, { code: 1 });
 }
 
 /**
- * A child ends its parent when it has been LIVE for its own parent-shutdown-time. So one whose parent ends with 0, and that has not said for as
- * long that it still starts, is LIVE. Returns since when at least.
+ * Infers from a parent's exit that its child is LIVE.
+ *
+ * A child terminates its parent once it has been LIVE for its parent shutdown time. So if the parent exited cleanly,
+ * and the child has not reported an earlier state within that time, the child is LIVE.
+ *
+ * @returns The latest time at which the child can have become LIVE, or undefined if the exit proves nothing.
  */
 export function liveSinceMs(b: StepBuilder, { child, heard }: Initialising, exit: Exit): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
   return mayBeClean(exit) && atMs >= (heard?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
 }
 
-/** The serving epoch ended before its successor was seen to be LIVE: the successor may serve unseen, or come up alone. */
+/**
+ * Handles the exit of the serving epoch before its successor was seen LIVE. The successor may already be serving with
+ * an unreachable admin endpoint, or may still start on its own.
+ */
 export function adoptChild(
   b: StepBuilder,
   phase: Replacing,
@@ -138,21 +155,23 @@ export function adoptChild(
   exit: Exit,
 ): void {
   const { child } = step;
-  // Its admin has never answered, and is somewhere else than expected: it is judged by process and sockets.
+  // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
   if (liveSinceMs(b, step, exit) !== undefined) {
-    const why = `epoch ${child.number} serves, and its admin does not answer at ${addressText(child.plan.admin)}`;
+    const why = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
+      addressText(child.plan.admin)
+    }`;
     becomeThirdGeneration(b);
     handoffFailed(b, phase, refusal("admin_address_differs", why));
     b.say(exited(b, phase.from, exit, "predecessor"), { kind: "admin_lost", epoch: child.number, policy: "keep" });
     const { version, hotRestartVersion } = phase.from;
     return enterLive(b, {
       epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion },
-      // Its own plan would be as unseen again.
+      // Disable recovery handoffs: a new epoch of the same plan would be just as unreachable.
       health: { kind: "admin_lost", sinceMs: b.nowMs, recoveries: RECOVERY_TRIES, unwellSinceMs: undefined },
     });
   }
   b.timer("deadline", Math.min(ADOPTED_MS, Math.max(0, child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs)));
-  // Its successor has just died. It is no parent for the child, and was told to end when the child started.
+  // An older predecessor cannot be the child's parent, and received Terminate when the child started.
   becomeThirdGeneration(b);
   handoffFailed(
     b,
@@ -181,7 +200,7 @@ function refuse(b: StepBuilder, { number, plan }: Pick<Epoch, "number" | "plan">
   refuseServed(b, plan, why, `epoch ${number} died`, back);
 }
 
-/** Starts the epoch of a goal. */
+/** Starts the epoch that `goal` describes. A cross-pod revival acquires handoff.lock first. */
 export function begin(b: StepBuilder, goal: StartGoal): void {
   if (goal.plan === undefined) return;
   const attempt = b.nextAttempt();
@@ -192,12 +211,12 @@ export function begin(b: StepBuilder, goal: StartGoal): void {
   b.do({ kind: "take_handoff_lock", attempt, waitMs: REVIVAL_LOCK_MS });
 }
 
-/** Forks the child of a goal. */
+/** Spawns the Envoy that `goal` describes and starts polling it for LIVE. */
 export function spawn(b: StepBuilder, goal: StartGoal, attempt: number): void {
   const { plan, number, cause } = goal;
   const parent = b.state.envoys.predecessor;
   if (plan === undefined) return;
-  // Epoch 0 makes the segment anew.
+  // Epoch 0 recreates the shared memory segment.
   if (number === 0) b.set({ flagLeft: false });
   const child: Child = { attempt, number, plan, spawnedAtMs: b.nowMs };
   const pid = parent?.epoch.plan.binaryDigest === plan.binaryDigest ? parent.epoch.pid : undefined;
@@ -207,7 +226,9 @@ export function spawn(b: StepBuilder, goal: StartGoal, attempt: number): void {
   b.do({ kind: "spawn", attempt, epoch: number, plan, ...(pid === undefined ? {} : { sameBinaryAsPid: pid }) });
 }
 
-/** An epoch of a goal did not become LIVE; it is reaped and the segment is repaired. */
+/**
+ * Retries, rolls back or exits after a start failed. The child must have been reaped and the shared memory repaired.
+ */
 export function startFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exit: Exit): void {
   const { drained } = goal;
   if (drained !== undefined && goBack(b, drained, why, exit)) return;
@@ -226,13 +247,13 @@ export function startFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exit:
   if (goal.cause === "first" || goal.cause === "join") {
     return end(b, why.name === "live_timeout" ? 4 : 1, `${why.name}: ${why.detail}`);
   }
-  // A plan that was never LIVE is not what a fresh start is tried with.
+  // Restart with a plan that has been LIVE before, if there is one.
   const { proven } = b.state;
   const plan = proven.find(({ key }) => key === goal.plan?.key) ?? proven[0] ?? goal.plan;
   crashed(b, { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined }, goal.number, exit);
 }
 
-/** By `on_crash`: no Envoy serves, and there are no sockets to inherit. */
+/** Applies `on_crash` when no Envoy is serving and there are no sockets to inherit. */
 function crashed(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, remains?: Remains): void {
   const answer = afterCrash(b.state, b.settings, b.nowMs);
   b.say({ kind: "newest_died", epoch, exit, answer: answer.kind });
@@ -251,10 +272,10 @@ function crashed(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, rem
   afterRemains(b, answer.kind === "failover" ? { ...goal, givesWay: true } : goal, remains);
 }
 
-/** Epoch 0 comes when the generations before it are gone: it could collide with their socket names. */
+/** Terminates the older epochs and then starts epoch 0, whose hot restart socket names could collide with theirs. */
 function startOver(b: StepBuilder, goal: StartGoal): void {
   const used = b.state.crashesAtMs.length;
-  // Its successor is gone for good and its listeners are closed.
+  // The predecessor's listeners are closed, and no successor is left to terminate it.
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor !== undefined) endChild(b, predecessor.epoch, "predecessor", "SIGTERM", KILL_AFTER_MS);
   else killThirdGenerations(b);
@@ -264,7 +285,7 @@ function startOver(b: StepBuilder, goal: StartGoal): void {
   pause(b, goal, waitMs);
 }
 
-/** Epoch 0, unless another pod has come to the base id meanwhile. */
+/** Starts epoch 0. In cross-pod mode it first checks whether a peer has started an Envoy in the meantime. */
 export function beginAfresh(b: StepBuilder, goal: StartGoal): void {
   if (isInTheWay(b.state, 0)) {
     endStandIn(b);
@@ -276,7 +297,7 @@ export function beginAfresh(b: StepBuilder, goal: StartGoal): void {
   else begin(b, goal);
 }
 
-/** The newest died while a peer's epoch drained, or because that epoch had ended too early: the newest is started again. */
+/** Restarts a serving epoch that died while a peer's epoch was draining, or because that epoch exited too early. */
 export function rejoin(
   b: StepBuilder,
   epoch: Epoch,

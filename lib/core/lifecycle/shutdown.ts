@@ -1,5 +1,9 @@
-// Owns: the way out: end what is not LIVE, drain, end what serves, in an order that never cuts a protocol.
-// Must not: signal an epoch while its successor lives.
+/**
+ * The `stopping` phase: kills a starting child, drains the serving epoch, then terminates every Envoy. Envoys are
+ * signalled newest first, because an Envoy aborts if its parent disappears.
+ *
+ * @module
+ */
 
 import { checkAttempt } from "../model/peer_phases.ts";
 import type { Epoch, Exit } from "../model/epoch.ts";
@@ -27,14 +31,14 @@ import { beginEndingOrphans, endingOrphans, hurry, mayLeaveOrphans } from "../dr
 import { refusal } from "../model/refusal.ts";
 import { dropPending } from "../triggers/triggers.ts";
 
-/** Nothing lives any more. */
+/** Ends the service with an exit code. Call it only when no Envoy is running. */
 export function end(b: StepBuilder, exitCode: ExitCode, reason: string): void {
-  dropPending(b, refusal("stopping", `supervisor ends: ${reason}`));
+  dropPending(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   b.say({ kind: "ended", exitCode, reason });
   b.to({ kind: "ended", exitCode, reason });
 }
 
-/** SIGTERM or SIGINT, the first or one more. */
+/** Handles SIGTERM or SIGINT. The first starts a graceful shutdown, and each further one skips a wait. */
 export function stopAsked(b: StepBuilder, source: string): void {
   const { phase } = b.state;
   if (phase.kind === "ended") return;
@@ -46,7 +50,7 @@ export function stopAsked(b: StepBuilder, source: string): void {
   }
   if (phase.kind === "stopping") return askedAgain(b, phase, source);
   if (phase.kind === "handing_over") {
-    // Its protocol ends it, however often one asks; kubelet bounds the wait.
+    // The peer's successor terminates this epoch, so repeated signals change nothing. kubelet limits the wait.
     const times = (phase.stop?.times ?? 0) + 1;
     b.say({ kind: "stop_asked", source, times });
     return b.to({ ...phase, stop: { reason: `stopped by ${source}`, times } });
@@ -68,7 +72,7 @@ export function stopAsked(b: StepBuilder, source: string): void {
   });
 }
 
-/** No new epoch from here on. The child goes first: until it is gone the serving epoch has a successor attached. */
+/** Enters the `stopping` phase. A starting child is killed first, since it may be attached to the serving epoch. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
     dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
@@ -88,7 +92,7 @@ function childIsGone(b: StepBuilder, phase: Stopping): void {
   observePeers(b, last);
 }
 
-/** The Envoy that is ended next: no living Envoy is attached to it. */
+/** Returns the Envoy to terminate next, which is the one without a running successor. */
 function next(b: StepBuilder, phase: Stopping): { readonly epoch: Epoch; readonly role: Role } | undefined {
   if (phase.newest !== undefined) return { epoch: phase.newest, role: "newest" };
   const { predecessor } = b.state.envoys;
@@ -134,7 +138,8 @@ function drain(b: StepBuilder, phase: Stopping): void {
   const { predecessor } = b.state.envoys;
   if (newest === undefined) {
     if (predecessor === undefined) return finish(b, phase);
-    // Its dead successor took the admin along, so its admin can't be asked: it drains since then and gets its time.
+    // The dead successor took the predecessor's admin endpoint, so its connections cannot be counted. Give it the full
+    // drain time.
     b.to({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
     b.timer("drain", b.settings.drainTimeMs);
     const epoch = predecessor.epoch.number;
@@ -169,7 +174,7 @@ function terminate(b: StepBuilder, phase: Stopping): void {
 function finish(b: StepBuilder, phase: Stopping): void {
   if (b.state.envoys.thirdGenerations.length === 0) {
     if (phase.after === "stand_by") {
-      // It is the way back if the other slot's Envoy does not start.
+      // This slot starts Envoy again if the other slot's Envoy fails to start.
       return b.next({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
     }
     if (phase.after !== undefined) return startAfterDrain(b, phase.after);
@@ -180,7 +185,7 @@ function finish(b: StepBuilder, phase: Stopping): void {
   killThirdGenerations(b);
 }
 
-/** The last third generation was reaped: where it was all that lived, that is the end. */
+/** Completes a shutdown that was only waiting for third generations to be reaped. */
 export function lastLeft(b: StepBuilder): void {
   const { phase } = b.state;
   const isAlone = phase.kind === "stopping" && phase.child === undefined && next(b, phase) === undefined;
@@ -191,7 +196,7 @@ function drained(b: StepBuilder, phase: Stopping, why: "quiet" | "time_over", la
   const epoch = next(b, phase)?.epoch.number;
   if (epoch === undefined) return finish(b, phase);
   b.say({ kind: "drain_ended", epoch, connections: last?.active, why });
-  // The newest is what ends the predecessor by protocol, so it must outlive it.
+  // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
   if (phase.newest !== undefined && !isLastToDrain(b.state.envoys)) {
     return b.to({ ...phase, step: { kind: "awaiting_predecessor" } });
   }
@@ -202,13 +207,13 @@ function isLastToDrain({ peerEpoch, predecessor }: Envoys): boolean {
   return predecessor === undefined && peerEpoch === undefined;
 }
 
-/** The predecessor was reaped: the newest had to outlive it, or it was the last. */
+/** Continues a shutdown that was waiting for the predecessor to exit. */
 export function predecessorGone(b: StepBuilder, phase: Stopping): void {
   if (phase.newest !== undefined) return phase.step.kind === "awaiting_predecessor" ? terminate(b, phase) : undefined;
   if (phase.child === undefined) finish(b, phase);
 }
 
-/** Every event on the way out. */
+/** Handles an event during a shutdown. */
 export function stopping(b: StepBuilder, phase: Stopping, event: Event): void {
   if (phase.step.kind === "ending_orphans") {
     if (endingOrphans(b, phase, phase.step, event)) finish(b, phase);
@@ -253,7 +258,10 @@ function timer(b: StepBuilder, phase: Stopping, name: string): void {
   else if (step.kind === "terminating") kill(b, phase);
 }
 
-/** Shared base id: a successor that is attached ends the newest by protocol, one that is on its way is waited for. */
+/**
+ * Checks for a peer's successor during a cross-pod shutdown. Hands over to one that has attached, and waits for one
+ * that is about to start.
+ */
 function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
   const last = next(b, phase)?.epoch;
@@ -262,7 +270,7 @@ function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen:
     const isDeaf = newest === undefined || step.kind !== "awaiting_successor";
     abandon(b, phase, "superseded");
     const stop = phase.after === undefined ? { reason, times } : undefined;
-    // Without a newest it is the predecessor that the other supervisor succeeds.
+    // Without a serving epoch, the peer's Envoy is the successor of our draining predecessor.
     const drained = newest === undefined ? handOverPredecessor(b) : undefined;
     return b.next({ kind: "hand_over", epoch: last, drained, stop, isDeaf });
   }
@@ -274,7 +282,7 @@ function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen:
   if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
   const boundMs = successorBoundMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
-  // The other slot of the pod reads that this one leaves, and comes if it is not told to stop as well.
+  // The pod's other slot reads in owner.json that this one is stopping, and takes over unless it is stopping too.
   const mayCome = b.settings.slot?.failover === true && leaves({ phase }) && waitedMs < SLOT_ANSWER_MS;
   if (seen.handoffUnderWay !== true && mayCome) return b.timer("observe_peers", STANDBY_LOOK_MS);
   if (seen.handoffUnderWay !== true || waitedMs >= boundMs) return drain(b, phase);
@@ -284,8 +292,8 @@ function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen:
 }
 
 /**
- * One last observation, under handoff.lock: between it and the signal no successor can attach. A supervisor that holds the lock and
- * has not attached in all the time before is not waited for again.
+ * Checks for a peer's successor one last time under handoff.lock, so that none can attach between the check and
+ * SIGTERM. A peer that holds the lock has had its chance to attach, so the wait for the lock is short.
  */
 function verify(b: StepBuilder, phase: Stopping, { attempt }: Epoch): void {
   b.to({ ...phase, step: { kind: "verifying", lockedAtMs: undefined } });
@@ -297,7 +305,7 @@ function look(b: StepBuilder, phase: Stopping): void {
   if (b.settings.crossPod && last !== undefined) observePeers(b, last);
 }
 
-/** The successor that this stop waited for has vanished: an ordinary end. */
+/** Continues as an ordinary shutdown after the peer's successor that it waited for has disappeared. */
 export function resumeStop(
   b: StepBuilder,
   stop: Pick<Stopping, "reason" | "times" | "newest">,
@@ -305,12 +313,15 @@ export function resumeStop(
   enterStopping(b, { kind: "stopping", exitCode: 0, child: undefined, ...stop, step: { kind: "ending_child" } });
 }
 
-/** Quiet is no open connection and no new one for several counts: a client that connects anew each time shows in the total. */
+/**
+ * Ends the drain early after several polls with no active and no new connections. Clients that reconnect for every
+ * request show up only in the total.
+ */
 function counted(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
   const { step } = phase;
   if (step.kind !== "draining") return;
   const isSteady = step.last === undefined || step.last.total === connections?.total;
-  // No answer is no proof of quiet: the drain time bounds it.
+  // A failed poll does not count as idle. The drain timeout limits the wait.
   const quietPolls = connections?.active === 0 && isSteady ? step.quietPolls + 1 : 0;
   if (quietPolls >= QUIET_POLLS) return drained(b, phase, "quiet", connections);
   b.timer("connections", CONNECTIONS_POLL_MS);
@@ -320,7 +331,7 @@ function counted(b: StepBuilder, phase: Stopping, connections: Connections | und
 function childExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exit): void {
   if (attempt === phase.child?.attempt) {
     b.say(exited(b, phase.child, exit, "child"));
-    // Another supervisor's epoch may come to this base id: it must not find the flag that this child left.
+    // Clear the INITIALIZING flag that the child may have left, or a peer's Envoy on this base id could not start.
     b.do({ kind: "repair_segment", attempt });
     const rest = { ...phase, child: undefined, isRepairing: true };
     b.to(rest);
@@ -330,8 +341,8 @@ function childExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exi
   b.say(exited(b, phase.newest, exit, "newest"));
   const rest = { ...phase, newest: undefined };
   b.to(rest);
-  // A child on its way out may still be attached to the predecessor of the one that died.
+  // Wait for the child that is being killed: it may still be attached to the predecessor.
   if (phase.child !== undefined) return;
-  // Its successor is gone, so nothing will end the predecessor by protocol any more, and ending it aborts no other.
+  // The predecessor has no successor left, so epochd must terminate it and can do so safely.
   terminate(b, rest);
 }

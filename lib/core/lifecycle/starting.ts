@@ -1,5 +1,9 @@
-// Owns: epochs that start while no epoch serves: the first one, a revived one, one after a crash; and the pause before.
-// Must not: decide what a death means; recovery.ts does.
+/**
+ * The `starting` and `pausing` phases: starts an epoch while none is serving, either the first one or one after a
+ * crash.
+ *
+ * @module
+ */
 
 import { type Child, type Epoch, type Exit, exitText } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
@@ -21,17 +25,17 @@ import { end } from "./shutdown.ts";
 import { hasPeerSuccessor } from "../coordination/coordination.ts";
 import { tookOver } from "../coordination/takeover.ts";
 
-/** An epoch starts, and no other serves. */
+/** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;
-/** Between two starts. */
+/** The phase that waits for the backoff between two start attempts. */
 export type Pausing = Extract<Phase, { kind: "pausing" }>;
 
-/** The very first start: only what is cheap is checked before the spawn, since there is nothing that could be harmed. */
+/** Starts the first epoch. Its preflight runs only the cheap checks, since there is no traffic to protect yet. */
 export function beginFirst(
   b: StepBuilder,
   { snapshot, gapSinceMs, takeover }: Pick<StartGoal, "takeover"> & {
     readonly gapSinceMs?: number | undefined;
-    /** Of the bootstrap that served last. */
+    /** The file name of the bootstrap snapshot that served last, to start instead of the configured bootstrap. */
     readonly snapshot?: string | undefined;
   } = {},
 ): void {
@@ -57,7 +61,7 @@ export function beginFirst(
   });
 }
 
-/** Every event while an epoch starts and no other serves. */
+/** Handles an event while an epoch starts and no other is serving. */
 export function starting(b: StepBuilder, phase: Starting, event: Event): void {
   const { goal, step } = phase;
   switch (step.kind) {
@@ -73,7 +77,7 @@ export function starting(b: StepBuilder, phase: Starting, event: Event): void {
     case "initialising":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.say(exited(b, step.child, event.exit, "child"));
-        const why = refusal("child_died", `epoch ${step.child.number} ended before LIVE: ${exitText(event.exit)}`);
+        const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${exitText(event.exit)}`);
         return childGone(b, phase, step.child.attempt, why, event.exit);
       }
       return initialising(b, phase, step, event);
@@ -95,7 +99,10 @@ export function starting(b: StepBuilder, phase: Starting, event: Event): void {
   }
 }
 
-/** The holder of the lock starts the successor of the draining predecessor. Without a predecessor the lock protects nothing. */
+/**
+ * Waits for handoff.lock before a cross-pod revival, because only the holder may start a successor of the draining
+ * predecessor. The lock is unnecessary once the predecessor has exited.
+ */
 function locking(
   b: StepBuilder,
   phase: Starting,
@@ -157,13 +164,13 @@ function initialising(
   }
 }
 
-/** It has its admin, and its parent is dead: it may have attached, and would then talk to its parent. */
+/** Starts a stand-in for the dead parent of a child that may have attached to it and would abort without a response. */
 function adopted(b: StepBuilder, { cause, number }: StartGoal, child: Child | Epoch): void {
   const { predecessor, standIn: now } = b.state.envoys;
   if (cause === "revival" && predecessor === undefined && now === undefined) standIn(b, number - 1, child);
 }
 
-/** The predecessor has a successor again, whose plan says when it ends. */
+/** Restarts the predecessor's drain deadline from the parent shutdown time of its new successor. */
 function revived(b: StepBuilder, { plan }: Epoch, revivals: number): void {
   const { predecessor } = b.state.envoys;
   if (predecessor !== undefined) beginDraining(b, { ...predecessor, revivals }, plan);
@@ -176,7 +183,7 @@ function childGone(b: StepBuilder, phase: Starting, attempt: number, why: Refusa
     b.to({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });
     return b.do({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [] });
   }
-  // Epoch 0 makes the segment anew; only a revived epoch meets the flag that its dead twin left.
+  // Only an epoch with a parent needs the INITIALIZING flag cleared. Epoch 0 recreates the shared memory.
   const hasParent = goal.cause === "revival" || goal.cause === "join";
   if (!hasParent) return startFailed(b, goal, why, exit);
   b.to({ ...phase, step: { kind: "repairing", attempt, refusal: why, exit } });
@@ -209,11 +216,11 @@ function diagnosing(b: StepBuilder, step: Extract<Starting["step"], { kind: "dia
     return end(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
   }
   if (event.kind === "preflight_passed" && event.attempt === step.attempt) {
-    end(b, 1, `epoch 0 ended before LIVE: ${exitText(step.exit)}`);
+    end(b, 1, `epoch 0 exited before LIVE: ${exitText(step.exit)}`);
   }
 }
 
-/** The first restart does not wait for its pause if only a stand-in was in the way. */
+/** Skips the backoff of a first restart that was only waiting for a stand-in to release its socket name. */
 function retryAtOnce(b: StepBuilder, goal: StartGoal): void {
   const isAfresh = goal.cause === "crash" || goal.cause === "drained";
   if (!isAfresh || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
@@ -222,7 +229,7 @@ function retryAtOnce(b: StepBuilder, goal: StartGoal): void {
   beginAfresh(b, goal);
 }
 
-/** Every event between two starts. */
+/** Handles an event during the backoff between two start attempts. */
 export function pausing(b: StepBuilder, phase: Pausing, event: Event): void {
   const { goal } = phase;
   const { predecessor } = b.state.envoys;

@@ -1,4 +1,8 @@
-// Owns: everything a service may ask of the world, as data. Must not: perform anything.
+/**
+ * Effects: the actions that the core requests from the runtime.
+ *
+ * @module
+ */
 
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
@@ -6,70 +10,70 @@ import type { Published, Question } from "./peer_observation.ts";
 import type { RefusedBootstrap } from "./refusal.ts";
 import type { TrafficQuestion } from "./traffic.ts";
 
-/** `SIGUSR1` reopens Envoy's access logs; `SIGTERM` ends it in under a second (not a drain); `SIGKILL` is the last word. */
+/** Signals sent to Envoy. SIGUSR1 reopens its access logs. SIGTERM makes it exit within a second, without draining. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";
 
-/** One thing to be done outside; its outcome, where it has one, comes back as an event. */
+/** An action for the runtime to perform. Its result, if it has one, comes back as an event. */
 export type Effect =
   /**
-   * Read, digest, snapshot, check. `first`: nothing serves yet, so only what is cheap is checked and Envoy itself is the judge;
-   * `full`: an epoch serves, so binary, hot restart version and `--mode validate` come before the fork.
+   * Read, hash, snapshot and check the bootstrap and binary. Depth `first` runs only the cheap checks, since nothing is
+   * serving yet. Depth `full` also checks the binary and its hot restart version, and runs `envoy --mode validate`.
    */
   | {
     readonly kind: "preflight";
     readonly attempt: number;
     readonly depth: "first" | "full";
-    /** The serving epoch's `hot_restart_version`; the next binary must print the same. */
+    /** The serving epoch's `hot_restart_version`. The new binary must report the same. */
     readonly hotRestartVersion?: string;
-    /** Plans that have been LIVE: validated by the best judge, never validated again. */
+    /** Keys of plans that have been LIVE before and need no validation. */
     readonly provenKeys: readonly string[];
-    /** To join another pod's Envoy: the segment is shared on purpose, and only its owner is checked. */
+    /** Set when joining a peer's Envoy. The shared memory is then expected to exist, and only its owner is checked. */
     readonly joining?: boolean;
-    /** Asked for by a person: resources that can't be had again do not refuse it. */
+    /** Pass even if the new epoch could not fetch all resources that the serving epoch has. */
     readonly force?: true;
-    /** What serves there: the same plan needs no more checks. */
+    /** The `proof` of the plan that the peer is serving. An identical plan needs no validation. */
     readonly proven?: string;
-    /** Where the serving epoch's admin answers: a successor gets that address from it. */
+    /** The serving epoch's admin address, which its successor takes over. */
     readonly admin?: AdminAddress;
-    /** The file name of a snapshot to take instead of the bootstrap, where it is still there. */
+    /** The file name of a snapshot to use instead of the configured bootstrap, if it still exists. */
     readonly snapshot?: string;
   }
-  /** The answer is not wanted any more; processes of that preflight are ended. */
+  /** Cancel a preflight and kill its processes. */
   | { readonly kind: "cancel_preflight"; readonly attempt: number }
   | {
     readonly kind: "spawn";
     readonly attempt: number;
     readonly epoch: number;
     readonly plan: Plan;
-    /** A living process of the same plan: its /proc/PID/exe is the binary even when the file was replaced. */
+    /** A running Envoy with the same binary. Its /proc/PID/exe still works if the file has been replaced. */
     readonly sameBinaryAsPid?: number;
   }
-  /** Epoch and attempt stay paired with the process: a reused pid is never signalled. */
+  /** Signal an Envoy. It is identified by attempt rather than pid, so that a reused pid is never signalled. */
   | { readonly kind: "signal"; readonly attempt: number; readonly signal: ChildSignal }
   | { readonly kind: "ask_identity"; readonly attempt: number; readonly admin: AdminAddress }
   | {
     readonly kind: "ask_inventory";
     readonly attempt: number;
-    /** Of a child: with the time that it still waits for its control plane. */
+    /** The age of a starting child. If set, the result includes how long it will still wait for its control plane. */
     readonly ageMs?: number;
     readonly admin: AdminAddress;
     readonly controlPlaneClusters?: readonly string[];
   }
-  /** Whether a predecessor still holds a connection: its sockets, and what its successor knows of it. */
+  /** Query a predecessor's remaining connections, from its sockets and from its successor's statistics. */
   | {
     readonly kind: "ask_held";
     readonly attempt: number;
     readonly admin: AdminAddress;
-    /** Absent where another supervisor has started it. */
+    /** The successor's attempt id. Absent if a peer started the successor. */
     readonly successor?: number;
     readonly successorAdmin: AdminAddress;
-    /** It was seen to listen no more, which is for good. */
+    /** True once the predecessor is known to have closed its listeners, which it never reopens. */
     readonly isDeaf: boolean;
   }
-  /** What it has answered, refused and failed since its start. */
+  /** Query an epoch's request and error counters. */
   | ({ readonly kind: "ask_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuestion)
   | { readonly kind: "ask_connections"; readonly attempt: number; readonly admin: AdminAddress }
-  /** Judge an epoch whose admin is gone: by its process and its hot restart sockets. */
+  /** Check an epoch's process and sockets. This works without its admin endpoint. */
   | {
     readonly kind: "ask_vitals";
     readonly attempt: number;
@@ -83,38 +87,49 @@ export type Effect =
     readonly admin: AdminAddress;
     readonly form: "fail_health" | "listeners";
   }
-  /** Clear INITIALIZING in the shared segment. Only after the dead child was reaped and with no other child starting. */
+  /**
+   * Clear INITIALIZING in Envoy's shared memory. Only valid after the dead child has been reaped and while no other is
+   * starting.
+   */
   | { readonly kind: "repair_segment"; readonly attempt: number }
-  /** Answer the successor of `epoch`, which died while it drained, in its place, until it tells it to terminate. */
+  /** Start a stand-in that responds to the successor of the dead `epoch` until that successor sends Terminate. */
   | {
     readonly kind: "stand_in";
     readonly attempt: number;
     readonly epoch: number;
     readonly boundMs: number;
-    /** The next supervisor would make one of its own. */
+    /**
+     * Set if the stand-in may not be needed. It need not outlive this supervisor, since the next one starts its own.
+     */
     readonly isPrecaution?: true;
-    /** `epoch` still lives: tell when all is ready, and take its place when it has ended. */
+    /** Set if `epoch` is still running. The stand-in reports when it is ready and takes over when the epoch exits. */
     readonly awaits?: true;
   }
   | { readonly kind: "end_stand_in"; readonly attempt: number }
-  /** handoff.lock: one successor at a time on this base id, from any supervisor. Gives up after `waitMs`. */
+  /**
+   * Acquire handoff.lock, which allows one starting Envoy at a time on a base id across supervisors. Times out after
+   * `waitMs`.
+   */
   | { readonly kind: "take_handoff_lock"; readonly attempt: number; readonly waitMs: number }
   | { readonly kind: "release_handoff_lock" }
-  /** Whether this slot asks the other one to end its Envoy. */
+  /** Set or withdraw the request that the pod's other slot stop its Envoy. */
   | { readonly kind: "ask_for_end"; readonly isAsked: boolean }
-  /** Heartbeat, owner, sockets and admin at one moment. */
+  /** Read the peers' heartbeat, owner.json, hot restart sockets and admin endpoint. */
   | ({ readonly kind: "observe_peers" } & Question)
-  /** Heartbeat and owner.json. */
+  /** Write the heartbeat file and owner.json for peers. */
   | ({ readonly kind: "publish" } & Published)
-  /** An Envoy whose supervisor is gone. `unlessLive`: only as long as it initialises. */
+  /** Signal an Envoy whose supervisor has died. With `unlessLive`, only if it is still initialising. */
   | { readonly kind: "signal_orphan"; readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean }
-  /** What this supervisor's epochs take over from the one they join; without values: nothing any more. */
+  /** Override these settings with the values of the peer being joined. Without values, clear the overrides. */
   | { readonly kind: "adopt"; readonly concurrency?: number; readonly parentShutdownTimeMs?: number }
   | { readonly kind: "write_marker"; readonly epoch: number }
   | { readonly kind: "remove_marker" }
-  /** Remove snapshots of other digests: what may still be started again stays. */
+  /** Delete all bootstrap snapshots except those with these digests. */
   | { readonly kind: "prune_snapshots"; readonly keepDigests: readonly string[] }
-  /** Keep the binary that this attempt runs startable, whatever becomes of its file; let go of others. */
+  /**
+   * Keep this attempt's binary available for a rollback even if its file is replaced. Release those not in
+   * `keepDigests`.
+   */
   | {
     readonly kind: "keep_binary";
     readonly attempt: number;
@@ -123,22 +138,28 @@ export type Effect =
     readonly keepDigests: readonly string[];
   }
   /**
-   * The last push or rollback has proved itself: the links of the slots stay as it moved them. `running`: the executables of epochs that
-   * run, or may be started again.
+   * Make the last push or rollback permanent in the binary store. `running` lists the binaries that are running or may
+   * be started again.
    */
   | { readonly kind: "keep_links"; readonly running: readonly string[] }
-  /** It has not: they are moved back, unless another tool has moved them since. Then `current` names the executable of `path`; without a push only where it names the one that `died`. */
+  /**
+   * Revert the binary store's links after a failed push or rollback, unless another tool has changed them since.
+   * `current` then points to `path`. Without a push, revert only if it points to `died`.
+   */
   | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
-  /** For the next supervisor. `good`: the file name of the snapshot that it starts with where it finds one of them. */
+  /** Save the rolled-back bootstraps. The next supervisor starts the snapshot `good` instead of any of them. */
   | { readonly kind: "keep_refused"; readonly refused: readonly RefusedBootstrap[]; readonly good: string }
-  /** What the other slot of the pod has kept so. */
+  /** Read the rolled-back bootstraps that the pod's other slot has saved. */
   | { readonly kind: "ask_refused" }
-  /** `serving`: the digest of the bootstrap that runs, which needs no permission. `refused`: those that need another one than before. */
+  /**
+   * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. `refused` lists
+   * rolled-back bootstraps, which need a new approval.
+   */
   | { readonly kind: "ask_gate"; readonly serving?: string; readonly refused?: readonly RefusedBootstrap[] }
   | { readonly kind: "leave_gate" }
-  /** The next supervisor of this node keeps it, too. */
+  /** Save that the fleet lock is kept after a failure, so that the next supervisor keeps it too. */
   | { readonly kind: "keep_place"; readonly why: string }
-  /** The file name of the snapshot that a cold start takes. */
+  /** Save the file name of the approved snapshot that the next supervisor starts with. */
   | { readonly kind: "keep_admitted"; readonly bootstrap: string }
   | { readonly kind: "set_timer"; readonly name: TimerName; readonly afterMs: number }
   | { readonly kind: "clear_timer"; readonly name: TimerName };

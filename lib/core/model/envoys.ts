@@ -1,11 +1,15 @@
-// Owns: what is known of living Envoys, and of the handoffs and starts that make them, as data. Must not: decide about them.
+/**
+ * Types for running Envoys, and for the handoffs and starts that create them.
+ *
+ * @module
+ */
 
 import type { Epoch, Plan } from "./epoch.ts";
 import type { TriggerSource } from "./event.ts";
 import type { StartCause } from "./fact.ts";
 import type { Traffic } from "./traffic.ts";
 
-/** One handoff, from its turn on; `id` counts up by one. */
+/** A handoff that has started. Ids count up from 1. */
 export interface Handoff {
   readonly id: number;
   readonly source: TriggerSource;
@@ -13,55 +17,58 @@ export interface Handoff {
   readonly when: "always" | "changed";
   readonly force: boolean;
   readonly drained?: boolean;
-  /** It has passed the fleet's gate. */
+  /** True if the handoff needed the approval of the fleet's gate. */
   readonly isGated?: boolean;
-  /** Tries before this one, where it is one of epochd's own. */
+  /** The number of earlier attempts, if this is a retry. */
   readonly tries: number;
-  /** Another executable that comes by it has to prove itself. */
+  /** True if a new binary started by this handoff is put on probation. */
   readonly onTrial: boolean;
   readonly beganAtMs: number;
 }
 
-/** epochd's own: it brings back what served. */
+/** Whether epochd started this handoff itself, to restore a plan that has already served. */
 export function isOwn({ source }: Pick<Handoff, "source">): boolean {
   return source === "recovery" || source === "verdict";
 }
 
-/** An epoch whose successor is LIVE: Envoy's protocol ends it, epochd only reaps it. */
+/** A draining epoch whose successor is LIVE. The successor terminates it; epochd only reaps it. */
 export interface Predecessor {
   readonly epoch: Epoch;
   readonly handoff: Handoff;
   readonly drainsSinceMs: number;
-  /** How often its successor was started again. */
+  /** How many times its successor has been restarted. */
   readonly revivals: number;
-  /** How long after LIVE of its successor it is overdue: the successor's parent-shutdown-time and a margin. */
+  /** The time from its successor's LIVE until it is overdue: the parent shutdown time plus a margin. */
   readonly boundMs: number;
-  /** What was last seen of it, where it is ended as soon as it is empty. */
+  /** The last check of its connections, if it is to be terminated as soon as it is empty. */
   readonly emptying?: Emptying;
 }
 
-/** `drain: until_empty`: whether a predecessor still holds a connection. */
+/** What keeps a predecessor from being terminated early under `drain: until_empty`. */
 export interface Emptying {
-  /** `unseen`: its sockets can't be seen. `listener`: it still listens, as it does for QUIC and UDP. */
+  /** `unseen`: its sockets cannot be read. `listener`: it is still listening, as it does for QUIC and UDP. */
   readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
   readonly connections: number;
-  /** Its successor's last flush of statistics when it was first seen to listen no more. */
+  /** The successor's stats flush count when the predecessor's listeners were first seen closed. */
   readonly closedAtFlush?: number;
-  /** Since when it has no accepted socket. */
+  /** When it was first seen without connections. */
   readonly quietSinceMs?: number;
-  /** Why it is empty and not ended: it has no stand-in. */
+  /** Why no stand-in could be started, without which it cannot be terminated early. */
   readonly problem?: string;
-  /** It is to end whatever it holds. */
+  /** Set by `epochd drain --finish`: terminate it even if it has connections. */
   readonly isAsked?: true;
-  /** epochd has told it to end. */
+  /** Set once epochd has sent it SIGTERM. */
   readonly isEnding?: true;
 }
 
-/** How the serving epoch is known to be well. */
+/** The health of the serving epoch. */
 export type Health =
   | { readonly kind: "answering" }
   | { readonly kind: "silent"; readonly sinceMs: number; readonly lost: AdminLost | undefined }
-  /** `by`: what must speak again before it counts as well. `lost`: its admin was gone before. */
+  /**
+   * `by` is the check that failed and must pass again. `lost` is set if the admin endpoint had been lost before the
+   * hang.
+   */
   | {
     readonly kind: "hung";
     readonly sinceMs: number;
@@ -70,97 +77,105 @@ export type Health =
   }
   | AdminLost;
 
-/** A failed successor took the admin away: requests go on, judged by process and sockets. */
+/**
+ * A failed successor took the admin endpoint. The epoch still serves traffic and is monitored by its process and
+ * sockets.
+ */
 export interface AdminLost {
   readonly kind: "admin_lost";
   readonly sinceMs: number;
-  /** Successors of the same plan that failed since then. */
+  /** The number of recovery handoffs that have failed since then. */
   readonly recoveries: number;
-  /** Since when process or sockets are not as they should be. */
+  /** When the process or socket check started to fail. */
   readonly unwellSinceMs: number | undefined;
 }
 
-/** An epoch of another pod whose successor is an epoch of this supervisor: seen by its sockets only. */
+/** A peer's draining epoch whose successor belongs to this supervisor. It is visible only by its hot restart socket. */
 export interface PeerEpoch {
   readonly epoch: number;
   readonly sinceMs: number;
   readonly boundMs: number;
-  /** Its supervisor is gone: no other supervisor is Ready for it, or ends it when it hangs. */
+  /**
+   * Its pid, if its supervisor has died. This supervisor then reports Ready immediately and kills the epoch if it
+   * hangs.
+   */
   readonly orphanPid?: number;
-  /** Its supervisor is told to end it whatever it holds, once a stand-in waits for its name. */
+  /** Set by `epochd drain --finish`: the peer should terminate it as soon as our stand-in is ready. */
   readonly isAsked?: true;
-  /** The takeover by which this slot replaced it; the takeover is done when this epoch has ended. */
+  /** The slot takeover that replaced this epoch. The takeover is done when the epoch exits. */
   readonly takeover?: Takeover;
 }
 
-/** Envoys that live beside the activity, whatever it does: lib/core/envoys owns them. */
+/** The processes that are tracked independently of the phase. */
 export interface Envoys {
-  /** Drains; the newest ends it by protocol. */
+  /** The draining epoch, which the serving epoch will terminate. */
   readonly predecessor: Predecessor | undefined;
-  /** Ended by protocol when their successor's successor started, and not reaped yet. */
+  /** Older draining epochs that a later handoff has terminated and that have not been reaped yet. */
   readonly thirdGenerations: readonly Predecessor[];
-  /** Drains as well; this supervisor is ready when the epoch is gone. */
+  /** A peer's draining epoch. This supervisor becomes Ready when it has exited. */
   readonly peerEpoch: PeerEpoch | undefined;
   readonly standIn: StandIn | undefined;
 }
 
-/** A restart without a handoff, from the drain of `from` until epoch 0 of `plan` is LIVE. */
+/** A restart without a handoff. It lasts from the drain of `from` until epoch 0 of `plan` is LIVE. */
 export interface ColdRestart {
   readonly handoff: Handoff;
   readonly from: Epoch;
   readonly plan: Plan;
-  /** When the drain began, and when the last Envoy was gone. */
+  /** When the drain began, and (`endedAtMs`) when the last Envoy exited. */
   readonly sinceMs: number;
   readonly endedAtMs?: number;
 }
 
-/** What is needed to start an epoch that follows a death. */
+/** Describes the epoch to start while none is serving. */
 export interface StartGoal {
   readonly cause: StartCause;
   readonly number: number;
-  /** Absent at the very first start: preflight makes it. */
+  /** Undefined at the first start, until the preflight has produced the plan. */
   readonly plan: Plan | undefined;
   readonly peerEpoch: PeerEpoch | undefined;
-  /** Since when no Envoy accepts connections. */
+  /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
   readonly tries: number;
   readonly drained?: ColdRestart | undefined;
-  /** By which this slot comes to serve. */
+  /** The slot takeover that this start belongs to. */
   readonly takeover?: Takeover | undefined;
-  /** The other slot of the pod may start in place of this one. */
+  /** Set if the pod's other slot may start its Envoy instead. */
   readonly givesWay?: true;
 }
 
-/** A handoff from the other slot of the pod to this one. */
+/** A handoff from the pod's other slot to this one. */
 export interface Takeover {
   readonly handoff: Handoff;
-  /** What served there. */
+  /** The number of the epoch that was serving in the other slot. */
   readonly from: number;
-  /** The other slot is told to stop: nothing can go back to it. */
+  /** True if the other slot is stopping, so that there is nothing to fall back to. */
   readonly leaves: boolean;
-  /** What the other slot's epoch did before. */
+  /** The recent traffic of the other slot's epoch, as the baseline for the verdict. */
   readonly traffic?: Traffic | undefined;
 }
 
-/** What answers an epoch in place of its predecessor, which died while it drained or was ended empty. */
+/** The process that responds to an Envoy in place of a predecessor that died or was terminated early. */
 export interface StandIn {
   readonly attempt: number;
-  /** Whose place it takes. */
+  /** The number of the epoch that it replaces. */
   readonly epoch: number;
   readonly sinceMs: number;
-  /** When its successor does not need it any more, whatever was heard of it. */
+  /** The time after which the successor no longer needs it. */
   readonly untilMs: number;
   readonly tries: number;
-  /** Of an orphan's predecessor, which it may need no more: told of only where it did. */
+  /** Set if it was started for an orphan that may not need it. It is reported only if it was used. */
   readonly isPrecaution?: true;
-  /** For a predecessor that is ended empty; `preparing`: the predecessor is not told to end yet. */
+  /**
+   * Set if it replaces a predecessor that is terminated early. `preparing`: the predecessor has not been signalled yet.
+   */
   readonly early?: "preparing" | "needed";
   readonly step:
     | { readonly kind: "starting" }
     | { readonly kind: "standing"; readonly pid: number; readonly sinceMs: number }
-    /** Until it is tried again. */
+    /** Waiting for the backoff before the next attempt. */
     | { readonly kind: "pausing" }
     | { readonly kind: "ending" }
-    /** Its successor will abort. */
+    /** All attempts have failed, so the successor will abort. */
     | { readonly kind: "given_up" };
 }

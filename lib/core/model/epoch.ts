@@ -1,82 +1,94 @@
-// Owns: what an epoch is and what it runs, and how its version and its exit read. Must not: know how it is started or asked.
+/**
+ * Types for one Envoy process: its plan, its identity and its exit status.
+ *
+ * @module
+ */
 
-/** Where Envoy's admin listens, as epochd reaches it. */
+/** The address at which epochd reaches Envoy's admin endpoint. */
 export type AdminAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   | { readonly kind: "unix"; readonly path: string };
 
-/** What an epoch runs, fixed once it was prepared: the same plan gives the same Envoy again. */
+/** Everything needed to start an Envoy, fixed at preflight. Starting the same plan again gives the same Envoy. */
 export interface Plan {
-  /** sha256 (hex) over bootstrap, binary and arguments: equal keys are the same Envoy. */
+  /** The SHA-256 (hex) of the bootstrap, binary and arguments. Equal keys mean equal plans. */
   readonly key: string;
   readonly bootstrapDigest: string;
   readonly binaryDigest: string;
-  /** The snapshot in the state directory, named by its digest: what was validated is what runs. */
+  /**
+   * The bootstrap's snapshot in the state directory, named by digest, so that Envoy runs exactly what was validated.
+   */
   readonly bootstrapPath: string;
   readonly binaryPath: string;
   readonly admin: AdminAddress;
-  /** Clusters by which its control plane is reached over gRPC. */
+  /** The clusters through which Envoy reaches its gRPC control plane. */
   readonly controlPlaneClusters?: readonly string[];
-  /** Its listeners come by xDS. */
+  /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
-  /** Equal in another supervisor's plan if both make the same Envoy; absent if more than bootstrap and binary count. */
+  /**
+   * A fingerprint for comparing plans across supervisors. Absent if the plan depends on more than the bootstrap and
+   * binary.
+   */
   readonly proof?: string;
-  /** What its flags say: settings that changed since then hold for the next plan. */
+  /** The timing flags that this plan passes to Envoy. Changed settings apply only to later plans. */
   readonly drainTimeMs?: number;
   readonly parentShutdownTimeMs?: number;
 }
 
-/** How a process ended, as wait(2) tells it. */
+/** The exit status of a process. */
 export interface Exit {
-  /** 0 to 255, or 128 + signal number. `unknown`: of a process that is not a child of epochd: the kernel tells only its parent. */
+  /**
+   * 0 to 255, or 128 + the signal number. `unknown` if the process is not epochd's child, since only the parent gets
+   * the status.
+   */
   readonly code: number | "unknown";
   readonly signal?: string;
-  /** What could be seen of its reason. */
+  /** The cause of the exit, if epochd could determine it. */
   readonly why?: string;
 }
 
-/** If its exit is unknown, its time and what is there after it must tell whether the protocol ended it. */
+/** Whether an exit may have been a clean one: exit code 0, or an unknown status. */
 export function mayBeClean({ code, signal }: Exit): boolean {
   return (code === 0 && signal === undefined) || code === "unknown";
 }
 
-/** `exit code 1`, or `killed by SIGSEGV`; with its reason, where one could be seen. */
+/** Formats an exit status, for example `exit code 1` or `killed by SIGSEGV`, followed by its cause if known. */
 export function exitText({ code, signal, why }: Exit): string {
   const known = signal === undefined ? `exit code ${code}` : `killed by ${signal}`;
   const how = code === "unknown" ? "exit status unknown" : known;
   return why === undefined ? how : `${how}: ${why}`;
 }
 
-/** One Envoy process, from spawn on. `attempt` names it for ever; `number` (--restart-epoch) may be tried twice. */
+/** A spawned Envoy process. `attempt` is its unique id; `number` (--restart-epoch) is reused after a failure. */
 export interface Child {
   readonly attempt: number;
   readonly number: number;
   readonly plan: Plan;
   readonly spawnedAtMs: number;
-  /** Absent until the operating system has told it. */
+  /** Absent until the spawn has completed. */
   readonly pid?: number;
 }
 
-/** A child that answered LIVE at its own epoch number. */
+/** An Envoy that has reported LIVE at its own epoch number. */
 export interface Epoch extends Child {
   readonly liveAtMs: number;
-  /** As /server_info tells it, for example `<sha>/1.40.0/Clean/RELEASE/BoringSSL`. */
+  /** The version from /server_info, for example `<sha>/1.40.0/Clean/RELEASE/BoringSSL`. */
   readonly version: string;
-  /** `hot_restart_version` of /server_info; a successor's binary must print the same. */
+  /** `hot_restart_version` from /server_info. A successor's binary must report the same. */
   readonly hotRestartVersion: string;
 }
 
-/** `<sha>/1.40.0/Clean/RELEASE/BoringSSL` is 1.40.0; all of what is no such version. */
+/** Extracts `1.40.0` from `<sha>/1.40.0/Clean/RELEASE/BoringSSL`. Returns text in any other format unchanged. */
 export function envoyVersion(text: string): string {
   return text.split("/")[1] ?? text;
 }
 
-/** What /server_info said on a fresh connection. */
+/** The fields of a /server_info response that identify an Envoy. */
 export interface Identity {
   readonly epoch: number;
   readonly state: "LIVE" | "DRAINING" | "PRE_INITIALIZING" | "INITIALIZING";
   readonly version: string;
   readonly hotRestartVersion: string;
-  /** Worker threads by its flags; absent where it doesn't say. */
+  /** The number of worker threads, if the response includes it. */
   readonly concurrency?: number;
 }

@@ -1,4 +1,8 @@
-// Owns: everything that can happen to a service, as data. Must not: carry handles, promises or functions.
+/**
+ * Events: the inputs of the core. They are plain data, without handles, promises or functions.
+ *
+ * @module
+ */
 
 import type { Exit, Identity, Plan } from "./epoch.ts";
 import type { GateAnswer, GateRecord } from "./gate.ts";
@@ -7,9 +11,13 @@ import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { TrafficAnswer } from "./traffic.ts";
 
 /**
- * Who asked for a new epoch. `files` are those that the bootstrap names; `recovery` and `retry` are epochd itself; `push` and `rollback`
- * switched the executable before; `slot`: the file that names the slot that is to serve, or the other slot, which is told to stop;
- * `verdict`: what was there before, in place of an epoch that serves badly.
+ * What requested a new epoch.
+ *
+ * - `files`: a file that the bootstrap references changed.
+ * - `recovery`, `retry`: epochd itself.
+ * - `push`, `rollback`: a switch of the binary.
+ * - `slot`: the slot file, or the shutdown of the pod's other slot.
+ * - `verdict`: the rollback of an epoch with too many errors.
  */
 export type TriggerSource =
   | "signal"
@@ -28,94 +36,107 @@ export type TriggerSource =
 /** A request for a new epoch. */
 export interface Trigger {
   readonly source: TriggerSource;
-  /** Names of callers that wait for the outcome (API requests). */
+  /** The ids of the API requests that wait for the outcome. */
   readonly requests: readonly string[];
-  /** `always`: a new epoch even when nothing changed (SIGHUP, API). `changed`: only for other content. */
+  /**
+   * `always` starts a new epoch even if nothing changed (SIGHUP, API). `changed` starts one only for different content.
+   */
   readonly when: "always" | "changed";
-  /** Go on although the serving epoch's control plane is away. */
+  /** Proceed even if the serving epoch's control plane is unreachable. */
   readonly force: boolean;
-  /** Drain what serves, end it and start afresh: for what can't hand over. */
+  /**
+   * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
+   */
   readonly drained?: boolean;
-  /** Serve in this slot of the pod instead of the other one. */
+  /** Make this slot of the pod serve instead of the other one. */
   readonly takeover?: boolean;
-  /** It waits at the gate of the fleet, where there is one. */
+  /** Wait for the approval of the fleet's gate, if there is one. */
   readonly isGated?: boolean;
-  /** 0 to 1, drawn by the shell (the core has no randomness): the part of `jitterMs` to wait. */
+  /** The fraction (0 to 1) of `jitterMs` to wait. The runtime draws it, since the core has no randomness. */
   readonly jitter: number;
 }
 
-/** What can be watched. */
+/** A file that epochd can watch for changes. */
 export type Subject = "bootstrap" | "binary";
 
-/** What a watched path holds now. */
+/** The current content of a watched file: its digest, or why it cannot be used. */
 export type Content =
   | { readonly kind: "usable"; readonly digest: string }
   | { readonly kind: "unusable"; readonly problem: string };
 
-/** What came of asking /server_info on a fresh connection. */
+/** The result of requesting /server_info on a new connection. */
 export type IdentityAnswer =
   | { readonly kind: "answered"; readonly identity: Identity }
   | {
     readonly kind: "silent";
     readonly why: SilenceWhy;
     readonly detail: string;
-    /** An Envoy waits for its output to be read, and says nothing until then. */
+    /** Set if Envoy is blocked on writing to its output pipe, which keeps its admin endpoint from responding. */
     readonly stalled?: string;
   };
 
 /**
- * `refused`: no process listens (the admin was given up). `timeout`: a process listens and does not answer. `unasked`: epochd itself
- * could not ask (too many open files), which says nothing about Envoy.
+ * Why an admin request failed.
+ *
+ * - `refused`: nothing is listening.
+ * - `timeout`: something is listening but did not respond.
+ * - `garbage`: the response could not be parsed.
+ * - `unasked`: epochd could not send the request (too many open files), which implies nothing about Envoy.
  */
 export type SilenceWhy = "refused" | "timeout" | "garbage" | "unasked";
 
-/** What /stats says of the control plane and of what is loaded; absent where Envoy has no such stat. */
+/** An Envoy's loaded resources and control plane connection, from /stats. */
 export interface Inventory {
   /** `control_plane.connected_state`: absent without xDS over gRPC. */
   readonly controlPlaneConnected?: boolean;
   readonly listeners: number;
   readonly clusters: number;
-  /** Absent where everything is static. */
+  /** Absent if the configuration is fully static. */
   readonly subscriptions?: readonly Subscription[];
 }
 
-/** Listeners, clusters, routes or a secret that an Envoy gets by xDS. */
+/** An xDS subscription for listeners, clusters, routes or a secret. */
 export interface Subscription {
-  /** As Envoy's statistics have it: `listener_manager.lds`, `http.ingress.rds.routes`, `sds.certificate`. */
+  /**
+   * Its prefix in Envoy's statistics, for example `listener_manager.lds`, `http.ingress.rds.routes` or
+   * `sds.certificate`.
+   */
   readonly name: string;
-  /** This epoch has taken an update, which may have been an empty one. */
+  /** True once this epoch has accepted an update, even an empty one. */
   readonly isAnswered: boolean;
-  /** Updates that were taken, and rejected; a successor begins with some of its predecessor's. */
+  /** The numbers of accepted and rejected updates. A successor inherits part of its predecessor's counts. */
   readonly accepted: number;
   readonly rejected: number;
-  /** Why it rejected the last one, where its admin says so. */
+  /** Why the last update was rejected, if the admin endpoint reports it. */
   readonly why?: string;
-  /** Of an Envoy that starts: when it stops waiting for an answer and serves without one, and how long it waits in all. */
+  /**
+   * For a starting Envoy: the time left until it serves without this resource, and its whole `initial_fetch_timeout`.
+   */
   readonly givesUp?: { readonly inMs: number; readonly ofMs: number };
 }
 
-/** Downstream connections of every listener but admin's. */
+/** Downstream connection counts over all listeners except the admin listener. */
 export interface Connections {
   readonly active: number;
-  /** Accepted since the start: grows while new ones arrive. */
+  /** Connections accepted since the start. */
   readonly total: number;
 }
 
-/** What a draining Envoy still has. */
+/** The listeners and connections that a draining Envoy still has. */
 export interface Held {
-  /** It may accept more: a socket of its own listens, or is a listener's of UDP. */
+  /** True if it still has a listening TCP socket or a UDP listener. */
   readonly listens: boolean;
-  /** Accepted, and still open in any state. */
+  /** The number of accepted sockets that are still open, according to the kernel. */
   readonly sockets: number;
-  /** As it told its successor, when the successor last flushed its statistics. */
+  /** The number of active connections that it reported at its successor's last stats flush. */
   readonly connections: number;
-  /** Grows with each flush. */
+  /** A counter that increases with each stats flush of the successor. */
   readonly flush: number;
-  /** It has had no client since before its successor started. */
+  /** Set if it has had no clients since before its successor started. */
   readonly isIdle?: true;
 }
 
-/** One timer a name; setting it again replaces the one that runs. */
+/** The names of all timers. There is one timer for each name, so setting it again restarts it. */
 export const TIMER_NAMES = [
   "admin_poll",
   "backoff",
@@ -148,42 +169,47 @@ export const TIMER_NAMES = [
   "watchdog",
 ] as const;
 
-/** One of them. */
+/** The name of a timer. */
 export type TimerName = typeof TIMER_NAMES[number];
 
-/** `mount`: by polling a file that is a mount of its own: what replaces it outside is never seen here. */
+/**
+ * How a file is watched. `mount` polls a file that is itself a bind mount, where replacing the source file is
+ * invisible.
+ */
 export type WatchMode = "events" | "polling" | "mount";
 
-/** What happened, without its time. */
+/** An event without its timestamp. */
 export type Happening =
   | { readonly kind: "start" }
   | { readonly kind: "trigger"; readonly trigger: Trigger }
-  /** `jitter`: see Trigger; drawn by the shell for the trigger that this may become. */
+  /** A watched file changed. `jitter` is used for the trigger that may result; see {@link Trigger}. */
   | { readonly kind: "content"; readonly subject: Subject; readonly content: Content; readonly jitter: number }
-  /** A file that the bootstrap names, which Envoy does not read again by itself. */
+  /** A file changed that the bootstrap references and that Envoy does not reload by itself. */
   | { readonly kind: "named_file_changed"; readonly path: string; readonly jitter: number }
   | { readonly kind: "watch"; readonly subject: Subject; readonly mode: WatchMode; readonly why: string }
-  /** It is not watched any more, or at another path. */
+  /** The file is no longer watched, or its path has changed. */
   | { readonly kind: "unwatched"; readonly subject: Subject }
-  /** Which slot of the pod is to serve; undefined: nothing says so. */
+  /** The slot file names the slot that should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
-  /** Bootstraps that served and were taken back, before this supervisor or by another slot. `first`: the snapshot to start with instead. */
+  /**
+   * Bootstraps that the previous supervisor or the other slot rolled back. `first` is the snapshot to start instead.
+   */
   | {
     readonly kind: "refused_found";
     readonly refused: readonly RefusedBootstrap[];
     readonly first?: string | undefined;
   }
-  /** Before the start, where the fleet has a gate: what the supervisor before left. */
+  /** The saved gate state. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
   | { readonly kind: "gate_answered"; readonly answer: GateAnswer }
   | { readonly kind: "gate_left"; readonly problem: string | undefined }
-  /** A person gives back the node's place in the fleet. */
+  /** An operator asked to release this node's fleet lock. */
   | { readonly kind: "release_place" }
-  /** The settings of this step are new ones. */
+  /** The settings have changed. The new ones are passed with this event. */
   | { readonly kind: "settings" }
   | { readonly kind: "stop"; readonly source: string }
   | { readonly kind: "reopen_logs" }
-  /** End what drains. */
+  /** An operator asked to terminate the draining epoch now. */
   | { readonly kind: "finish_drain" }
   | {
     readonly kind: "preflight_passed";
@@ -196,10 +222,10 @@ export type Happening =
     readonly kind: "preflight_refused";
     readonly attempt: number;
     readonly refusal: Refusal;
-    /** What was looked at, where both could be read: remembered, so that it is not tried in a loop. */
+    /** The digests that were checked, if both files were readable. They are remembered to prevent a retry loop. */
     readonly looked?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
   }
-  /** A watched content was checked before its turn, and refused. Nothing was asked for: only what waits learns of it. */
+  /** A background check refused the watched content before its handoff started. This affects only queued triggers. */
   | {
     readonly kind: "checked_early";
     readonly refusal: Refusal;
@@ -209,7 +235,7 @@ export type Happening =
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }
   | { readonly kind: "child_exited"; readonly attempt: number; readonly exit: Exit }
   | { readonly kind: "identity"; readonly attempt: number; readonly askedAtMs: number; readonly answer: IdentityAnswer }
-  /** `undefined`: admin did not answer the question. */
+  /** `inventory` is undefined if the admin request failed. */
   | {
     readonly kind: "inventory";
     readonly attempt: number;
@@ -217,19 +243,19 @@ export type Happening =
     readonly inventory: Inventory | undefined;
   }
   | { readonly kind: "connections"; readonly attempt: number; readonly connections: Connections | undefined }
-  /** Undefined: admin did not answer the question. */
+  /** `traffic` is undefined if the admin request failed. */
   | {
     readonly kind: "traffic";
     readonly attempt: number;
     readonly askedAtMs: number;
     readonly traffic: TrafficAnswer | undefined;
   }
-  /** Of a predecessor; undefined: it can't be known. */
+  /** A predecessor's remaining connections, or undefined if they cannot be determined. */
   | { readonly kind: "held"; readonly attempt: number; readonly held: Held | undefined }
   | ({ readonly kind: "vitals"; readonly attempt: number } & Vitals)
   | { readonly kind: "drain_answered"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
-  /** It awaits the end of the epoch whose place it takes. */
+  /** The stand-in is ready and waits for the exit of the epoch that it replaces. */
   | { readonly kind: "stand_in_ready"; readonly attempt: number }
   | { readonly kind: "stand_in_began"; readonly attempt: number; readonly pid: number }
   | { readonly kind: "stand_in_ended"; readonly attempt: number; readonly end: StandInEnd }
@@ -241,30 +267,33 @@ export type Happening =
   | { readonly kind: "published"; readonly problem: string | undefined }
   | { readonly kind: "timer"; readonly name: TimerName };
 
-/** What process and sockets say of an Envoy. */
+/** The state of an Envoy's process and sockets, read without its admin endpoint. */
 export interface Vitals {
-  /** It runs, and holds its hot restart socket. */
+  /** True if the process is running and holds its hot restart socket. */
   readonly alive: boolean;
   readonly detail: string;
-  /** Which listening sockets it holds; absent where that can't be seen. */
+  /** Whether it holds listening sockets for the admin endpoint and for traffic. Absent if /proc does not show that. */
   readonly listens?: { readonly admin: boolean; readonly traffic: boolean };
 }
 
-/** `terminated`: by the successor's protocol. `failed`: it was never there, or is there no longer. */
+/** Why a stand-in exited. `terminated`: the successor sent Terminate. `failed`: it could not start, or it crashed. */
 export type StandInEnd =
   | { readonly kind: "terminated" }
   | { readonly kind: "bound_over" }
   | { readonly kind: "name_taken"; readonly problem: string }
   | { readonly kind: "failed"; readonly problem: string };
 
-/** `clean`: the flag was not set. */
+/** The result of clearing the INITIALIZING flag in shared memory. `clean` means that the flag was not set. */
 export type RepairOutcome =
   | { readonly kind: "clean" }
   | { readonly kind: "cleared" }
   | { readonly kind: "failed"; readonly detail: string };
 
-/** A happening and its time: milliseconds of a clock that never jumps (not the wall clock). */
+/** An input of the core. `atMs` is in milliseconds on a monotonic clock. */
 export type Event = Happening & { readonly atMs: number };
 
-/** How a preflight knew without asking Envoy: the plan was LIVE before, another supervisor runs it, or this content was checked before. */
+/**
+ * Why a preflight could skip validation: the plan was LIVE before, a peer runs it, or the same content has been
+ * checked.
+ */
 export type KnownBy = "live_before" | "runs_elsewhere" | "checked_before";

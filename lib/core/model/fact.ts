@@ -1,15 +1,19 @@
-// Owns: what is worth telling about a step, as data: the one source of log, metrics, ledger and event stream.
-// Must not: hold texts; lib/observe/log/catalogue.ts has those, one row a kind.
+/**
+ * Facts: what the core reports about a step. Logs, metrics, the handoff history and the event stream are all derived
+ * from them. Their log messages are in lib/observe/log.
+ *
+ * @module
+ */
 
 import type { Exit } from "./epoch.ts";
 import type { KnownBy, Subject, TriggerSource, WatchMode } from "./event.ts";
 import type { PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 
-/** `child`: not LIVE yet. `newest`: serves. `predecessor`: drains, its successor is LIVE. */
+/** An Envoy's role. A `child` is not LIVE yet, the `newest` epoch is serving, and a `predecessor` is draining. */
 export type Role = "child" | "newest" | "predecessor";
 
-/** One thing worth telling; its kind names it in log, metrics and event stream. */
+/** Something that the core reports. Its `kind` is the event name in logs, metrics and the event stream. */
 export type Fact =
   | { readonly kind: "trigger_accepted"; readonly source: TriggerSource; readonly requests: readonly string[] }
   | {
@@ -23,9 +27,9 @@ export type Fact =
     readonly reason: "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
     readonly waitMs?: number;
   }
-  /** Another node comes first, or the fleet has not let the bootstrap through. */
+  /** The gate did not approve: another node holds the lock, or the rollout has not reached this node. */
   | { readonly kind: "gate_closed"; readonly why: string }
-  /** It does not answer: for `awayMs` by now. */
+  /** The gate has been unreachable for `awayMs`. */
   | {
     readonly kind: "gate_away";
     readonly problem: string;
@@ -33,7 +37,7 @@ export type Fact =
     readonly policy: "wait" | "go";
   }
   | { readonly kind: "gate_passed"; readonly waitedMs: number; readonly isAway: boolean }
-  /** This node has failed, and keeps its place. */
+  /** A change failed on this node, which keeps the fleet lock. */
   | { readonly kind: "gate_kept"; readonly why: string }
   | { readonly kind: "gate_left"; readonly heldMs: number }
   | {
@@ -60,13 +64,13 @@ export type Fact =
     readonly to: number;
     readonly source: TriggerSource;
     readonly requests: readonly string[];
-    /** Which slot of the pod takes over. */
+    /** The slot that takes over, if this handoff is a slot takeover. */
     readonly slot?: PodSlot;
   }
   | {
     readonly kind: "preflight_passed";
     readonly cached: boolean;
-    /** Of one that is cached: how it was known. */
+    /** Why validation was skipped, if `cached` is true. */
     readonly known?: KnownBy;
     readonly tookMs: number;
     readonly bootstrapDigest: string;
@@ -99,7 +103,7 @@ export type Fact =
     readonly signal: "SIGTERM" | "SIGKILL";
     readonly role: Role;
   }
-  /** Instead of a handoff: the serving epoch drains, and epoch 0 of the new plan follows when it has ended. */
+  /** A cold restart began: the serving epoch drains and exits, then epoch 0 of the new plan starts. */
   | {
     readonly kind: "drained_restart";
     readonly handoff: number;
@@ -108,7 +112,9 @@ export type Fact =
     readonly boundMs: number;
     readonly requests: readonly string[];
   }
-  /** LIVE at N+1: `tookMs` from the trigger's turn on. The predecessor drains from here, unless it has `drainedFirst`. */
+  /**
+   * The successor is LIVE, `tookMs` after the handoff began. The predecessor now drains, unless `drainedFirst` is set.
+   */
   | {
     readonly kind: "handoff_live";
     readonly handoff: number;
@@ -117,10 +123,10 @@ export type Fact =
     readonly requests: readonly string[];
     readonly tookMs: number;
     readonly drainedFirst?: true;
-    /** Where its traffic is judged, by then at the earliest: `epoch_judged` follows, whatever happens. */
+    /** The earliest time until the verdict, if verdicts are enabled. An `epoch_judged` fact always follows. */
     readonly verdictInMs?: number;
   }
-  /** The predecessor has ended. */
+  /** The predecessor has exited. */
   | {
     readonly kind: "handoff_done";
     readonly handoff: number;
@@ -143,10 +149,10 @@ export type Fact =
     readonly epoch: number;
     readonly listeners: readonly [number, number];
     readonly clusters: readonly [number, number];
-    /** Subscriptions that its predecessor had resources of, and it has none. */
+    /** The xDS subscriptions for which the predecessor had resources and this epoch has none. */
     readonly lacks: readonly string[];
   }
-  /** What the traffic says of the epoch of a handoff: the verdict is in. `backInMs`: what served before comes back, at the latest by then. */
+  /** The verdict on a new epoch's traffic. `backInMs` is the longest wait until the rollback starts. */
   | {
     readonly kind: "epoch_judged";
     readonly epoch: number;
@@ -156,12 +162,14 @@ export type Fact =
     readonly why: string;
     readonly backInMs?: number;
   }
-  /** What came in place of that epoch fails as often: its bootstrap may be tried again. */
+  /** The epoch after the rollback has as many errors, so the rolled-back bootstrap may be tried again. */
   | { readonly kind: "verdict_withdrawn"; readonly epoch: number; readonly handoff: number; readonly why: string }
   | { readonly kind: "segment_repaired"; readonly cleared: boolean }
   | { readonly kind: "segment_repair_failed"; readonly detail: string }
   | { readonly kind: "admin_lost"; readonly epoch: number; readonly policy: "handoff" | "keep" }
-  /** Another program closed its listeners or failed its health check, or its control plane took all listeners away. */
+  /**
+   * The serving epoch stopped accepting traffic: its listeners were closed or removed, or its health check was failed.
+   */
   | {
     readonly kind: "epoch_withdrawn";
     readonly epoch: number;
@@ -180,13 +188,13 @@ export type Fact =
     readonly detail: string;
   }
   | { readonly kind: "predecessor_overdue"; readonly epoch: number; readonly boundMs: number }
-  /** It holds no connection, and a stand-in is ready: it is ended before its time. */
+  /** The predecessor has no connections and its stand-in is ready, so it is terminated early. */
   | { readonly kind: "predecessor_empty"; readonly epoch: number; readonly drainedMs: number }
-  /** As it was asked for, with the connections that it held. */
+  /** The predecessor is terminated on request, which closes its remaining connections. */
   | { readonly kind: "drain_finished"; readonly epoch: number; readonly drainedMs: number }
-  /** It holds no connection, and has no stand-in: it keeps its time. */
+  /** The predecessor is empty but no stand-in could be started, so it drains for the full time. */
   | { readonly kind: "predecessor_kept"; readonly epoch: number; readonly problem: string }
-  /** For an epoch that died while it drained: its successor lives on. */
+  /** A stand-in replaces an epoch that died while draining, which keeps that epoch's successor from aborting. */
   | { readonly kind: "stand_in_began"; readonly epoch: number; readonly pid: number; readonly boundMs: number }
   | {
     readonly kind: "stand_in_ended";
@@ -194,7 +202,7 @@ export type Fact =
     readonly why: "terminated" | "bound_over" | "not_needed";
     readonly stoodMs: number;
   }
-  /** `waitMs`: until it is tried again; absent: no more. */
+  /** `waitMs` is the backoff until the next attempt. It is absent after the last attempt. */
   | { readonly kind: "stand_in_failed"; readonly epoch: number; readonly problem: string; readonly waitMs?: number }
   | { readonly kind: "third_generation"; readonly ends: number; readonly successor: number }
   | {
@@ -243,7 +251,7 @@ export type Fact =
     readonly parentShutdownTimeMs: number;
     readonly pod: string;
   }
-  /** Started by a supervisor that is gone, and not LIVE: it is given what is left of its time. */
+  /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
   | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly boundMs: number }
   | {
     readonly kind: "orphan_ending";
@@ -253,7 +261,7 @@ export type Fact =
     readonly why: "not_live" | "stop";
   }
   | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
-  /** Before its successor told it to: killed, or crashed. */
+  /** The peer's draining epoch crashed or was killed before our epoch sent it Terminate. */
   | { readonly kind: "peer_lost"; readonly epoch: number; readonly drainedMs: number }
   | { readonly kind: "peer_overdue"; readonly epoch: number; readonly boundMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
@@ -265,15 +273,15 @@ export type Fact =
     readonly successor: number;
     readonly policy: "wait" | "exit" | "stand_by";
   }
-  /** Another slot of the pod serves, or is to. */
+  /** This slot is on standby, because the pod's other slot is serving or about to. */
   | { readonly kind: "stands_by"; readonly slot: PodSlot; readonly epoch?: number }
-  /** Whether this slot could take over, by its own executable and bootstrap. */
+  /** The result of a standby slot's preflight of its own binary and bootstrap. */
   | { readonly kind: "standby_checked"; readonly slot: PodSlot; readonly refusal?: Refusal }
-  /** The other slot takes over without a handoff: the epoch drains and ends. */
+  /** This slot drains and stops its epoch, because the other slot takes over with a cold restart. */
   | { readonly kind: "makes_way"; readonly slot: PodSlot; readonly epoch: number }
-  /** No Envoy serves any more. */
+  /** This standby slot starts Envoy, because none is serving. */
   | { readonly kind: "fails_over"; readonly slot: PodSlot; readonly epoch?: number }
-  /** By a container that was started again in a pod that it has taken over from. */
+  /** This container was restarted after another pod took over from it, so it does not replace that pod's epoch. */
   | { readonly kind: "successor_left_alone"; readonly epoch: number; readonly pod: string }
   | { readonly kind: "publish_failed"; readonly problem: string }
   | { readonly kind: "publish_back" }
@@ -281,8 +289,14 @@ export type Fact =
   | { readonly kind: "late_answer"; readonly of: string; readonly attempt: number }
   | { readonly kind: "ended"; readonly exitCode: ExitCode; readonly reason: string };
 
-/** 0 stopped as asked; 1 newest died; 3 first start failed preflight; 4 not LIVE in time (2 and 70 are the shell's). */
+/**
+ * The exit codes that the core chooses. 0: stopped on request. 1: the serving epoch died. 3: the first preflight
+ * failed. 4: Envoy was not LIVE in time. Codes 2 and 70 come from outside the core.
+ */
 export type ExitCode = 0 | 1 | 3 | 4;
 
-/** `join`: succeeds another pod's epoch. `drained`: see ColdRestart. */
+/**
+ * Why an epoch starts outside a handoff. `revival` restarts a dead epoch against its draining predecessor, `join`
+ * succeeds a peer's epoch, and `drained` is a {@link ColdRestart}.
+ */
 export type StartCause = "first" | "crash" | "revival" | "join" | "drained";

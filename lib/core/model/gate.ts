@@ -1,41 +1,47 @@
-// Owns: the gate of a fleet as one node sees it, as data: what waits there, the place that it holds, what has been let through.
-// Must not: decide anything; gate.ts does.
+/**
+ * Types for the fleet's gate as one node sees it: approval requests, the fleet lock and the approved bootstrap.
+ *
+ * @module
+ */
 
-/** What a gate answers to a node that wants to hand off. */
+/** The gate's response to a node that wants to start a handoff. */
 export type GateAnswer =
-  /** `digest`: only to the bootstrap of this digest. `mark`: of this permission. `isAgain`: although this node has taken this bootstrap back. */
+  /**
+   * Approved. `digest` limits the approval to one bootstrap, and `mark` identifies the approval. `isAgain` approves a
+   * bootstrap that this node has rolled back before.
+   */
   | { readonly kind: "open"; readonly digest?: string | undefined; readonly mark?: string; readonly isAgain?: true }
-  /** Another node comes first, or the fleet has not let this bootstrap through: why, in words. */
+  /** Not approved: another node holds the lock, or the rollout has not reached this node. */
   | { readonly kind: "closed"; readonly why: string }
   | { readonly kind: "away"; readonly problem: string };
 
-/** What a supervisor finds in its state directory, of the one before it. */
+/** The gate state that the previous supervisor saved in the state directory. */
 export interface GateRecord {
-  /** The node may hold a place. `keptFor`: it failed, and keeps it. */
+  /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
   readonly place?: { readonly keptFor?: string } | undefined;
-  /** The file name of the snapshot that was let through last and has proved itself. */
+  /** The snapshot file name of the last approved bootstrap that passed probation. */
   readonly admitted?: string | undefined;
-  /** The gate names bootstraps, and has no places. */
+  /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
 }
 
-/** A trigger at the gate. */
+/** The queued triggers' request for the gate's approval. */
 export interface AtGate {
   readonly sinceMs: number;
-  /** Questions that were not answered by `open`. */
+  /** The number of requests that were not approved. */
   readonly tries: number;
-  /** Why it does not go on, as the gate said or as it failed. */
+  /** The gate's reason for not approving, or the error from contacting it. */
   readonly why: string | undefined;
-  /** Since when the gate has not answered. */
+  /** When the gate became unreachable. */
   readonly awaySinceMs: number | undefined;
   readonly isOpen: boolean;
-  /** When the handoff goes on without an answer. */
+  /** When the handoff will proceed without approval. */
   readonly goesAtMs?: number;
-  /** `gate_wait` is over, and that was told. */
+  /** Set once the gate has been reported as unreachable for longer than `gate_wait`. */
   readonly isOverdue?: true;
 }
 
-/** A place in the fleet. It counts from the first question on: an answer may be lost. */
+/** This node's fleet lock. It is recorded from the first request on, because a response that grants it may be lost. */
 export interface Place {
   readonly sinceMs: number;
   readonly isCertain: boolean;
@@ -43,26 +49,26 @@ export interface Place {
   readonly mayBeHeld?: true;
   /** Read from gate.json: another supervisor took the lock, and this one has not used it. */
   readonly isInherited?: boolean;
-  /** A handoff failed: the place is kept, so that no other node follows. */
+  /** The failure for which the lock is kept, so that no other node applies the change. */
   readonly keptFor?: string | undefined;
-  /** A person gives it back, whatever is under way. */
+  /** Set when an operator has asked to release the lock. */
   readonly isReleased?: true;
-  /** How often it could not be given back. */
+  /** The number of failed attempts to release the lock. */
   readonly leaves: number;
 }
 
-/** All that a service knows of its fleet's gate. */
+/** A service's state regarding its fleet's gate. */
 export interface Gate {
   readonly trigger: AtGate | undefined;
   readonly place: Place | undefined;
-  /** One question at a time; `resting`: until the timer `gate`. */
+  /** The request in progress; there is at most one. `backoff` lasts until the `gate` timer fires. */
   readonly talk: "none" | "asking" | "leaving" | "resting";
-  /** The digest that the last permission was for, and its mark. */
+  /** The bootstrap digest of the last approval, and (`mark`) that approval's id. */
   readonly digest: string | undefined;
   readonly mark?: string | undefined;
   readonly isByDigest?: true | undefined;
-  /** The serving epoch has been LIVE for too short a time to let others follow. */
+  /** True while the serving epoch is on probation, during which other nodes must wait. */
   readonly isProving: boolean;
-  /** The file name of the snapshot that has proved itself last. */
+  /** The snapshot file name of the last bootstrap that passed probation. */
   readonly admitted: string | undefined;
 }

@@ -1,23 +1,26 @@
-// Owns: what is known of Envoys that may outlive the supervisor that started them, as data. Must not: decide by it.
-
-/** The Envoy that was started last on this base id, while it is not LIVE: no supervisor may start another beside it, or clear its flag. */
+/**
+ * The most recently spawned Envoy on a base id, while it is not LIVE. Until then no supervisor may spawn another or
+ * clear INITIALIZING.
+ */
 export interface Unfinished {
   readonly epoch: number;
   readonly pid: number;
   readonly ageMs: number;
-  /** Its supervisor is gone and does not end it when it takes too long. */
+  /** True if its supervisor has died and so cannot kill it at the timeout. */
   readonly isOrphan: boolean;
 }
 
-/** A living Envoy whose supervisor is gone. */
+/** A running Envoy whose supervisor has died. */
 export interface Orphan {
   readonly epoch: number;
   readonly pid: number;
 }
 
-/** What a look finds where Envoys outlive their supervisors. */
+/** The Envoys found in the launch records, which exist if Envoys may outlive their supervisors. */
 export interface Launches {
   readonly unfinished?: Unfinished;
-  /** Newest first; empty as long as a living supervisor has any Envoy of this base id, which is then in charge of the others. */
+  /**
+   * The orphans, newest first. Empty if a running supervisor has any Envoy on this base id, since it then handles them.
+   */
   readonly orphans: readonly Orphan[];
 }

@@ -1,102 +1,111 @@
-// Owns: what one supervisor can see of another one of the same base id, as data. Must not: decide by it; join_table.ts does.
+/**
+ * Types for what a supervisor can observe of its peers, which are the other supervisors on the same base id.
+ *
+ * @module
+ */
 
 import type { AdminAddress, Identity } from "./epoch.ts";
 import type { Launches } from "./orphan.ts";
 import type { Traffic } from "./traffic.ts";
 
-/** One of two containers that can serve. */
+/** One of the two containers of a pod that can run Envoy. */
 export type PodSlot = "a" | "b";
 
-/** What the serving slot says of itself in owner.json. */
+/** The serving slot's entry in owner.json. */
 export interface OwnerSlot {
   readonly name: PodSlot;
-  /** The slot that was named and has had its try: it is not to take over by itself. */
+  /** The value of the slot file that has already been acted on, so that it causes no further takeover. */
   readonly settled?: PodSlot | undefined;
-  /** The file name of the snapshot that it runs. */
+  /** The file name of the bootstrap snapshot that the slot runs. */
   readonly bootstrap: string;
-  /** It is told to stop: the other slot may take over. */
+  /** True if the slot is stopping, so that the other slot may take over. */
   readonly leaves?: boolean | undefined;
-  /** What its Envoy did in the last `verdict_window`: the other slot's is measured by it. */
+  /** Its Envoy's traffic in the last `verdict_window`, as the baseline for the other slot's verdict. */
   readonly traffic?: Traffic | undefined;
 }
 
-/** `owner.json`: what the serving supervisor says of itself. */
+/** The content of owner.json, in which the serving supervisor describes itself to its peers. */
 export interface Owner {
   readonly epoch: number;
-  /** Its marker is fresh: it serves and its predecessor is gone. */
+  /** True if the supervisor is Ready: its epoch is serving and no peer's epoch is still draining. */
   readonly ready: boolean;
   readonly admin: AdminAddress;
   readonly baseId: number;
   readonly concurrency: number;
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
-  /** How long its pod lives after SIGTERM; 0: no bound is known. */
+  /** The pod's termination grace period, or 0 if it is unknown. */
   readonly gracePeriodMs: number;
   readonly uid: number;
-  /** /proc/sys/kernel/random/boot_id: a file of another boot speaks of processes that are gone. */
+  /**
+   * The value of /proc/sys/kernel/random/boot_id. A file from an earlier boot describes processes that no longer exist.
+   */
   readonly bootId: string;
-  /** Drawn at the start of the supervisor: pids repeat across PID namespaces. */
+  /** A random id of the supervisor process. Pids are not unique across PID namespaces. */
   readonly instance: string;
   readonly pod: string;
-  /** What takes the place of this draining epoch is ready: the supervisor that started it may end it before its time. */
+  /** The draining epoch for which a stand-in is ready. The supervisor that started it may terminate it early. */
   readonly standsInFor?: number | undefined;
-  /** That epoch is to end now, whatever it still holds. */
+  /** True if the epoch in `standsInFor` should be terminated now, even if it has connections. */
   readonly endsNow?: boolean | undefined;
-  /** This epoch has been LIVE for its parent-shutdown-time and a margin: an earlier epoch that still lives hangs. */
+  /**
+   * True once this epoch has been LIVE for its parent shutdown time plus a margin. An earlier epoch that is still
+   * running then is hung.
+   */
   readonly isPredecessorOverdue?: boolean | undefined;
-  /** Pods that it has taken over from, the last one first; one that is started again leaves it alone. */
+  /** The pods that this one has taken over from, newest first. If one of them restarts, it does not take over again. */
   readonly succeeds?: readonly string[] | undefined;
   readonly version: string;
   readonly envoyVersion: string;
-  /** `proof` of the plan that serves. */
+  /** The `proof` fingerprint of the serving plan. */
   readonly proof?: string | undefined;
   /** Absent where the pod has no slots. */
   readonly slot?: OwnerSlot | undefined;
 }
 
-/** The part of `owner.json` that the core knows; the adapter adds who and where this supervisor is. */
+/** The fields of owner.json that the core provides. The adapter adds the supervisor's identity and settings. */
 export type Published = Pick<
   Owner,
   "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "standsInFor" | "endsNow" | "isPredecessorOverdue" | "slot"
 >;
 
-/** The `epoch` file, its age by the wall clock that both supervisors share; negative: from the future. */
+/** The heartbeat file `epoch`. Its age is by the wall clock, and is negative if its timestamp is in the future. */
 export type HeartbeatSeen =
   | { readonly kind: "none" }
   | { readonly kind: "beat"; readonly epoch: number; readonly ageMs: number };
 
-/** What a look is to find out beside files and sockets. */
+/** What a peer observation should check in addition to files and sockets. */
 export interface Question {
-  /** Where admin is asked for its identity, beside the address that the owner gives; absent: no admin is asked. */
+  /** An admin address to query in addition to the one in owner.json. If absent, no admin endpoint is queried. */
   readonly admin?: AdminAddress;
-  /** Ask at the owner's address although no other is known. */
+  /** Query the admin address in owner.json even if `admin` is absent. */
   readonly askOwner?: boolean;
-  /** Whether another supervisor holds handoff.lock. */
+  /** Check whether another supervisor holds handoff.lock. */
   readonly probeLock: boolean;
-  /** Whether the other slot of the pod asks this one to end its Envoy. */
+  /** Check whether the pod's other slot is asking this one to stop its Envoy. */
   readonly probeTakeover?: boolean;
 }
 
-/** Everything at one moment. */
+/** The result of one poll of the peers' files, sockets and admin endpoint. */
 export interface PeerObservation {
   readonly heartbeat: HeartbeatSeen;
   readonly owner?: Owner;
-  /** This supervisor's own instance wrote owner.json. */
+  /** True if this supervisor wrote owner.json. */
   readonly mine: boolean;
-  /** The owner has taken over from an earlier container of this pod. */
+  /** Set if the owner has taken over from an earlier container of this pod. */
   readonly hasSucceededUs?: true;
-  /** The owner is of this boot of the machine; absent without an owner. */
+  /** True if owner.json was written since the machine booted. Absent without owner.json. */
   readonly sameBoot?: boolean;
-  /** Slots (epoch modulo 3) with a parent socket: an Envoy of any supervisor lives there. */
+  /** The socket indexes (epoch modulo 3) whose hot restart parent socket is bound. Each proves a running Envoy. */
   readonly slots: readonly number[];
-  /** What /server_info says on a fresh connection. */
+  /** The /server_info response, if an admin endpoint responded. */
   readonly identity?: Pick<Identity, "epoch" | "state" | "hotRestartVersion" | "concurrency">;
-  /** Another supervisor holds handoff.lock: a successor is on its way. */
+  /** True if another supervisor holds handoff.lock, which means that it is starting an Envoy. */
   readonly handoffUnderWay?: boolean;
-  /** The other slot takes over without a handoff: it starts when this one's Envoy has ended. */
+  /** True if the other slot asks this one to stop its Envoy, for a takeover by cold restart. */
   readonly isToEnd?: boolean;
-  /** Absent where Envoys end with their supervisor. */
+  /** Absent if Envoys exit with their supervisor. */
   readonly launches?: Launches;
-  /** owner.json is about another base id, and an Envoy lives there: the state directory belongs to it. */
+  /** Set if the state directory is in use by a running Envoy with a different base id. */
   readonly otherBase?: { readonly baseId: number; readonly pod: string };
 }

@@ -1,29 +1,32 @@
-// Owns: the phases of a service whose base id another pod, or the other slot of its own pod, shares.
-// Must not: hold what can be derived (view.ts does that).
+/**
+ * Types for the phases of a service that shares its base id with another pod, or with its own pod's other slot.
+ *
+ * @module
+ */
 
 import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Emptying, Predecessor, StartGoal, Takeover } from "./envoys.ts";
 
-/** Before the first start, where the base id is shared. */
+/** The phase before a cross-pod start, in which the supervisor looks for a peer's epoch to succeed. */
 export interface Joining {
   readonly kind: "joining";
   readonly attempt: number;
   readonly sinceMs: number;
   readonly tries: number;
   readonly told: boolean;
-  /** The newest of the several that were waited for. */
+  /** The socket index of the newest Envoy, while waiting for a peer's handoff to finish. */
   readonly newestSlot: number | undefined;
-  /** What to start if no Envoy is there, or only the peer's epoch that this supervisor joined before. */
+  /** The epoch to start if no Envoy is running, or only the peer's epoch that this supervisor joined before. */
   readonly wish: StartGoal | undefined;
-  /** Whose concurrency was taken over before the preflight. */
+  /** The peer's concurrency, as adopted before the preflight. */
   readonly adopted: number | undefined;
-  /** This slot was asked to serve. */
+  /** The takeover in progress, if this slot was asked to serve. */
   readonly takeover: Takeover | undefined;
-  /** Since when no Envoy accepts connections, where one did. */
+  /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
-  /** The orphan that still initialises and was told of. */
+  /** The pid of a starting orphan that is being waited for and has been reported. */
   readonly awaited?: number;
   readonly step:
     | { readonly kind: "locking" }
@@ -39,130 +42,138 @@ export interface Joining {
       readonly told: boolean;
     }
     | { readonly kind: "repairing"; readonly goal: StartGoal }
-    /** The newest of several has died while this one waited: its own supervisor comes first. */
+    /**
+     * The peer's newest Envoy died during the wait. Release the lock briefly, so that its own supervisor can restart
+     * it.
+     */
     | { readonly kind: "giving_way" }
-    /** This container was started again, and another pod has taken over from the one before. */
+    /** This container was restarted after another pod took over from it. Wait as long as that pod serves. */
     | { readonly kind: "standing_back" };
 }
 
-/** Another pod's successor is attached to the newest epoch, which the protocol will end. */
+/** The phase in which a peer's Envoy has attached as the successor of our epoch and will terminate it. */
 export interface HandingOver {
   readonly kind: "handing_over";
   readonly epoch: Epoch;
-  /** It drained for a successor of this supervisor, which has died: its handoff is done when this epoch ends. */
+  /**
+   * Set if the epoch was already draining for a successor of ours that died. That handoff is done when the epoch exits.
+   */
   readonly drained: Predecessor | undefined;
-  /** The stop that was asked for: carried out when the protocol has ended the epoch. */
+  /** A requested shutdown, which is completed once the successor has terminated the epoch. */
   readonly stop: { readonly reason: string; readonly times: number } | undefined;
   readonly sinceMs: number;
-  /** Since when its socket is there. */
+  /** When the successor's hot restart socket appeared. */
   readonly presentSinceMs: number | undefined;
-  /** The one that is there now. */
+  /** True if the current successor is LIVE. */
   readonly successorLive: boolean;
-  /** This epoch's listeners are closed, or about to be: one was LIVE, or a drain had begun. */
+  /** True if our epoch's listeners are closed or closing, because a successor was LIVE or a drain had begun. */
   readonly isDeaf: boolean;
-  /** Since when its process holds no listening socket for traffic. */
+  /** When our epoch was first seen without a listening socket for traffic. */
   readonly closedSinceMs: number | undefined;
   readonly vanishedSinceMs: number | undefined;
-  /** The last look heard this epoch's own admin. */
+  /** True if our epoch still responded at the admin address in the last poll. */
   readonly own: boolean;
-  /** What was last seen of it, where it is ended as soon as it is empty. */
+  /** The last check of our epoch's connections, if it is to be terminated as soon as it is empty. */
   readonly emptying: Emptying | undefined;
-  /** It was told to end, and gets SIGKILL if it still lives then. */
+  /** When to send SIGKILL, if the epoch has been told to terminate and is still running. */
   readonly killAtMs: number | undefined;
   readonly mending: "locking" | "repairing" | undefined;
 }
 
-/** The newest epoch has ended and another pod's serves. */
+/** The phase after our epoch has exited and a peer's epoch serves. */
 export interface Superseded {
   readonly kind: "superseded";
   readonly epoch: Epoch;
   readonly exit: Exit;
   readonly sinceMs: number;
-  /** A successor was seen while the epoch still lived. */
+  /** True if a successor was seen while our epoch was still running. */
   readonly attached: boolean;
-  /** A successor was seen since. */
+  /** True if a successor has been seen since our epoch exited. */
   readonly verified: boolean;
-  /** Until the new pod is ready: at every moment one of the two is. */
+  /** True while the ready marker is kept until the new pod is Ready, so that one of the two pods is always Ready. */
   readonly markerHeld: boolean;
   readonly vanishedSinceMs: number | undefined;
 }
 
-/** Which slot is to serve, as this one knows it. */
+/** The requests for which slot of the pod should serve. */
 export interface SlotWish {
-  /** By the watched file. */
+  /** The slot that the slot file names. */
   readonly named: PodSlot | undefined;
-  /** Named while this slot stands by, and not tried since. Undefined: it was so before, and owner.json tells. */
+  /**
+   * True if the slot file's value has not been acted on. Undefined if it predates this standby, in which case
+   * owner.json decides.
+   */
   readonly isOpen: boolean | undefined;
-  /** See OwnerSlot; told while this slot serves. */
+  /** The slot file's value that has been acted on. It is published in owner.json while this slot serves. */
   readonly settled: PodSlot | undefined;
-  /** By the API: waits until this slot stands by. */
+  /** A takeover requested through the API. It is queued until this slot is on standby. */
   readonly asked: AskedTakeover | undefined;
 }
 
-/** `drained`: the other slot ends its Envoy first. */
+/** A takeover requested through the API. With `drained`, the other slot stops its Envoy first. */
 export interface AskedTakeover {
   readonly requests: readonly string[];
   readonly force: boolean;
   readonly drained?: boolean;
 }
 
-/** Nothing says which one. */
+/** The initial value, in which no slot has been requested. */
 export const NO_WISH: SlotWish = { named: undefined, isOpen: undefined, settled: undefined, asked: undefined };
 
-/** No Envoy of this slot: the other one serves, or is to. */
+/** The phase of a slot without an Envoy, while the pod's other slot is serving or about to. */
 export interface StandingBy {
   readonly kind: "standing_by";
   readonly sinceMs: number;
-  /** From when on this slot starts where no Envoy serves; undefined: the first look tells. */
+  /** The earliest time at which this slot may start Envoy if none is serving. Undefined until the first poll. */
   readonly mayStartAtMs: number | undefined;
-  /** What served last, as the other slot told. */
+  /** The number of the epoch that the other slot last served. */
   readonly epoch: number | undefined;
-  /** Of the other slot's Envoy, when its admin last answered. */
+  /** The hot restart version that the other slot's Envoy last reported. */
   readonly hotRestartVersion: string | undefined;
-  /** Whether an Envoy was there at the last look. */
+  /** True if an Envoy was running at the last poll. */
   readonly isServed: boolean;
-  /** Since when no Envoy accepts connections, where one did. */
+  /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
-  /** Whether this slot could take over. */
+  /** The preflight that shows whether this slot could take over. */
   readonly check: StandbyCheck;
-  /** Takeovers in a row that have failed from a slot that leaves. */
+  /** The number of consecutive failed takeovers from a slot that is stopping. */
   readonly misses: number;
   readonly drained?: DrainedTakeover;
 }
 
-/** The other slot's Envoy ends before this one's starts. */
+/** A takeover by cold restart: the other slot's Envoy exits before this slot's Envoy starts. */
 export interface DrainedTakeover {
   readonly takeover: Takeover;
-  /** What has passed its checks: from then on the other slot is asked to end its Envoy. */
+  /** The plan, once it has passed preflight. From then on the other slot is asked to stop its Envoy. */
   readonly plan: Plan | undefined;
   readonly sinceMs: number;
 }
 
-/** Why a slot stands by that did not until now. */
+/** The circumstances in which a slot returns to standby. */
 export interface Aside {
   readonly mayStartAtMs: number;
   readonly gapSinceMs?: number | undefined;
-  /** Its takeover has failed. */
+  /** Why its takeover failed, if that is the reason. */
   readonly refusal?: Refusal;
   readonly misses?: number;
 }
 
-/** `seenAtMs`: which content was looked at. */
+/** The state of a standby slot's preflight. `seenAtMs` identifies the version of the watched files that it checked. */
 export type StandbyCheck =
   | { readonly kind: "due" }
   | { readonly kind: "running"; readonly attempt: number; readonly seenAtMs: number }
   | { readonly kind: "able"; readonly seenAtMs: number }
   | { readonly kind: "unable"; readonly seenAtMs: number; readonly refusal: Refusal; readonly recheck?: Recheck };
 
-/** The next check of the same content. The slot stays unable while it runs, so that an alert does not start anew. */
+/** The next preflight of content that has failed. The slot stays `unable` while it runs, so that alerts do not flap. */
 export interface Recheck {
   readonly pauseMs: number;
   readonly atMs: number;
-  /** While it runs. */
+  /** The attempt id while the preflight runs. */
   readonly attempt?: number;
 }
 
-/** The preflight that a standby waits for. */
+/** Returns the attempt id of the standby's running preflight, if any. */
 export function checkAttempt(check: StandbyCheck): number | undefined {
   return check.kind === "running" ? check.attempt : check.kind === "unable" ? check.recheck?.attempt : undefined;
 }

@@ -1,18 +1,19 @@
-// Owns: what one phase may ask of another that it does not know: the next phase, as data. Must not: enter it; transition.ts does.
-
 import type { Epoch, Exit } from "./epoch.ts";
 import type { Aside, HandingOver } from "./peer_phases.ts";
 import type { Predecessor, StartGoal } from "./envoys.ts";
 import type { Stopping } from "./state.ts";
 
-/** A change of the phase, carried out when the event has been handled. */
+/**
+ * A request to enter another phase, which transition.ts carries out after the event handler returns. It lets a phase
+ * enter one whose module it may not import.
+ */
 export type PhaseChange =
-  /** Look for another supervisor's epoch before anything is started. */
+  /** Look for a peer's epoch before starting Envoy. */
   | { readonly kind: "join"; readonly tries: number; readonly wish?: StartGoal }
-  /** Epoch 0, when no other Envoy is in the way of it. */
+  /** Start epoch 0 as soon as no other Envoy conflicts with it. */
   | { readonly kind: "start_afresh"; readonly goal: StartGoal }
   | { readonly kind: "stop"; readonly stopping: Stopping }
-  /** Another supervisor's successor is attached to `epoch`. `drained`: it was this supervisor's own predecessor. */
+  /** A peer's successor has attached to `epoch`. `drained` is set if `epoch` was already our draining predecessor. */
   | {
     readonly kind: "hand_over";
     readonly epoch: Epoch;
@@ -20,7 +21,7 @@ export type PhaseChange =
     readonly drained?: Predecessor | undefined;
     readonly isDeaf?: boolean;
   }
-  /** This slot has no Envoy and leaves serving to the other one. */
+  /** Put this slot on standby and leave serving to the other one. */
   | ({ readonly kind: "stand_by" } & Aside)
-  /** The newest has exited as by protocol, and no successor was seen. */
+  /** The serving epoch exited cleanly, probably terminated by a peer's successor that has not been seen yet. */
   | { readonly kind: "supersede"; readonly epoch: Epoch; readonly exit: Exit };

@@ -1,6 +1,10 @@
-// Owns: the names of everything epochd expects to refuse. Must not: throw, or hold a stack.
+/**
+ * Refusals: the expected failures of epochd, as named values instead of exceptions.
+ *
+ * @module
+ */
 
-/** Names are API: they stand in logs, in the ledger, in HTTP problems and in tests. */
+/** The name of a refusal. These are public: they appear in logs, the handoff history and API error responses. */
 export type RefusalName =
   | "address_in_use"
   | "address_unavailable"
@@ -54,22 +58,22 @@ export type RefusalName =
   | "upload_broken"
   | "verdict_bad";
 
-/** An expected "no": what was refused and what the reader can do about it. */
+/** An expected failure, with a stable name and an explanation for the user. */
 export interface Refusal {
   readonly name: RefusalName;
-  /** One line: what, the value, what is expected. */
+  /** One line that says what was refused, with the offending value and what is expected. */
   readonly detail: string;
 }
 
-/** A bootstrap that served and was taken back, as the state directory keeps it. */
+/** A bootstrap that served and was rolled back, as saved in the state directory. */
 export interface RefusedBootstrap {
   readonly digest: string;
   readonly refusal: Refusal;
-  /** Of the permission by which it came, where the gate of the fleet gives some. */
+  /** The id of the gate's approval for it, if the approval had one. */
   readonly mark?: string;
 }
 
-/** A refusal by its name and its one line. */
+/** Creates a refusal from its name and a one-line explanation. */
 export function refusal(name: RefusalName, detail: string): Refusal {
   return { name, detail };
 }

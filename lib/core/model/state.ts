@@ -1,4 +1,8 @@
-// Owns: the state of one service between two events. Must not: hold what can be derived (view.ts does that).
+/**
+ * The state of one service between two events. Anything derivable from it is computed in status/ rather than stored.
+ *
+ * @module
+ */
 
 import {
   type HandingOver,
@@ -17,39 +21,45 @@ import type { Orphan } from "./orphan.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Judgement, Samples } from "./traffic.ts";
 
-/** Why a trigger waits for its turn. */
+/** Why queued triggers cannot start their handoff yet. */
 export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
 
-/** Triggers that wait for their turn, merged: the newest desired state is read when the turn comes. */
+/** The queued triggers, merged into one entry. The handoff reads the latest files when it starts. */
 export interface Pending {
   readonly sources: readonly TriggerSource[];
   readonly requests: readonly string[];
   readonly when: "always" | "changed";
   readonly force: boolean;
   readonly drained?: boolean;
-  /** No person has asked for it at once: the fleet's gate decides. */
+  /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;
   readonly sinceMs: number;
   readonly notBeforeMs: number;
-  /** Why it waits, told once a reason. */
+  /** The wait reason that was last reported, so that each is reported once. */
   readonly told: WaitReason | undefined;
-  /** When that is over, where it has a time. */
+  /** When that wait ends, if it is known. */
   readonly untilMs?: number | undefined;
 }
 
-/** A child between spawn and LIVE, as far as it was seen. */
+/** A child between its spawn and LIVE. */
 export interface Initialising {
   readonly kind: "initialising";
   readonly child: Child;
-  /** What its own admin said last: from its first answer on its parent's is gone, and the two are attached. */
+  /**
+   * The child's last /server_info response. The first one shows that it has attached to its parent and taken the admin
+   * endpoint.
+   */
   readonly heard: { readonly identity: Identity; readonly askedAtMs: number } | undefined;
-  /** When the deadline passed: only an answer to a question from then on condemns a child that may be LIVE by now. */
+  /**
+   * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
+   * LIVE.
+   */
   readonly deadlineAtMs: number | undefined;
 }
 
-/** Where a start is. */
+/** The steps of the `starting` phase. */
 export type StartStep =
-  /** Shared base id: its parent may get another pod's successor at any time; one of the two must come first. */
+  /** Cross-pod only: acquire handoff.lock, because a peer may be starting a successor of the same parent. */
   | {
     readonly kind: "locking";
     readonly attempt: number;
@@ -60,35 +70,35 @@ export type StartStep =
   | Initialising
   | { readonly kind: "ending"; readonly child: Child; readonly refusal: Refusal }
   | { readonly kind: "repairing"; readonly attempt: number; readonly refusal: Refusal; readonly exit: Exit }
-  /** The newest died while its failed successor was being ended: first the successor's process goes, then the flag it left. */
+  /** The serving epoch died while a successor was being killed. Reap the successor, then repair the shared memory. */
   | { readonly kind: "clearing"; readonly attempt: number; readonly child: Child | undefined }
-  /** The first epoch died: a full preflight finds the reason worth telling. */
+  /** The first epoch died. Run a full preflight to find a reason to report. */
   | { readonly kind: "diagnosing"; readonly attempt: number; readonly beganAtMs: number; readonly exit: Exit };
 
-/** The plan has passed; it is forked when the serving epoch's control plane is there. */
+/** The handoff step after preflight, which waits until the serving epoch is connected to its control plane. */
 export interface AwaitingControlPlane {
   readonly kind: "awaiting_control_plane";
   readonly attempt: number;
   readonly plan: Plan;
   readonly told: boolean;
-  /** An earlier repair had failed and is tried again first: no child may start before its answer. */
+  /** True while a failed shared memory repair is repeated. No child may start until it finishes. */
   readonly isRepairing: boolean;
 }
 
-/** Where a handoff is. */
+/** The steps of the `replacing` phase. */
 export type ReplaceStep =
   | { readonly kind: "preflight"; readonly attempt: number; readonly beganAtMs: number }
-  /** A drained restart: the connections that it would cut are counted first. */
+  /** Cold restart only: count the connections that will be closed. */
   | { readonly kind: "counting"; readonly attempt: number; readonly plan: Plan }
   | AwaitingControlPlane
-  /** Shared base id: first the lock, then an observation that no other supervisor's successor came before. */
+  /** Cross-pod only: acquire handoff.lock, then verify that no peer has started a successor. */
   | {
     readonly kind: "locking";
     readonly attempt: number;
     readonly plan: Plan;
     readonly before: Inventory | undefined;
     readonly lockedAtMs: number | undefined;
-    /** No other came before: the flag that another supervisor's dead child may have left is cleared first. */
+    /** True while clearing an INITIALIZING flag that a peer's dead child may have left. */
     readonly isRepairing: boolean;
   }
   | Initialising & { readonly before: Inventory | undefined }
@@ -98,9 +108,9 @@ export type ReplaceStep =
     readonly attempt: number;
     readonly plan: Plan;
     readonly refusal: Refusal;
-    /** The child answered at its own epoch, so the serving epoch's admin is gone for certain. */
+    /** True if the child responded at the admin address, which proves that the serving epoch has lost it. */
     readonly tookAdmin: boolean;
-    /** When the child was reaped, and how it had ended. */
+    /** When the child was reaped. */
     readonly sinceMs: number;
     readonly exit: Exit;
   }
@@ -110,24 +120,24 @@ export type ReplaceStep =
     readonly refusal: Refusal;
     readonly sinceMs: number;
     readonly exit: Exit;
-    /** INITIALIZING was not set: the child died before it came to that, or after it. */
+    /** True if INITIALIZING was not set: the child died either before setting the flag or after clearing it. */
     readonly isClean: boolean;
     /** The admin is known to be lost, so only the serving epoch's listeners are checked. */
     readonly tookAdmin: boolean;
   };
 
-/** Where a stop is. */
+/** The steps of the `stopping` phase. */
 export type StopStep =
   | { readonly kind: "ending_child" }
-  /** Shared base id: another supervisor may be starting a successor right now. */
+  /** Cross-pod only: wait for a successor that a peer may be starting. */
   | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly told: boolean }
   | { readonly kind: "pre_drain" }
   | { readonly kind: "draining"; readonly last: Connections | undefined; readonly quietPolls: number }
   | { readonly kind: "awaiting_predecessor" }
-  /** Shared base id: one last look before the newest is signalled, under handoff.lock where it can be had. */
+  /** Cross-pod only: check for a peer's successor once more before SIGTERM, under handoff.lock if it is available. */
   | { readonly kind: "verifying"; readonly lockedAtMs: number | undefined }
   | { readonly kind: "terminating" }
-  /** All that was this supervisor's own is gone; what others have left on this base id goes as well. */
+  /** This supervisor's own Envoys have exited. Terminate those that dead supervisors left on this base id. */
   | {
     readonly kind: "ending_orphans";
     readonly sinceMs: number;
@@ -136,7 +146,9 @@ export type StopStep =
     readonly stage: "looking" | "draining" | "ending";
   };
 
-/** What the service is at; the Envoys that it works with are in here, those that drain in `Envoys`. */
+/**
+ * What the service is doing. A phase holds the starting and serving Envoys; the draining ones are in {@link Envoys}.
+ */
 export type Phase =
   | { readonly kind: "idle" }
   | { readonly kind: "starting"; readonly goal: StartGoal; readonly step: StartStep }
@@ -150,18 +162,18 @@ export type Phase =
   | StandingBy
   | { readonly kind: "ended"; readonly exitCode: ExitCode; readonly reason: string };
 
-/** One epoch serves; its predecessor may drain. */
+/** The phase in which one epoch serves. Its predecessor may still be draining. */
 export interface Serving {
   readonly kind: "serving";
   readonly epoch: Epoch;
   readonly health: Health;
-  /** How often it was started again beside another pod's predecessor. */
+  /** How many times this epoch has been restarted as the successor of a peer's epoch. */
   readonly rejoins?: number | undefined;
-  /** What the predecessor had, to be compared once with what this epoch has. */
+  /** The predecessor's inventory, kept until it has been compared with this epoch's. */
   readonly compare: Inventory | undefined;
 }
 
-/** `from` serves while its successor is made. */
+/** The phase of a handoff, in which `from` serves while its successor is checked and started. */
 export interface Replacing {
   readonly kind: "replacing";
   readonly from: Epoch;
@@ -170,137 +182,148 @@ export interface Replacing {
   readonly step: ReplaceStep;
 }
 
-/** The way out; `times` counts how often it was asked for, 0: the service ends by itself. */
+/** The phase of a shutdown. `times` counts the stop requests, and is 0 if the service stops by itself. */
 export interface Stopping {
   readonly kind: "stopping";
   readonly exitCode: ExitCode;
   readonly reason: string;
   readonly times: number;
-  /** Not LIVE: ended first, so that no Envoy has an attached successor. */
+  /** A child that is not LIVE. It is killed first, so that no Envoy has an attached successor. */
   readonly child: Child | undefined;
   readonly newest: Epoch | undefined;
-  /** This is no end: what starts when the last Envoy is gone, or that the other slot of the pod serves then. */
+  /** What follows instead of exiting once the last Envoy is gone: a cold restart, or standby. */
   readonly after?: ColdRestart | "stand_by";
-  /** The flag of a dead child is being cleared, for which the lock is held. */
+  /** True while a dead child's INITIALIZING flag is being cleared, during which handoff.lock is held. */
   readonly isRepairing?: boolean;
   readonly step: StopStep;
 }
 
-/** What was refused, so that the same content is not tried in a loop. */
+/** A refused change, remembered so that the same content is not retried in a loop. */
 export interface Refused {
   readonly refusal: Refusal;
   readonly bootstrapDigest: string | undefined;
-  /** Undefined: with any executable. */
+  /** Undefined if the refusal applies with any binary. */
   readonly binaryDigest: string | undefined;
   readonly atMs: number;
   readonly tries: number;
-  /** Its bootstrap served, and was taken back: the next supervisor must not take it either. */
+  /** Set if the bootstrap served and was rolled back. The next supervisor must not start it either. */
   readonly hasServed?: true;
-  /** Of the permission by which it came. */
+  /** The id of the gate's approval for this change. */
   readonly mark?: string;
 }
 
-/** Another executable became LIVE and has not proved itself yet. */
+/** A new binary that is LIVE and still on probation. */
 export interface BinaryTrial {
   readonly binaryDigest: string;
-  /** What served before it. */
+  /** The plan to roll back to. */
   readonly before: Plan;
-  /** It came by a drained restart: neither of the two can hand over to the other. */
+  /** True if it was started by a cold restart, so that a rollback needs one too. */
   readonly drained: boolean;
 }
 
 /**
- * A push or a rollback has moved the links of the slots. `asked`: its epoch is not LIVE yet. `settling`: so many writes are under way, and
- * no preflight may read the links until they are done.
+ * A push or rollback that has changed the binary store's links. `asked`: its epoch is not LIVE yet. `settling`: link
+ * writes are in progress, and no preflight may read the links until they finish.
  */
 export type BinarySwitch =
   | { readonly kind: "asked"; readonly request: string }
   | { readonly kind: "on_trial" }
   | { readonly kind: "settling"; readonly writes: number };
 
-/** All that one service knows between two events. */
+/** The complete state of one service between two events. */
 export interface State {
   readonly phase: Phase;
-  /** The last attempt and the last handoff that were numbered. */
+  /**
+   * The last attempt id and (`handoffs`) the last handoff id. An attempt id identifies one spawn or request, and is
+   * never reused.
+   */
   readonly attempts: number;
   readonly handoffs: number;
-  /** Of those: refused before anything was forked. */
+  /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
   readonly pending: Pending | undefined;
   readonly seen: Readonly<Partial<Record<Subject, Content>>>;
   readonly seenChangedAtMs: number;
-  /** When a file that the bootstrap names changed last: an epoch that was forked before has not read it. */
+  /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
   readonly filesChangedAtMs: number;
   readonly watch: Readonly<Partial<Record<Subject, WatchMode>>>;
   readonly debouncing: { readonly jitter: number; readonly subject: Subject | "files" } | undefined;
-  /** What the watched content was refused for before its turn; forgotten when that changes. */
+  /** The result of a background check that refused the watched content. It is cleared when the content changes. */
   readonly earlyRefusal:
     | { readonly refusal: Refusal; readonly bootstrapDigest: string; readonly binaryDigest: string }
     | undefined;
-  /** Newest first, at most `REFUSED_KEPT`. */
+  /** Refused changes, newest first, at most `MAX_REFUSED`. */
   readonly refused: readonly Refused[];
-  /** When an epoch that was asked for became LIVE last: what was refused before is history. */
+  /** When a requested epoch last became LIVE. Earlier refusals are obsolete. */
   readonly wishedLiveAtMs: number;
-  /** Handoff to be tried again by the `retry` timer. */
+  /** The handoff that the `retry` timer will start again. */
   readonly retry:
     | { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean }
     | undefined;
-  /** Plans that were LIVE, newest first, at most two: the running one and the last good one before it. */
+  /** The last two plans that were LIVE, newest first: the running plan and the rollback target. */
   readonly proven: readonly Plan[];
   readonly trial: BinaryTrial | undefined;
   readonly switched: BinarySwitch | undefined;
-  /** Of the epoch that serves, over the last window. */
+  /** Traffic samples of the serving epoch over the last verdict window. */
   readonly traffic: Samples | undefined;
-  /** On the epoch of the last handoff. */
+  /** The verdict on the epoch of the last handoff. */
   readonly verdict: Judgement | undefined;
-  /** When epochs were started in place after a death. */
+  /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
   readonly envoys: Envoys;
-  /** The last repair failed: INITIALIZING may still be set, and the next child would die of it. */
+  /**
+   * True if the last shared memory repair failed. INITIALIZING may then still be set, which would make the next child
+   * exit.
+   */
   readonly flagLeft: boolean;
-  /** handoff.lock is ours. */
+  /** True while this supervisor holds handoff.lock. */
   readonly handoffLock: boolean;
   readonly publishProblem: string | undefined;
   readonly reopenWanted: boolean;
   readonly markerProblem: string | undefined;
-  /** What the newest epoch has loaded, as far as it was asked. */
+  /** The last known inventory of the serving epoch. */
   readonly inventory: KnownInventory | undefined;
-  /** Whether the newest epoch still takes connections, as far as its sockets and its admin say. */
+  /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
   readonly intake: Intake | undefined;
   readonly lateAnswers: number;
   readonly slotWish: SlotWish;
-  /** The file name of the snapshot that the first start takes instead of the bootstrap. */
+  /** The file name of a snapshot that the first start uses instead of the configured bootstrap. */
   readonly first: string | undefined;
-  /** Absent where the fleet has no gate. */
+  /** Undefined if the fleet has no gate. */
   readonly gate: Gate | undefined;
 }
 
-/** Of one epoch, by its attempt. */
+/** The last inventory of the epoch identified by `attempt`. */
 export interface KnownInventory {
   readonly attempt: number;
   readonly last: Inventory;
-  /** Since when its control plane has been connected, or away. */
+  /** When its control plane connection last changed state. */
   readonly controlPlaneSinceMs: number;
-  /** Subscriptions whose last update it rejected: it serves with the one before, which its successor can't get. */
+  /**
+   * The subscriptions whose last update it rejected. It still serves the previous version, which a successor could not
+   * fetch.
+   */
   readonly rejected: readonly string[];
 }
 
-/** Of one epoch, by its attempt. */
+/** Whether the epoch identified by `attempt` accepts connections. */
 export interface Intake {
   readonly attempt: number;
-  /** Where they come by xDS: `unasked` for a moment after LIVE, `awaited` where there is none yet. */
+  /**
+   * With xDS listeners: `unasked` until the first query after LIVE, and `awaited` until the control plane sends one.
+   */
   readonly listeners: "there" | "unasked" | "awaited";
-  /** It has been seen to listen: one that never did, and is not meant to, closes nothing. */
+  /** True once it has had a listening socket. An epoch that never had one is not reported as having closed it. */
   readonly hasListened: boolean;
-  /** Looks in a row at which it listened nowhere. */
+  /** The number of consecutive checks that found no listening socket. */
   readonly misses: number;
   readonly hasFailedHealth: boolean;
 }
 
-/** Refused contents remembered. */
+/** The number of refused changes that are remembered. */
 export const REFUSED_KEPT = 16;
 
-/** Before the `start` event. */
+/** The state before the `start` event. */
 export const initialState: State = {
   phase: { kind: "idle" },
   attempts: 0,

@@ -1,5 +1,3 @@
-// Owns: one step under construction: next state, effects, facts. Must not: outlive the step or decide anything.
-
 import type { Effect } from "./effect.ts";
 import type { TimerName } from "./event.ts";
 import type { Fact } from "./fact.ts";
@@ -9,14 +7,14 @@ import { timersOf } from "./timers.ts";
 import type { Envoys } from "./envoys.ts";
 import type { Phase, State } from "./state.ts";
 
-/** What one event made: all that follows is in it. */
+/** The result of handling one event: the next state, the effects to perform and the facts to report. */
 export interface Step {
   readonly state: State;
   readonly effects: readonly Effect[];
   readonly facts: readonly Fact[];
 }
 
-/** One step under construction; the phases write into it. */
+/** Collects the next state, effects and facts while one event is handled. It must not outlive that step. */
 export class StepBuilder {
   readonly effects: Effect[] = [];
   readonly facts: Fact[] = [];
@@ -24,22 +22,25 @@ export class StepBuilder {
 
   constructor(public state: State, readonly nowMs: number, readonly settings: Settings) {}
 
-  /** The one place where a phase or its step changes. */
+  /** Replaces the current phase, or updates its step. */
   to(phase: Phase): void {
     this.set({ phase });
   }
 
-  /** The phase changes when the event has been handled: nothing may follow in this step that speaks of the phase. */
+  /**
+   * Requests a phase change that takes effect after the event handler returns. The handler must not use the phase
+   * afterwards.
+   */
   next(change: PhaseChange): void {
     this.#changes.push(change);
   }
 
-  /** Changes that were asked for and are not carried out. */
+  /** Removes and returns the oldest requested phase change. */
   takeChange(): PhaseChange | undefined {
     return this.#changes.shift();
   }
 
-  /** Timers that have no reason to run any more are stopped. */
+  /** Updates the state, and cancels every timer that the new state does not allow. */
   set(patch: Partial<State>): void {
     const before = timersOf(this.state);
     this.state = { ...this.state, ...patch };

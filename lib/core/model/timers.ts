@@ -1,12 +1,16 @@
-// Owns: which timers may run in a state: a change that takes a timer's reason away stops it. Must not: arm any.
-// `marker` and `heartbeat` are not here: they follow readiness and publication, which are derived (ready.ts, coordination.ts).
+/**
+ * Lists the timers that each state allows, so that a state change cancels the obsolete ones. `marker` and `heartbeat`
+ * are managed separately, in readiness.ts and coordination.ts.
+ *
+ * @module
+ */
 
 import type { Envoys } from "./envoys.ts";
 import type { TimerName } from "./event.ts";
 import type { Joining } from "./peer_phases.ts";
 import type { Phase, ReplaceStep, StartStep, State, StopStep } from "./state.ts";
 
-/** Those that have a reason to run now. */
+/** Returns the timers that may run in this state. */
 export function timersOf(state: State): readonly TimerName[] {
   const { phase, envoys } = state;
   return [...ofDemand(state), ...ofDraining(envoys), ...ofPhase(phase, envoys)];
@@ -89,7 +93,7 @@ function ofReplace(step: ReplaceStep): readonly TimerName[] {
   }
 }
 
-/** After its deadline one last answer is waited for. */
+/** After its deadline a child is no longer polled. Only the response to one last request is awaited. */
 function ofChild({ deadlineAtMs }: Extract<StartStep, { kind: "initialising" }>): readonly TimerName[] {
   return deadlineAtMs === undefined ? ["poll", "deadline"] : ["deadline"];
 }

@@ -1,116 +1,149 @@
-// Owns: the core's fixed bounds and paces, each with its reason. Must not: hold anything a user may want to set.
+/**
+ * Fixed timeouts, poll intervals and retry limits of the core, each with the reason for its value.
+ *
+ * @module
+ */
 
 import type { Plan } from "./epoch.ts";
 import type { Settings } from "./settings.ts";
 
-/** First polls for LIVE: a hot restart takes 170 ms and more (1.38.3 to 1.40.0), so 10 ms costs at most 6 % of it. */
+/**
+ * Initial interval of polling a child for LIVE. A hot restart takes at least 170 ms (Envoy 1.38.3 to 1.40.0), so this
+ * adds at most 6 %.
+ */
 export const POLL_FAST_MS = 10;
-/** Once a child is slow (xDS), polling it fast only burns CPU. */
+/** Poll interval for a slow child, such as one that waits for xDS. Faster polling would only waste CPU. */
 export const POLL_SLOW_MS = 250;
-/** A child that is not LIVE by then is a slow one. */
+/** How long a child is polled at the fast interval. */
 export const POLL_FAST_FOR_MS = 2_000;
 
-/** SIGTERM ends an Envoy in under a second; after this it is killed. */
+/** Delay between SIGTERM and SIGKILL. Envoy normally exits within a second of SIGTERM. */
 export const KILL_AFTER_MS = 5_000;
 
-/** A parent is ended by its child at parent-shutdown-time; this much later it is overdue. */
+/** How long after the parent shutdown time a predecessor that is still running counts as overdue. */
 export const PREDECESSOR_MARGIN_MS = 10_000;
 
-/** A parent that still has its admin answers in milliseconds; this long refused is lost. */
+/** How long the admin endpoint may refuse connections after a failed handoff before it counts as lost. */
 export const ADMIN_CHECK_MS = 1_000;
-/** How often it is asked within `ADMIN_CHECK_MS`. */
+/** Poll interval of the admin endpoint during `ADMIN_CHECK_MS`. */
 export const ADMIN_CHECK_POLL_MS = 100;
 
-/** A handoff that waits for it is not missed for half a second more. */
+/** Poll interval while a handoff waits for the control plane. */
 export const CONTROL_PLANE_POLL_MS = 500;
 
-/** How often it is asked what it has by xDS. Of 1,000 listeners that holds its main thread for about 10 ms (1.40.0). */
+/**
+ * Poll interval of the serving epoch's xDS resources. With 1,000 listeners a poll blocks its main thread for about 10
+ * ms (Envoy 1.40.0).
+ */
 export const INVENTORY_MS = 2_000;
 
-/** Connections are counted this often while draining; this many quiet counts in a row end the drain early. */
+/** Poll interval of the connection count during a shutdown drain. */
 export const CONNECTIONS_POLL_MS = 250;
-/** Four counts are one second without a connection. */
+/** Consecutive polls without connections that end a drain early. Four polls take one second. */
 export const QUIET_POLLS = 4;
 
-/** First looks at a predecessor that is to end when it is empty: most hold nothing soon after LIVE. */
+/** Initial interval of checking whether a predecessor is empty. Most are empty soon after their successor is LIVE. */
 export const HELD_POLL_FIRST_MS = 250;
-/** One that drains for long is not looked at more often: its successor's main thread has to answer. */
+/**
+ * Longest interval of checking whether a predecessor is empty. Each check costs its successor's main thread some time.
+ */
 export const HELD_POLL_MS = 800;
-/** For so long it has to be without a connection: Envoy holds access logs by gRPC back for as long, and drops them when it ends. */
+/**
+ * How long a predecessor must be empty before it is terminated. Envoy buffers gRPC access logs for this long and drops
+ * them at exit.
+ */
 export const SETTLED_MS = 1_000;
 
-/** A child whose parent died comes up as a first epoch does, or never: where it had attached it waits for that parent, and aborts. */
+/**
+ * LIVE timeout of a child whose parent has died. It either starts as fast as a first epoch, or waits for the parent and
+ * aborts.
+ */
 export const ADOPTED_MS = 3_000;
 
-/** A revived successor is tried this often while its parent drains. */
+/** Attempts to restart a dead successor while its predecessor is draining. */
 export const REVIVAL_TRIES = 3;
-/** A parent that lost its admin is replaced by its own plan at most this often in a row. */
+/** Consecutive attempts to replace an epoch that has lost its admin endpoint. */
 export const RECOVERY_TRIES = 5;
 
-/** A place in the fleet that is taken is asked for again after this long, then half as often each time. */
+/** Initial backoff between requests to the fleet's gate. It doubles after each attempt. */
 export const GATE_REST_FIRST_MS = 500;
-/** A thousand nodes that wait ask a gate 70 times a second. */
+/** Upper limit of the gate backoff. At this interval a thousand waiting nodes send about 70 requests a second. */
 export const GATE_REST_MAX_MS = 15_000;
-/** For so long an epoch has to be LIVE before the next node may follow: one that dies of its first requests has died by then. */
+/** How long an epoch must be LIVE before the next node may follow. This catches a crash on the first requests. */
 export const PROVING_MS = 5_000;
 
 /** Interval between attempts of a change that could not be written to the state directory. */
 export const DISK_RETRY_MS = 10_000;
 
-/** About the time of a cold start (170 to 290 ms). */
+/** Initial restart backoff, about the duration of a cold start (170 to 290 ms). */
 export const BACKOFF_FIRST_MS = 200;
-/** What fails for so long won't be missed for half a minute more. */
+/** Upper limit of the restart backoff. */
 export const BACKOFF_MAX_MS = 30_000;
 
-/** 200 ms, 400 ms, ... 30 s. */
+/** Returns the restart backoff after `tries` failures: 200 ms, doubling up to 30 s. */
 export function backoffMs(tries: number): number {
   return Math.min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS * 2 ** Math.min(tries, 20));
 }
 
-/** The heartbeat of the Go supervisor of this design comes every second as well. */
+/** Interval of the heartbeat file for peers. It matches that of the Go supervisor that uses the same protocol. */
 export const HEARTBEAT_MS = 1_000;
-/** Looking out for another pod's successor: one read of /proc/net/unix and two small files. */
+/** Interval of polling for a peer's successor. One poll reads /proc/net/unix and two small files. */
 export const LOOK_MS = 500;
-/** The pace of looks that something waits for. */
+/** Interval of polling for peers while a decision waits for the result. */
 export const LOOK_FAST_MS = 200;
-/** A start that sees sockets and cannot tell whose they are looks on for this long. */
+/** How long a start keeps polling when it finds hot restart sockets but cannot tell which epoch owns them. */
 export const SEEK_MS = 5_000;
-/** A slot that stands by looks this often: half of it is what a failover takes longer than a start. */
+/** Interval at which a standby slot polls the serving slot. On average half of it is added to a failover. */
 export const STANDBY_LOOK_MS = 100;
-/** A standby that has failed its check repeats it after this pause, which then doubles. */
+/** Initial backoff before a standby slot repeats a failed preflight. It doubles after each failure. */
 export const RECHECK_FIRST_MS = 5_000;
-/** The longest such pause. A check costs a whole validation by Envoy. */
+/** Upper limit of the standby's preflight backoff. Each preflight runs a full Envoy validation. */
 export const RECHECK_MAX_MS = 60_000;
-/** In a pod that starts, the containers come one after the other: for so long the slot that is to serve has precedence. */
+/** Head start of the slot that should serve in a new pod, where the containers start one after another. */
 export const SLOT_PRECEDENCE_MS = 2_000;
-/** A serving slot that is told to stop waits this long for the other one to begin: a few looks. */
+/** How long a stopping slot waits for the other slot to begin a takeover. This covers a few standby polls. */
 export const SLOT_ANSWER_MS = 500;
-/** As long as a start that waits leaves handoff.lock to the supervisor whose newest has died: it tries every 20 ms. */
+/**
+ * How long a joining supervisor leaves handoff.lock free for a peer whose serving epoch has died. The peer tries every
+ * 20 ms.
+ */
 export const GIVE_WAY_MS = 500;
-/** A revival waits for handoff.lock this long before it looks whether a successor has come instead. */
+/** How long a revival waits for handoff.lock before it checks whether a peer has started a successor instead. */
 export const REVIVAL_LOCK_MS = 1_000;
-/** A look is as good as a new one for this long: an Envoy takes longer to start or to end. */
+/** How long a peer observation may be reused. An Envoy takes longer than this to start or exit. */
 export const SEEN_MS = 50;
-/** A successor that vanished before LIVE is given this long to be started again by its own supervisor; requests go on meanwhile. */
+/** How long a peer may take to restart a successor that disappeared before LIVE. Traffic is still served meanwhile. */
 export const VANISHED_MS = 5_000;
-/** Two observations: no Envoy accepts connections, and its own supervisor would hold handoff.lock by then. */
+/**
+ * How long a peer may take to restart a successor that disappeared after LIVE. Connections are refused meanwhile, so
+ * this is only two polls.
+ */
 export const VANISHED_LIVE_MS = 500;
-/** Within the ten seconds that an Envoy whose parent vanished tries for (1.38.3 to 1.40.0), with the pauses of `backoffMs` between. */
+/**
+ * Attempts to start a stand-in. With `backoffMs` they fit into the ten seconds for which an Envoy retries a missing
+ * parent (1.38.3 to 1.40.0).
+ */
 export const STAND_IN_TRIES = 5;
-/** LIVE is seen a poll later than it is: an orderly end this much before the time that was reckoned from there is by protocol. */
+/**
+ * Tolerance for a predecessor's exit time. LIVE is detected up to one poll late, so the exit can seem this much too
+ * early.
+ */
 export const EARLY_MS: number = POLL_SLOW_MS + 50;
-/** Envoy tries again to tell its parent to terminate every second (1.38.3 to 1.40.0). */
+/** How long to expect a repeated Terminate message. Envoy resends it every second (1.38.3 to 1.40.0). */
 export const LATE_WORD_MS = 2_500;
-/** A successor that has closed its parent's listeners is heard within this, by its admin or its first beats. */
+/**
+ * Time within which a successor that has closed its parent's listeners shows up as LIVE, by its admin endpoint or
+ * heartbeat.
+ */
 export const CLOSED_MS = 1_500;
-/** The last look before an epoch is ended waits for handoff.lock no longer than this. */
+/** Timeout for acquiring handoff.lock for the last peer check of a shutdown. */
 export const VERIFY_LOCK_MS = 1_000;
-/** A successor that writes no owner.json counts as ready after this many milliseconds of its heartbeat. */
+/** How long after a handover a peer that writes a heartbeat but no owner.json counts as Ready. */
 export const READY_BY_BEAT_MS = 3_000;
-/** The marker of a succeeded supervisor stays until the new one is ready, no longer than this. */
+/** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
 export const READY_HANDOVER_MS = 30_000;
 
-/** How long after LIVE a successor of this plan may take to end its predecessor. */
+/** Returns how long after a successor's LIVE its predecessor counts as overdue. */
 export function overdueAfterMs({ parentShutdownTimeMs }: Settings, successor: Plan): number {
   return Math.max(parentShutdownTimeMs, successor.parentShutdownTimeMs ?? 0) + PREDECESSOR_MARGIN_MS;
 }

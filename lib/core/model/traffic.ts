@@ -1,97 +1,101 @@
-// Owns: what an Envoy counts of its traffic, and what that says of a new epoch, as data. Must not: ask for it, or compare.
+/**
+ * Types for an Envoy's traffic counters, and for the verdict that is based on them.
+ *
+ * @module
+ */
 
 import type { Plan } from "./epoch.ts";
 
-/** Of `all`, so many went wrong. */
+/** A count of operations, of which `bad` failed. */
 export interface Share {
   readonly all: number;
   readonly bad: number;
 }
 
-/** Where an epoch can do worse than its predecessor, the most telling first. */
+/** The error rates that a verdict compares, the most informative first. */
 export const SIGNALS = ["requests", "upstreamRequests", "handshakes", "upstreamConnections"] as const;
 
-/** One of them. */
+/** The name of an error rate that a verdict compares. */
 export type Signal = typeof SIGNALS[number];
 
-/** Of all requests that were answered, those that took `boundMs` or longer are bad. */
+/** Completed requests, of which `bad` took `boundMs` or longer. */
 export interface SlowRequests extends Share {
   readonly boundMs: number;
 }
 
-/** Counted by one Envoy, since its start or within a time. */
+/** An Envoy's traffic counters, either since its start or for one period. */
 export interface Traffic extends Readonly<Record<Signal, Share>> {
-  /** Absent where it was not asked for, or says nothing of another epoch. */
+  /** Absent if it was not queried, or is not comparable with another epoch's. */
   readonly slowRequests?: SlowRequests | undefined;
-  /** Listeners that could not be created, since its start. */
+  /** The number of listeners that failed to be created since the start. */
   readonly failedListeners: number;
 }
 
-/** Within the window of an epoch that is judged. */
+/** The traffic of an epoch during its verdict window. */
 export interface JudgedTraffic extends Traffic {
-  /** The same, by halves of that time. */
+  /** The same traffic, split into the two halves of the window. */
   readonly halves: readonly Traffic[];
 }
 
-/** What an Envoy is asked for, beside what costs it least. */
+/** The optional, more expensive parts of a traffic query. */
 export interface TrafficQuestion {
-  /** When it has added its parent's counters last. */
+  /** Also return the stats flush counter, which shows when the parent's counters were last merged. */
   readonly withFlush?: true;
-  /** How many requests took so long. */
+  /** Also count the requests that took at least this long. */
   readonly slowRequestMs?: number;
 }
 
-/** What its statistics say at one moment. */
+/** An Envoy's traffic counters at one moment. */
 export interface TrafficAnswer extends Traffic {
-  /** Grows with each flush of statistics, and with that alone; absent where it was not asked for. */
+  /** A counter that increases only at each stats flush. Absent if it was not requested. */
   readonly flush?: number;
 }
 
-/** One answer and its time. */
+/** A traffic query's result and its time. */
 export interface Sample extends TrafficAnswer {
   readonly atMs: number;
-  /** No parent drains, whose counters Envoy would add to its own at the next flush. */
+  /** True if no parent is draining, so that the counters are this Envoy's alone. */
   readonly isAlone: boolean;
 }
 
-/** Of one epoch, by its attempt; oldest first. */
+/** The samples of the epoch identified by `attempt`, oldest first. */
 export interface Samples {
   readonly attempt: number;
   readonly all: readonly Sample[];
 }
 
-/** `none`: the traffic does not tell. `why`: one line with the numbers. */
+/** The result of comparing error rates. `none` means inconclusive. `why` is one line with the numbers. */
 export interface Verdict {
   readonly outcome: "good" | "bad" | "none";
   readonly why: string;
 }
 
-/** When a verdict is spoken, and what follows a bad one. */
+/** The settings for verdicts. */
 export interface VerdictTerms {
-  /** Counted from LIVE; the predecessor is judged by as long a time before. */
+  /** The length of the window from LIVE. The baseline is an equally long period before the handoff. */
   readonly windowMs: number;
   readonly minRequests: number;
-  /** By how much a new epoch's share of failures may exceed its predecessor's: 0.02 are two of a hundred. */
+  /** How much the error ratio may exceed the predecessor's. 0.02 means two percentage points. */
   readonly maxErrorRatio: number;
-  /** A request that takes so long is slow; 0: none is. */
+  /** The duration from which a request counts as slow. 0 disables this check. */
   readonly slowRequestMs: number;
-  /** The way back does not wait for a predecessor that still drains, and cuts its connections. */
+  /** If true, a rollback does not wait for a draining predecessor, and closes its connections. */
   readonly interruptDrain: boolean;
 }
 
-/** One epoch on its way to a verdict, or with one. */
+/** The progress of the verdict on one epoch. */
 export interface Judgement {
   readonly epoch: number;
   readonly plan: Plan;
   readonly handoff: number;
   readonly requests: readonly string[];
-  /** What its predecessor did; undefined where that is not known. */
+  /** The predecessor's traffic, if it is known. */
   readonly before: Traffic | undefined;
-  /** What served before it; undefined: the same plan, or one that can't be handed over to. */
+  /** The plan to roll back to. Undefined if it is the same plan or cannot be reached by a handoff. */
   readonly back: Plan | undefined;
   readonly step:
     | { readonly kind: "window"; readonly untilMs: number }
-    /** It was bad, and a handoff to `back` follows. */
+    /** The verdict was bad, and a handoff to `back` follows. */
     | {
       readonly kind: "going_back";
       readonly verdict: Verdict;
@@ -99,7 +103,10 @@ export interface Judgement {
       readonly tries: number;
       readonly notBeforeMs: number;
     }
-    /** `back`: the epoch that has come in its place. `reviewAtMs`: then its traffic tells whether the verdict was just. */
+    /**
+     * `back` is the epoch number after the rollback. At `reviewAtMs` its traffic shows whether the verdict was
+     * justified.
+     */
     | {
       readonly kind: "over";
       readonly verdict: Verdict;

@@ -1,5 +1,9 @@
-// Owns: a takeover without a handoff, in the slot that comes: it checks its own Envoy, asks the other slot to end the one that serves, and
-// starts when that is gone. Must not: end anything; the serving slot does (takeover.ts, `makeWay`).
+/**
+ * A slot takeover by cold restart, as the incoming slot runs it: preflight, ask the other slot to stop its Envoy, then
+ * start epoch 0. `stopForTakeover` is the other slot's part.
+ *
+ * @module
+ */
 
 import type { Plan } from "../model/epoch.ts";
 import type { Takeover } from "../model/envoys.ts";
@@ -12,17 +16,17 @@ import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
 import { takeoverFailed } from "../coordination/takeover.ts";
 
-/** Nothing is asked of the other slot before this one's Envoy has passed its checks. */
+/** Starts a takeover by cold restart with a preflight. The other slot is not asked to stop until that has passed. */
 export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
   const attempt = b.nextAttempt();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
   b.to({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
   const force = takeover.handoff.force ? { force: true } as const : {};
-  // Without a handoff nothing has to fit.
+  // A cold restart does not need the peer's settings or hot restart version.
   b.do({ kind: "adopt" }, { kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...force });
 }
 
-/** The answer of its checks. */
+/** Handles the preflight result of a takeover by cold restart. */
 export function drainedTakeoverChecked(
   b: StepBuilder,
   phase: StandingBy,
@@ -51,7 +55,10 @@ export function drainedTakeoverChecked(
   });
 }
 
-/** The other slot has the time of its drain, and before that of a predecessor that it still has. */
+/**
+ * Starts Envoy once the other slot's has exited. Fails the takeover if that takes longer than the other slot's drain
+ * plus that of its predecessor.
+ */
 export function awaitEnd(
   b: StepBuilder,
   phase: StandingBy,
@@ -66,6 +73,6 @@ export function awaitEnd(
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
   const boundMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
   if (b.nowMs - sinceMs < boundMs) return b.to({ ...phase, isServed: true });
-  const why = `the other slot has not ended epoch ${takeover.from} within ${boundMs / 1000} s`;
+  const why = `the other slot did not stop epoch ${takeover.from} within ${boundMs / 1000} s`;
   takeoverFailed(b, takeover, refusal("handoff_elsewhere", why));
 }

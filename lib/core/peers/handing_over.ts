@@ -1,5 +1,9 @@
-// Owns: an epoch with another pod's successor attached, and the supervisor that is left when the protocol has ended it.
-// Must not: ever signal that epoch: its protocol ends it, lib/core/drain/emptying.ts before its time, or stuck_predecessor.ts after it.
+/**
+ * The `handing_over` and `superseded` phases, in which a peer's Envoy succeeds ours. The successor terminates our
+ * epoch; epochd does so only if the epoch is empty or overdue.
+ *
+ * @module
+ */
 
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -37,7 +41,7 @@ import { end, enterStopping, resumeStop } from "../lifecycle/shutdown.ts";
 import { catchUp, dropPending } from "../triggers/triggers.ts";
 import { settle } from "../triggers/desired_slot.ts";
 
-/** Another pod's successor is attached: nothing of this generation is signalled any more. */
+/** Enters the `handing_over` phase, because a peer's successor has attached to `epoch`. */
 export function enterHandingOver(
   b: StepBuilder,
   { epoch, stop, drained, isDeaf = false }: Pick<HandingOver, "epoch" | "stop"> & {
@@ -46,7 +50,7 @@ export function enterHandingOver(
   },
 ): void {
   const to = epoch.number + 1;
-  dropPending(b, refusal("superseded", `epoch ${to} of another supervisor takes over from epoch ${epoch.number}`));
+  dropPending(b, refusal("superseded", `epoch ${to} of another supervisor is taking over from epoch ${epoch.number}`));
   b.set({ retry: undefined });
   b.say({ kind: "successor_attached", epoch: epoch.number, to });
   b.to({
@@ -68,7 +72,7 @@ export function enterHandingOver(
   b.timer("observe_peers", LOOK_MS);
 }
 
-/** Every event while another pod's successor takes over. */
+/** Handles an event while a peer's successor takes over. */
 export function handingOver(b: StepBuilder, phase: HandingOver, event: Event): void {
   switch (event.kind) {
     case "child_exited":
@@ -77,12 +81,12 @@ export function handingOver(b: StepBuilder, phase: HandingOver, event: Event): v
     case "peers_observed":
       return peersObserved(b, phase, event.observation);
     case "vitals":
-      // A successor was LIVE, if only between two looks: nothing else closes these listeners.
+      // Closed listeners prove that a successor was LIVE, even if no poll saw it.
       if (event.attempt !== phase.epoch.attempt || event.listens?.traffic !== false) return;
       return b.to({ ...phase, closedSinceMs: phase.closedSinceMs ?? b.nowMs });
     case "handoff_lock":
       if (event.attempt !== phase.epoch.attempt || phase.mending !== "locking") return;
-      // Another supervisor starts a successor again: it is waited for.
+      // The lock is busy, so a peer is starting another successor. Keep waiting.
       if (!event.taken) return b.to({ ...phase, vanishedSinceMs: undefined, mending: undefined });
       b.to({ ...phase, mending: "repairing" });
       return b.do({ kind: "repair_segment", attempt: phase.epoch.attempt });
@@ -105,13 +109,13 @@ function peersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservatio
   if (seen.handoffUnderWay !== true) endStuckSuccessor(b, seen);
   const successor = seen.identity !== undefined && seen.identity.epoch > epoch.number ? seen.identity : undefined;
   const answers = successor?.state === "LIVE";
-  // Another one, started in its place between two looks.
+  // A successor that is not LIVE may be a replacement that was started between two polls.
   const isAnew = successor !== undefined && !answers;
   const presentSinceMs = isThere ? (isAnew ? undefined : phase.presentSinceMs) ?? b.nowMs : undefined;
-  // What an earlier one has left in the state directory says nothing about this one.
+  // Ignore heartbeats from before this successor appeared.
   const beats = presentSinceMs !== undefined && isBeating(epoch, seen, b.nowMs - presentSinceMs);
   const successorLive = isThere && !isAnew && (phase.successorLive || answers || beats);
-  // One that is LIVE says so at its admin or by a beat before that.
+  // Allow a LIVE successor time to show itself, by its admin endpoint or heartbeat, before acting on closed listeners.
   const isClosed = phase.closedSinceMs !== undefined && (!isThere || b.nowMs - phase.closedSinceMs >= CLOSED_MS);
   const isDeaf = phase.isDeaf || successorLive || isClosed;
   if (!isDeaf) b.do({ kind: "ask_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
@@ -123,7 +127,7 @@ function peersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservatio
   const vanishedSinceMs = phase.vanishedSinceMs ?? b.nowMs;
   const own = seen.identity?.epoch === epoch.number;
   b.to({ ...now, vanishedSinceMs, own });
-  // Its supervisor is given the time to start it again.
+  // Give the peer time to restart its successor.
   if (b.nowMs - vanishedSinceMs < (isDeaf ? VANISHED_LIVE_MS : VANISHED_MS)) return;
   b.say({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: isDeaf });
   settle(b);
@@ -131,7 +135,10 @@ function peersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservatio
   b.do({ kind: "take_handoff_lock", attempt: epoch.attempt, waitMs: 0 });
 }
 
-/** The successor is gone for good. One that was LIVE has closed this epoch's listeners: it is revived in its place. */
+/**
+ * Resumes serving after the peer's successor has disappeared. If it had been LIVE, our listeners are closed, so a new
+ * successor is started.
+ */
 function back(b: StepBuilder, phase: HandingOver): void {
   const { epoch, stop, isDeaf } = phase;
   if (stop !== undefined) return resumeStop(b, { ...stop, newest: epoch });
@@ -142,12 +149,12 @@ function back(b: StepBuilder, phase: HandingOver): void {
         ? { kind: "answering" }
         : { kind: "admin_lost", sinceMs: b.nowMs, recoveries: 0, unwellSinceMs: undefined },
     });
-    // Edited while the successor was on its way with that edit.
+    // The vanished successor may have been applying an edit that our epoch does not have.
     catchUp(b);
     return planRecovery(b);
   }
   const handoff = recoveryHandoff(b);
-  // Its successor has one of its own.
+  // Our epoch becomes the predecessor, so any older one becomes a third generation.
   becomeThirdGeneration(b);
   beginDraining(b, { epoch, handoff, drainsSinceMs: phase.sinceMs, revivals: 0 }, epoch.plan);
   begin(b, {
@@ -166,7 +173,11 @@ function ended(b: StepBuilder, phase: HandingOver, exit: Exit): void {
   supersede(b, phase.epoch, exit, phase.stop, true);
 }
 
-/** The newest exited by itself: by protocol, if a successor is there to see; the next look tells. `attached`: one was seen before. */
+/**
+ * Enters the `superseded` phase after our epoch exited. The next poll verifies that a peer's successor is running.
+ *
+ * @param attached Whether a successor was seen while our epoch was still running.
+ */
 export function supersede(
   b: StepBuilder,
   epoch: Epoch,
@@ -183,20 +194,20 @@ export function supersede(
     sinceMs: b.nowMs,
     attached,
     verified: false,
-    // Only a successor that was LIVE ends its parent so.
+    // Only a LIVE successor makes its parent exit cleanly.
     markerHeld: readyEpoch(b.state) !== undefined && mayBeClean(exit),
     vanishedSinceMs: undefined,
   });
   observePeers(b, epoch);
 }
 
-/** The end of this supervisor. A third generation that the protocol has not ended yet is not left behind. */
+/** Exits the supervisor, after killing any third generation that is still running. */
 function endWhenDrained(b: StepBuilder, { reason, times }: NonNullable<HandingOver["stop"]>): void {
   if (b.state.envoys.thirdGenerations.length === 0) return end(b, 0, reason);
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times, ...NOTHING, step: { kind: "ending_child" } });
 }
 
-/** Every event after another pod's successor has taken over. */
+/** Handles an event after a peer's successor has taken over. */
 export function superseded(b: StepBuilder, phase: Superseded, event: Event): void {
   if (event.kind === "timer" && event.name === "observe_peers") {
     return observePeers(b, phase.epoch, phase.markerHeld ? "ask" : "sockets");
@@ -205,16 +216,16 @@ export function superseded(b: StepBuilder, phase: Superseded, event: Event): voi
   const seen = event.observation;
   const { epoch } = phase;
   const isThere = seen.slots.length > 0 || seen.handoffUnderWay === true;
-  // The supervisor of the successor was killed, and no other looks after the successor.
+  // The successor's supervisor has died, so join its orphaned Envoy.
   if ((seen.launches?.orphans.length ?? 0) > 0 && seen.handoffUnderWay !== true) return beginJoining(b, 0);
   if (!phase.verified) {
-    // A successor that gets SIGTERM ends its parent together with itself (1.38.3 to 1.40.0): no Envoy is left.
+    // A successor that gets SIGTERM terminates its parent too (Envoy 1.38.3 to 1.40.0), so no Envoy is left.
     if (!isThere && phase.attached) return afresh(b, epoch, false);
     if (!isThere) return newestDied(b, epoch, phase.exit);
     const policy = b.settings.slot === undefined ? b.settings.whenSuperseded : "stand_by";
     b.say({ kind: "superseded", epoch: epoch.number, successor: epoch.number + 1, policy });
-    dropPending(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor serves`));
-    // Outside pods an exit ends the service here: the other supervisor has it.
+    dropPending(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
+    // Outside Kubernetes this supervisor can exit, since the peer now runs the service.
     if (policy === "exit") {
       return endWhenDrained(b, { reason: `succeeded by epoch ${epoch.number + 1} of another supervisor`, times: 0 });
     }
@@ -236,22 +247,25 @@ export function superseded(b: StepBuilder, phase: Superseded, event: Event): voi
 
 function afresh(b: StepBuilder, epoch: Epoch, isOthers: boolean): void {
   b.say({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: true });
-  // A slot whose own Envoy was the last one that served starts it, whatever failover says.
+  // If this slot's own Envoy was the last to serve, restart it here regardless of the failover setting.
   if (b.settings.slot !== undefined && isOthers) b.next(aside(b));
   else beginJoining(b, 0);
 }
 
-/** The other slot of the pod serves, or did until now. */
+/** Returns the change to standby. Without failover the slot never starts Envoy by itself. */
 function aside({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
   return { kind: "stand_by", mayStartAtMs: slot?.failover ? nowMs : Infinity };
 }
 
-/** Another supervisor says in owner.json that it serves as a later epoch. */
+/** Whether a peer's owner.json says that it serves a later epoch. */
 function isPublished(epoch: Epoch, { owner, mine, sameBoot }: PeerObservation): boolean {
   return owner !== undefined && !mine && sameBoot === true && owner.epoch > epoch.number;
 }
 
-/** A later epoch was told of, no longer ago than this. The Go supervisor of this design does so too, and has no owner.json. */
+/**
+ * Whether a later epoch has a heartbeat that is at most `withinMs` old. The Go supervisor writes heartbeats but no
+ * owner.json.
+ */
 function isBeating(epoch: Epoch, { heartbeat }: PeerObservation, withinMs: number): boolean {
   return heartbeat.kind === "beat" && heartbeat.epoch > epoch.number && heartbeat.ageMs <= withinMs &&
     heartbeat.ageMs >= -BEAT_AHEAD_MS;

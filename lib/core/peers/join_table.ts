@@ -1,21 +1,34 @@
-// Owns: whether another supervisor's Envoy serves on this base id, and as which epoch to join it: one table.
-// Must not: look for itself, or wait; starting does.
+/**
+ * The decision table for a cross-pod start: whether a peer's Envoy is running on this base id, and which epoch to
+ * succeed.
+ *
+ * @module
+ */
 
 import type { PeerObservation } from "../model/peer_observation.ts";
 
-/** A beat comes every second; ten missed ones are a supervisor that is gone or hangs. */
+/** The age at which a heartbeat is stale. Ten missed heartbeats mean that the supervisor is dead or hung. */
 export const BEAT_TOO_OLD_MS = 10_000;
-/** Clocks of one machine agree; a beat from further ahead than this was written before the clock was set back. */
+/** How far in the future a heartbeat may be. A later one was written before the clock was set back. */
 export const BEAT_AHEAD_MS = 2_000;
 
-/** `fresh`: of a supervisor that is alive. `unfit`: stale, from the future or of another boot; its number is a hint at best. */
+/**
+ * `fresh`: its supervisor is alive. `unfit`: stale, from the future or from an earlier boot, so its epoch is only a
+ * hint.
+ */
 export type Beat = "none" | "fresh" | "unfit";
-/** Parent sockets: each proves a living Envoy, whatever its supervisor says. */
+/** The number of hot restart parent sockets. Each proves a running Envoy, whatever the files say. */
 export type Sockets = "none" | "one" | "several";
-/** `fits`: it serves, at an epoch whose slot has a parent socket. `odd`: another epoch answered, or it does not serve yet. */
+/**
+ * The admin response. `fits`: from a serving epoch that has a parent socket. `odd`: from another epoch, or one still
+ * starting.
+ */
 export type Answer = "silent" | "fits" | "odd";
 
-/** `fresh_start`: epoch 0. `join`: epoch + 1, at once. `wait`: look again; at the bound the second word is done. */
+/**
+ * `fresh_start` starts epoch 0. `join_by_*` starts a successor now, trusting that source for the epoch number.
+ * `wait_then_by_*` keeps polling, and trusts that source at the timeout.
+ */
 export type Verdict =
   | "fresh_start"
   | "join_by_admin"
@@ -25,8 +38,11 @@ export type Verdict =
   | "wait_then_by_admin";
 
 /**
- * Sockets decide whether an Envoy is there, admin which epoch it is, the heartbeat only helps out. Any living parent socket means: never
- * epoch 0 (two of them on one base id would both serve one port, and nothing of Envoy's prevents it).
+ * The sockets decide whether an Envoy is running, the admin endpoint decides its epoch, and the heartbeat is the
+ * fallback.
+ *
+ * Epoch 0 is never started while a parent socket exists. Both chains would serve the same ports, and Envoy does not
+ * prevent it.
  */
 export const TABLE: Readonly<Record<Sockets, Readonly<Record<Answer, Readonly<Record<Beat, Verdict>>>>>> = {
   none: {
@@ -35,31 +51,34 @@ export const TABLE: Readonly<Record<Sockets, Readonly<Record<Answer, Readonly<Re
     odd: { none: "fresh_start", fresh: "fresh_start", unfit: "fresh_start" },
   },
   one: {
-    // Its admin may have been taken by a successor that failed; a fresh beat says that its supervisor knows.
+    // A failed successor may have taken the admin endpoint. A fresh heartbeat shows that the supervisor knows the
+    // epoch.
     silent: { none: "wait_then_by_sockets", fresh: "join_by_beat", unfit: "wait_then_by_beat" },
     fits: { none: "join_by_admin", fresh: "join_by_admin", unfit: "join_by_admin" },
     odd: { none: "wait_then_by_sockets", fresh: "wait_then_by_beat", unfit: "wait_then_by_sockets" },
   },
   several: {
-    // A handoff is under way or drains: a third generation would end the first at once, with all its connections.
+    // A peer's handoff is in progress or draining. A third Envoy would terminate the oldest and close its connections.
     silent: { none: "wait_then_by_sockets", fresh: "wait_then_by_beat", unfit: "wait_then_by_beat" },
     fits: { none: "wait_then_by_admin", fresh: "wait_then_by_admin", unfit: "wait_then_by_admin" },
     odd: { none: "wait_then_by_sockets", fresh: "wait_then_by_beat", unfit: "wait_then_by_sockets" },
   },
 };
 
-/** The slot of the newest generation: with two, the one that follows the other (slots are epochs modulo 3). */
+/**
+ * Returns the socket index (epoch modulo 3) of the newest Envoy: the one that follows another and is followed by none.
+ */
 export function newestSlot(slots: readonly number[]): number | undefined {
   if (slots.length <= 1) return slots[0];
   return slots.find((slot) => slots.includes((slot + 2) % 3) && !slots.includes((slot + 1) % 3)) ?? slots.at(-1);
 }
 
-/** What was seen, in the terms of the table. */
+/** Reduces an observation to the three inputs of the decision table. */
 export function classify(
   seen: PeerObservation,
 ): { readonly sockets: Sockets; readonly answer: Answer; readonly beat: Beat } {
   const { heartbeat, identity, slots, sameBoot } = seen;
-  // One that drains is joined before its listeners close.
+  // A DRAINING Envoy can still be joined, since its listeners are open.
   const serves = identity?.state === "LIVE" || identity?.state === "DRAINING";
   const fits = serves && slots.includes(identity.epoch % 3);
   return {
@@ -73,13 +92,13 @@ export function classify(
   };
 }
 
-/** The verdict of the table on what was seen. */
+/** Looks up an observation in the decision table. */
 export function verdict(seen: PeerObservation): Verdict {
   const { sockets, answer, beat } = classify(seen);
   return TABLE[sockets][answer][beat];
 }
 
-/** The number of the epoch to join, where the verdict is to be carried out now. */
+/** Returns the number of the epoch to succeed under this decision, or undefined for a fresh start. */
 export function epochToJoin(seen: PeerObservation, how: Verdict): number | undefined {
   const slot = newestSlot(seen.slots);
   if (how === "fresh_start" || slot === undefined) return undefined;
@@ -89,8 +108,8 @@ export function epochToJoin(seen: PeerObservation, how: Verdict): number | undef
 }
 
 /**
- * Envoy finds its parent by the slot alone, so a number that only fits the slot joins the right one. The one that was told of, or that
- * answers, need not be the newest: that is then its successor, or its predecessor where it has ended itself.
+ * Returns the epoch number closest to `named` that has this socket index. The reported epoch may be one off from the
+ * newest, and Envoy finds its parent by the socket index alone.
  */
 function nearest(named: number, slot: number): number {
   const ahead = (slot - named % 3 + 3) % 3;

@@ -1,5 +1,9 @@
-// Owns: the start of a supervisor that shares its base id with another pod: lock, look, check, repair, join or start afresh.
-// Must not: hold the table (join_table.ts), or start anything without the lock.
+/**
+ * The `joining` phase of a cross-pod start: acquire handoff.lock, look for a peer's Envoy, run the preflight, repair
+ * the shared memory, then start a successor or epoch 0.
+ *
+ * @module
+ */
 
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -29,10 +33,12 @@ import { takeoverFailed } from "../coordination/takeover.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
-/** What a supervisor comes for. */
+/** What a join is for: restarting a dead epoch, a slot takeover, or neither. */
 export type Aim = Partial<Pick<Joining, "wish" | "takeover" | "gapSinceMs">>;
 
-/** A slot of a pod that was not asked to take over joins no Envoy. */
+/**
+ * Enters the `joining` phase and requests handoff.lock. A slot succeeds a running Envoy only if `takeover` is given.
+ */
 export function beginJoining(b: StepBuilder, tries: number, { wish, takeover, gapSinceMs }: Aim = {}): void {
   const attempt = b.nextAttempt();
   b.to({
@@ -53,7 +59,7 @@ export function beginJoining(b: StepBuilder, tries: number, { wish, takeover, ga
   if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.do({ kind: "ask_refused" });
 }
 
-/** Every event while this supervisor looks for a peer's epoch. */
+/** Handles an event while this supervisor looks for a peer's epoch. */
 export function joining(b: StepBuilder, phase: Joining, event: Event): void {
   const { step, attempt } = phase;
   if (event.kind === "timer") {
@@ -81,7 +87,7 @@ export function joining(b: StepBuilder, phase: Joining, event: Event): void {
     if (orphan === "waiting") return;
     if (orphan !== "none") return giveUp(b, phase, 4, orphan);
     const { awaited: _, ...now } = phase;
-    // What stood by for it is not needed any more.
+    // Clearing `awaited` stops any stand-in that was started for the orphan.
     if (phase.awaited !== undefined) b.to(now);
     return step.kind === "looking" ? looked(b, now, event.observation) : decide(b, now, step, event.observation);
   }
@@ -101,7 +107,7 @@ export function joining(b: StepBuilder, phase: Joining, event: Event): void {
     const now: Joining = { ...phase, sinceMs: b.nowMs };
     const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
     b.to({ ...now, step: next });
-    // The lock is ours: what was seen a moment ago has had no time to become something else.
+    // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
     const isFresh = tookMs < SEEN_MS && verdict(step.seen) === "join_by_admin";
     return isFresh ? decide(b, now, next, step.seen) : lookAgain(b, plan);
   }
@@ -114,7 +120,7 @@ export function joining(b: StepBuilder, phase: Joining, event: Event): void {
   }
 }
 
-/** This supervisor can't start what it came for: it ends, unless it is a slot that was asked to take over. */
+/** Fails the join. A slot that was taking over returns to standby; any other supervisor exits. */
 function giveUp(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason: string, why?: Refusal): void {
   if (takeover === undefined) return end(b, exitCode, reason);
   b.set({ refusals: b.state.refusals + 1 });
@@ -139,15 +145,22 @@ function locked(b: StepBuilder, phase: Joining, taken: boolean, problem: string 
   b.do({ kind: "observe_peers", askOwner: true, probeLock: false });
 }
 
-/** No Envoy there: an ordinary start. Otherwise what its owner.json says is taken over before the checks. */
+/**
+ * Handles the first observation under the lock. Starts normally if no Envoy is running, and otherwise prepares to join
+ * it.
+ */
 function looked(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { wish, tries, takeover } = phase;
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
-    const todo = "another base id takes a state directory of its own, or a delete-first roll";
-    return end(b, 3, `the state directory is that of base id ${baseId}, where an Envoy of ${pod} lives: ${todo}`);
+    const todo = "a different base id needs its own state directory, or a rollout that deletes the old pod first";
+    return end(
+      b,
+      3,
+      `the state directory belongs to base id ${baseId}, on which an Envoy of ${pod} is running: ${todo}`,
+    );
   }
-  // Slots take over from each other again and again, when they are asked.
+  // Slots are exempt, because they take over from each other repeatedly on request.
   if (b.settings.slot === undefined && isSucceeded(seen)) {
     b.say({ kind: "successor_left_alone", epoch: seen.owner?.epoch ?? 0, pod: seen.owner?.pod ?? "unknown" });
     b.to({ ...phase, step: { kind: "standing_back" } });
@@ -155,13 +168,13 @@ function looked(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   }
   if (verdict(seen) === "fresh_start") {
     if (wish === undefined) return beginAlone(b, phase, seen);
-    // Its predecessor is gone together with it.
+    // The peer's epoch that we had joined has exited too, so start at epoch 0.
     return begin(b, wish.peerEpoch === undefined ? wish : { ...wish, cause: "crash", number: 0, peerEpoch: undefined });
   }
   const peerEpoch = wish?.peerEpoch;
   if (wish !== undefined && peerEpoch !== undefined && isAlone(seen, peerEpoch.epoch)) return repair(b, phase, wish);
   abandon(b, phase, "superseded");
-  // The other slot was quicker.
+  // The other slot started Envoy first.
   if (b.settings.slot !== undefined && takeover === undefined) {
     return b.next({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
@@ -169,14 +182,14 @@ function looked(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
 }
 
 /**
- * The pod that has taken over from this one serves, and its supervisor lives: this container would bring the older bootstrap back, and the roll
- * would wait for the other pod to be Ready again.
+ * Whether a pod that took over from this one is still serving. This container must not succeed it: that would restore
+ * the old bootstrap and stall the rollout.
  */
 function isSucceeded(seen: PeerObservation): boolean {
   return seen.hasSucceededUs === true && seen.slots.length > 0 && classify(seen).beat === "fresh";
 }
 
-/** What was taken over from a supervisor that is gone binds no longer. A slot goes on with the bootstrap that served last. */
+/** Starts epoch 0 and drops any settings adopted from a peer. A slot uses the bootstrap that served last. */
 function beginAlone(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
   b.do({ kind: "adopt" });
   beginFirst(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
@@ -187,8 +200,10 @@ function isAlone({ slots }: PeerObservation, epoch: number): boolean {
 }
 
 /**
- * Concurrency must be equal in every epoch. The parent ends when this child's parent-shutdown-time says so (a parent started with 3 s
- * under a child with 9 s ended after 9.2 s), so it must fit into what the other pod's grace period bears.
+ * Adopts the peer's settings and requests the preflight.
+ *
+ * Concurrency must be equal in all epochs. The child's parent shutdown time decides when the parent exits (measured: a
+ * parent with 3 s under a child with 9 s exited after 9.2 s), so it is limited to the peer's grace period.
  */
 function preflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { identity } = seen;
@@ -205,10 +220,11 @@ function preflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void 
   const { attempt } = phase;
   b.to({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};
-  // By its admin it is certain that what owner.json speaks of serves.
+  // Trust the plan in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = verdict(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
-  // Who asks for a takeover wants the bootstrap of now, refused or not, as with a restart. Where the other slot only leaves, nothing else changes.
+  // A requested takeover uses the current bootstrap, as a restart does. A takeover from a stopping slot keeps that
+  // slot's bootstrap.
   const snapshot = takeover === undefined ? b.state.first : takeover.leaves ? seen.owner?.slot?.bootstrap : undefined;
   b.do({
     kind: "preflight",
@@ -253,7 +269,8 @@ function decide(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: 
     return b.timer("observe_peers", LOOK_FAST_MS);
   }
   const isNews = seen.identity?.concurrency !== undefined && seen.identity.concurrency !== phase.adopted;
-  // The first look knew no address to ask at: without an owner only the bootstrap names one.
+  // Repeat the preflight with the peer's concurrency. Without owner.json, its admin address was unknown until the
+  // bootstrap was read.
   if (isNews) return preflight(b, phase, seen);
   const epoch = epochToJoin(seen, how) ?? 0;
   if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && proofOf(how) === "admin") {
@@ -280,11 +297,14 @@ function ask(
   b.do({ kind: "ask_inventory", attempt, admin, ...clusters });
 }
 
-/** A successor that is made while the control plane is away would be LIVE without clusters while its parent drains. */
+/**
+ * Waits until the peer's epoch is connected to its control plane. Otherwise the successor would become LIVE without
+ * clusters.
+ */
 function heard(b: StepBuilder, phase: Joining, step: StepOf<"awaiting_control_plane">, isThere: boolean): void {
   if (isThere) {
     const { plan } = step;
-    // Much may have happened meanwhile.
+    // The last observation may be out of date after the wait.
     b.to({ ...phase, sinceMs: b.nowMs, step: { kind: "deciding", plan, controlPlane: "there" } });
     return lookAgain(b, plan);
   }
@@ -308,21 +328,21 @@ function seekMs(b: StepBuilder, { slots, owner, identity }: PeerObservation): nu
   if (slots.length > 1) {
     return (owner?.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) + PREDECESSOR_MARGIN_MS;
   }
-  // Started by a supervisor that takes no handoff.lock, and not LIVE yet.
+  // An Envoy that is still starting belongs to a supervisor that does not use handoff.lock.
   const starts = identity?.state === "INITIALIZING" || identity?.state === "PRE_INITIALIZING";
   return starts ? b.settings.liveTimeoutMs : SEEK_MS;
 }
 
 /**
- * A supervisor may have been killed while its child started, and the flag would end every other child. This one holds the lock and one
- * Envoy is there, which serves: no other initialises.
+ * Clears an INITIALIZING flag that a killed peer's child may have left, which would make our child exit. This is safe
+ * because we hold the lock and the only running Envoy is serving.
  */
 function repair(b: StepBuilder, phase: Joining, goal: StartGoal): void {
   b.to({ ...phase, step: { kind: "repairing", goal } });
   b.do({ kind: "repair_segment", attempt: phase.attempt });
 }
 
-/** How long after LIVE its sockets may be there: this child's parent-shutdown-time rules. */
+/** Returns how long after our LIVE the peer's epoch counts as overdue. Our parent shutdown time applies. */
 function boundOf(b: StepBuilder, seen: PeerObservation): number {
   const grace = seen.owner?.gracePeriodMs ?? 0;
   const ownMs = b.settings.parentShutdownTimeMs;

@@ -1,4 +1,8 @@
-// Owns: whether the executable and the bootstrap of a standby would serve, and when it checks that. Must not: take over.
+/**
+ * Runs preflights on a standby slot, to show whether its binary and bootstrap could take over.
+ *
+ * @module
+ */
 
 import { RECHECK_FIRST_MS, RECHECK_MAX_MS } from "../model/timing.ts";
 import { checkAttempt, type StandbyCheck, type StandingBy } from "../model/peer_phases.ts";
@@ -6,19 +10,22 @@ import type { Refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** New content is checked at once. A refusal is checked again later: a full disk or a missing certificate passes without a change of content. */
+/**
+ * Whether a preflight is due: the content has changed, or a failed one should be repeated. A full disk or a missing
+ * certificate can be fixed without a change of content.
+ */
 export function isCheckDue(b: StepBuilder, check: StandbyCheck): boolean {
   if (checkAttempt(check) !== undefined) return false;
   if (check.kind === "due" || check.seenAtMs !== b.state.seenChangedAtMs) return true;
   return check.kind === "unable" && check.recheck !== undefined && b.nowMs >= check.recheck.atMs;
 }
 
-/** Whether the check has passed, or may pass, without a comparison with this hot restart version of the serving Envoy. */
+/** Whether a passed or running preflight did not compare against this hot restart version of the serving Envoy. */
 export function lacksVersion({ check, hotRestartVersion }: StandingBy, version: string | undefined): boolean {
   return version !== hotRestartVersion && (check.kind === "able" || checkAttempt(check) !== undefined);
 }
 
-/** Starts the preflight of a check, in place of one that runs. */
+/** Starts a standby preflight, cancelling any that is running. */
 export function beginCheck(b: StepBuilder, phase: StandingBy): void {
   cancelCheck(b, phase);
   const { check: last, hotRestartVersion } = phase;
@@ -32,7 +39,7 @@ export function beginCheck(b: StepBuilder, phase: StandingBy): void {
   b.do({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...fits });
 }
 
-/** Takes the answer of that preflight. The log gets a refusal once, not with each repetition. */
+/** Records the result of a standby preflight. A repeated refusal is reported only once. */
 export function finishCheck(b: StepBuilder, phase: StandingBy, slot: PodSlot, refusal: Refusal | undefined): void {
   if (phase.check.kind === "due") return;
   const { seenAtMs } = phase.check;
@@ -46,7 +53,7 @@ export function finishCheck(b: StepBuilder, phase: StandingBy, slot: PodSlot, re
   b.to({ ...phase, check: { kind: "unable", seenAtMs, refusal, recheck: { pauseMs, atMs: b.nowMs + pauseMs } } });
 }
 
-/** Ends the preflight of a check that runs. */
+/** Cancels the standby preflight, if one is running. */
 export function cancelCheck(b: StepBuilder, { check }: StandingBy): void {
   const attempt = checkAttempt(check);
   if (attempt !== undefined) b.do({ kind: "cancel_preflight", attempt });

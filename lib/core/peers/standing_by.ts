@@ -1,5 +1,9 @@
-// Owns: a slot of the pod without an Envoy: when it takes over, and when it fails over.
-// Must not: look for the epoch to join, or start one; joining.ts does.
+/**
+ * The `standing_by` phase of a slot without an Envoy. Decides when to take over or fail over; joining.ts then starts
+ * Envoy.
+ *
+ * @module
+ */
 
 import type { Event, TriggerSource } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -14,13 +18,15 @@ import { awaitEnd, beginDrainedTakeover, drainedTakeoverChecked } from "./draine
 import { beginJoining } from "./joining.ts";
 import { beginCheck, cancelCheck, finishCheck, isCheckDue, lacksVersion } from "./standby_check.ts";
 
-/** What `--slot` gives. */
+/** The `--slot` settings. */
 type Slot = NonNullable<Settings["slot"]>;
 
-/** Nothing in front of a spawn finds these: looking again would say that this slot can take over. */
+/**
+ * Failures that only a real start reveals. Repeating the preflight would wrongly report that this slot can take over.
+ */
 const FOUND_BY_TRYING: readonly RefusalName[] = ["child_died", "live_timeout"];
 
-/** Without a reason: this supervisor has just come up. */
+/** Enters the `standing_by` phase. The second argument is omitted when the supervisor has just started. */
 export function enterStandingBy(b: StepBuilder, aside: Partial<Aside> = {}): void {
   const { mayStartAtMs, gapSinceMs, refusal, misses = 0 } = aside;
   if (refusal === undefined) b.set({ slotWish: { ...b.state.slotWish, isOpen: undefined } });
@@ -31,7 +37,7 @@ export function enterStandingBy(b: StepBuilder, aside: Partial<Aside> = {}): voi
   b.to({
     kind: "standing_by",
     sinceMs: b.nowMs,
-    // The slot whose Envoy has proved itself comes first.
+    // After a failed start, give the other slot a head start: its plan is known to work.
     mayStartAtMs: isKnown && mayStartAtMs !== undefined ? mayStartAtMs + SLOT_PRECEDENCE_MS : mayStartAtMs,
     epoch: undefined,
     hotRestartVersion: undefined,
@@ -48,7 +54,7 @@ function look(b: StepBuilder, askOwner: boolean): void {
   b.timer("observe_peers", STANDBY_LOOK_MS);
 }
 
-/** Every event while this slot has no Envoy. */
+/** Handles an event while this slot has no Envoy. */
 export function standingBy(b: StepBuilder, phase: StandingBy, event: Event): void {
   const { check, drained } = phase;
   const { slot } = b.settings;
@@ -77,7 +83,7 @@ export function standingBy(b: StepBuilder, phase: StandingBy, event: Event): voi
 
 function served(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObservation): void {
   const { owner, identity } = seen;
-  // The record may be of an epoch that is gone.
+  // owner.json may describe an epoch that has exited.
   const told = owner !== undefined && seen.slots.includes(owner.epoch % 3) ? owner.epoch : undefined;
   const epoch = identity?.epoch ?? told ?? phase.epoch;
   const hasFailed = phase.check.kind === "unable" && FOUND_BY_TRYING.includes(phase.check.refusal.name);
@@ -87,7 +93,7 @@ function served(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObserva
     hotRestartVersion: identity?.hotRestartVersion ?? phase.hotRestartVersion,
     isServed: true,
     gapSinceMs: undefined,
-    // As long as the other slot's Envoy has not been LIVE, this slot is its way back, with failover and without.
+    // Until the other slot has published a LIVE epoch, this slot is its fallback even without failover.
     mayStartAtMs: slot.failover || seen.mine ? b.nowMs + (hasFailed ? SLOT_PRECEDENCE_MS : 0) : Infinity,
   };
   b.to(now);
@@ -98,7 +104,7 @@ function served(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObserva
   const byName = { source: "slot", requests: [], force: false, traffic } as const;
   if (isNamed(b, owner)) return takeOver(b, now, { ...byName, leaves: false });
   const leaves = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
-  // What has just failed would fail again, and keep the other slot waiting.
+  // Back off after a failed takeover. An immediate retry would fail again and delay the other slot's shutdown.
   const mayTry = phase.misses === 0 || b.nowMs - phase.sinceMs >= backoffMs(phase.misses);
   if (leaves && mayTry && slot.failover && phase.check.kind !== "unable") {
     return takeOver(b, now, { ...byName, leaves });
@@ -106,7 +112,7 @@ function served(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObserva
   if (isCheckDue(b, now.check) || lacksVersion(phase, now.hotRestartVersion)) beginCheck(b, now);
 }
 
-/** No Envoy is there: one of the two slots comes first, the other after a moment. */
+/** Handles a poll that found no Envoy. The preferred slot starts one immediately, and the other after a delay. */
 function unserved(b: StepBuilder, phase: StandingBy, slot: Slot, { owner, isToEnd }: PeerObservation): void {
   const { asked } = b.state.slotWish;
   if (asked !== undefined) {
@@ -115,11 +121,11 @@ function unserved(b: StepBuilder, phase: StandingBy, slot: Slot, { owner, isToEn
   }
   if (isNamed(b, owner)) return takeOver(b, phase, { source: "slot", requests: [], force: false, leaves: false });
   const isFirst = firstSlot(b.state.slotWish, owner) === slot.name;
-  // Also without failover: kubelet has started this container, and may not start the other one.
+  // This applies even without failover, because kubelet may never start the other container.
   const mayStartAtMs = phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.to({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });
-  // The other slot asks until its Envoy serves or has failed.
+  // Do not start while the other slot's takeover by cold restart is in progress.
   if (isToEnd || b.nowMs < mayStartAtMs) return;
   if (phase.isServed || phase.epoch !== undefined) {
     b.say({ kind: "fails_over", slot: slot.name, ...(phase.epoch === undefined ? {} : { epoch: phase.epoch }) });

@@ -1,15 +1,22 @@
-// Owns: an own epoch that hangs while a peer's successor serves. The peer can't signal it from another PID namespace.
-// Must not: kill an epoch that its successor may still talk to, unless a stand-in waits for that (docs/adr/0003).
+/**
+ * Handles our epoch hanging while a peer's successor serves. The peer cannot signal it from another PID namespace. It
+ * is killed only after it has been told to terminate, or the successor would abort (docs/adr/0003).
+ *
+ * @module
+ */
 
 import { KILL_AFTER_MS, PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver } from "../model/peer_phases.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** Wakes the epoch when its successor falls silent, and kills it when it was told to end and has not. Returns the next `killAtMs`. */
+/**
+ * Sends SIGCONT to our epoch if its successor is unresponsive, and SIGKILL if it is overdue. Returns the next
+ * `killAtMs`.
+ */
 export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
   const { epoch: { attempt, number }, emptying, sinceMs, successorLive } = phase;
-  // At each flush the successor's main thread waits for its parent's counters, without a timeout (1.38.3 to 1.40.0).
+  // At each stats flush the successor's main thread waits for its parent without a timeout (Envoy 1.38.3 to 1.40.0).
   if (successorLive && seen.identity === undefined) b.do({ kind: "signal", attempt, signal: "SIGCONT" });
   const killAtMs = phase.killAtMs ??
     (isOverdue(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
@@ -20,8 +27,10 @@ export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObserva
 }
 
 /**
- * Only the peer knows since when its epoch is LIVE: it may have revived it between two observations. A successor that answers after its time has sent
- * Terminate. While a supervisor holds the lock, owner.json may be about a dead successor.
+ * Whether the peer reports that its epoch has already sent Terminate to ours.
+ *
+ * Only the peer knows when its epoch became LIVE, since it may have restarted it between two polls. While a supervisor
+ * holds handoff.lock, owner.json may describe a dead successor.
  */
 function isOverdue(epoch: number, { handoffUnderWay, identity, owner, sameBoot }: PeerObservation): boolean {
   return owner?.isPredecessorOverdue === true && owner.epoch > epoch && sameBoot === true &&

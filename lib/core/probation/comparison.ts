@@ -1,4 +1,8 @@
-// Owns: the comparison of an epoch's traffic with its predecessor's: numbers in, verdict out. Must not: know a state, or a time.
+/**
+ * Compares an epoch's error rates with its predecessor's and returns a verdict.
+ *
+ * @module
+ */
 
 import { formatDuration } from "../../base/duration.ts";
 import { NOTHING } from "./counting.ts";
@@ -12,7 +16,9 @@ import {
   type VerdictTerms,
 } from "../model/traffic.ts";
 
-/** In standard errors. Two windows of the same quality differ by so much once in a thousand times. */
+/**
+ * Significance threshold in standard errors. Two windows of equal quality differ by this much once in a thousand times.
+ */
 const CERTAIN = 3;
 
 const WORDS: Readonly<Record<Signal, string>> = {
@@ -22,12 +28,12 @@ const WORDS: Readonly<Record<Signal, string>> = {
   upstreamConnections: "connections to upstreams failed",
 };
 
-/** What a signal says; `unsure`: worse, but perhaps by chance. */
+/** The result for one signal. `unsure` means worse, but not significantly. */
 type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why: string };
 
 /**
- * Shares are compared, not numbers: load may change as it likes. The worst signal speaks. Without a `before` an epoch can only be shown to
- * be good.
+ * Compares error ratios, so that the load may change freely. The worst signal decides. Without `before` the verdict is
+ * never bad.
  */
 export function compare(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictTerms): Verdict {
   const findings = [
@@ -45,7 +51,7 @@ export function compare(before: Traffic | undefined, after: JudgedTraffic, terms
   return { outcome: "none", why: `${after.requests.all} requests, expected at least ${terms.minRequests}` };
 }
 
-/** They are created before LIVE, so this is no matter of a window. One that its predecessor could not create either condemns nothing. */
+/** Checks for listeners that failed to be created. This counts only if the predecessor had no such failure. */
 function listeners(before: Traffic | undefined, { failedListeners: failed }: Traffic): readonly Finding[] {
   if (failed === 0 || before === undefined || before.failedListeners > 0) return [];
   return [{
@@ -55,8 +61,8 @@ function listeners(before: Traffic | undefined, { failedListeners: failed }: Tra
 }
 
 /**
- * Slow is no failure. It says nothing where there is nothing to compare with, and never that an epoch is good. It speaks against one if both halves
- * of the window have it: after a handoff all connections to upstreams are new, and an upstream may pause.
+ * Checks for an increase in slow requests. It counts only if both halves of the window show it, because upstream
+ * connections are new after a handoff and an upstream may pause briefly. It never makes a verdict good.
  */
 function slowness(
   before: Traffic["slowRequests"],
@@ -84,12 +90,12 @@ function isEnough({ all }: Share, { minRequests }: VerdictTerms): boolean {
   return all > 0 && all >= minRequests;
 }
 
-/** At least one signal has enough for a verdict. */
+/** Whether at least one signal has enough samples for a verdict. */
 export function tells(traffic: Traffic, terms: VerdictTerms): boolean {
   return SIGNALS.some((signal) => isEnough(traffic[signal], terms));
 }
 
-/** Agresti and Caffo's interval for the difference of two shares: one more of each kind makes it hold for a handful of requests too. */
+/** Whether the error ratio rose significantly, by the Agresti-Caffo interval, which also holds for small samples. */
 function isCertain(before: Share, after: Share): boolean {
   const [p, q] = [before, after].map(({ all, bad }) => ({ share: (bad + 1) / (all + 2), of: all + 2 })) as [One, One];
   const error = Math.sqrt(p.share * (1 - p.share) / p.of + q.share * (1 - q.share) / q.of);
@@ -107,8 +113,8 @@ function ratioOf({ all, bad }: Share): number {
 }
 
 /**
- * What an epoch has to stand up to: the whole time before it, or the end of that where it was certainly worse. An upstream that fell ill just
- * before a handoff is not the new epoch's fault.
+ * Returns the baseline for a verdict: the whole previous window, or its end for signals that were significantly worse
+ * there. An upstream that started failing just before the handoff is not the new epoch's fault.
  */
 export function hardestOf(whole: Traffic, end: Traffic): Traffic {
   const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>

@@ -1,13 +1,17 @@
-// Owns: what of an Envoy's statistics belongs to the time between two samples. Must not: ask for them, or compare.
+/**
+ * Computes an Envoy's own traffic between samples of its counters.
+ *
+ * @module
+ */
 
 import { type Sample, type Share, type Signal, SIGNALS, type SlowRequests, type Traffic } from "../model/traffic.ts";
 
-/** No request, no failure. */
+/** No requests and no failures. */
 export const NOTHING: Share = { all: 0, bad: 0 };
 
 /**
- * What an Envoy has counted itself from the first sample to the last. At a flush it adds what its draining parent has counted since the one
- * before (1.38.3 to 1.40.0), and nothing tells the two apart: what lies across a flush is left out as long as there is a parent.
+ * Sums what an Envoy counted itself from the first sample to the last. At each stats flush Envoy adds its draining
+ * parent's counters to its own (1.38.3 to 1.40.0), so intervals that span a flush are skipped while it has a parent.
  */
 export function countedBetween(samples: readonly Sample[]): Traffic {
   const sums = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<Signal, Writable<Share>>;
@@ -28,8 +32,8 @@ export function countedBetween(samples: readonly Sample[]): Traffic {
 type Writable<T> = { -readonly [K in keyof T]: T[K] };
 
 /**
- * A histogram grows at a flush alone, and by nothing of a parent's (1.38.3 to 1.40.0): all of it is the epoch's own. The setting may have changed
- * since the first sample, so those of the last bound count.
+ * Counts the slow requests between the samples that use the latest threshold. Histograms never include the parent's
+ * values (Envoy 1.38.3 to 1.40.0).
  */
 function slowBetween(samples: readonly Sample[]): SlowRequests | undefined {
   const last = samples.at(-1)?.slowRequests;
@@ -37,7 +41,7 @@ function slowBetween(samples: readonly Sample[]): SlowRequests | undefined {
   return last && first && { boundMs: last.boundMs, ...grownBy(first, last) };
 }
 
-/** Counters may be set to 0 by hand (`/reset_counters`). */
+/** Returns the increase between two samples. It is never negative, even after `/reset_counters`. */
 function grownBy(last: Share, now: Share): Share {
   return { all: Math.max(0, now.all - last.all), bad: Math.max(0, now.bad - last.bad) };
 }

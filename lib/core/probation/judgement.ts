@@ -1,5 +1,9 @@
-// Owns: the way of one epoch to its verdict: from LIVE, over a window of its traffic, to a word, and what may come in its place.
-// Must not: compare (comparison.ts does), or start anything (handoff/beginning.ts does).
+/**
+ * Runs the verdict on a new epoch: observes its traffic for one window after LIVE, and prepares a rollback if it is
+ * bad.
+ *
+ * @module
+ */
 
 import { backoffMs, PREDECESSOR_MARGIN_MS, RECOVERY_TRIES } from "../model/timing.ts";
 import { type Epoch, type Exit, exitText, type Plan } from "../model/epoch.ts";
@@ -17,15 +21,18 @@ import { compare } from "./comparison.ts";
 import { isHidden, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
 import type { Judgement, Traffic, Verdict, VerdictTerms } from "../model/traffic.ts";
 
-/** As much of an epoch as its verdict is about. */
+/** The fields of an epoch that a verdict refers to. */
 export type Judged = Pick<Epoch, "number" | "plan">;
 
-/** Of a handoff that is LIVE: how long its verdict takes at least, where one follows. */
+/** Returns the `verdictInMs` field for a `handoff_live` fact, if a verdict will follow. */
 export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
   return verdict === undefined || isOwn(handoff) ? {} : { verdictInMs: verdict.windowMs };
 }
 
-/** `to` serves. `from` served before it; undefined where that was another supervisor's epoch, of which there may be the `traffic` alone. */
+/**
+ * Opens the verdict window for `to`. `from` is its predecessor, or undefined if that was a peer's epoch, whose
+ * `traffic` may be given instead.
+ */
 export function beginVerdict(
   b: StepBuilder,
   handoff: Handoff,
@@ -39,7 +46,7 @@ export function beginVerdict(
     speak(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
   }
   if (terms === undefined) return b.set({ verdict: undefined });
-  // One that has not stood the test is nothing to be measured by, or to go back to.
+  // An epoch without a passing verdict is neither a baseline nor a rollback target.
   const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasStood(last);
   const good = handoff.drained ? undefined : isOpen ? last.back ?? from?.plan : from?.plan;
   b.set({
@@ -55,7 +62,7 @@ export function beginVerdict(
   });
 }
 
-/** A recovery, or the way back, is LIVE. */
+/** Updates the verdict when a recovery or rollback epoch becomes LIVE. */
 function goOn(b: StepBuilder, last: Judgement, { number }: Judged): void {
   const { step } = last;
   if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
@@ -70,7 +77,10 @@ function hasStood({ step }: Judgement): boolean {
   return step.kind === "over" && step.verdict.outcome !== "bad";
 }
 
-/** Its window is over. It goes on where a parent's counters hide what the epoch did: a late verdict is better than none. */
+/**
+ * Issues the verdict once its window is over. The window is extended while a parent's counters hide the epoch's own
+ * traffic.
+ */
 export function judge(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
   if (terms !== undefined && verdict?.step.kind === "over") return review(b, terms, verdict, verdict.step);
@@ -88,10 +98,7 @@ export function judge(b: StepBuilder): void {
   refuseServed(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
 }
 
-/**
- * What served before is back. If that does as badly now, an upstream has fallen ill, and the bootstrap was condemned for it: it comes again, and is
- * measured by what is so now.
- */
+/** Withdraws a bad verdict if the epoch after the rollback fails just as often, which points to an upstream problem. */
 function review(
   b: StepBuilder,
   terms: VerdictTerms,
@@ -113,7 +120,7 @@ function review(
   catchUp(b);
 }
 
-/** It died before its verdict was spoken: there is no worse one. What follows is an answer of the death policy. */
+/** Issues a bad verdict for an epoch that died during its window. The crash policy decides what follows. */
 export function judgedDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
   const { verdict } = b.state;
   if (verdict?.plan.key !== plan.key) return;
@@ -122,7 +129,7 @@ export function judgedDied(b: StepBuilder, { plan, number }: Judged, exit: Exit)
   } else if (verdict.step.kind === "going_back") over(b, verdict, verdict.step.verdict, verdict.step.atMs);
 }
 
-/** Called after every step: an epoch that serves no more, or that is not to be judged any more, gets no verdict. */
+/** Closes an open verdict as inconclusive if its epoch stopped serving or verdicts were disabled. */
 export function settleVerdict(b: StepBuilder): void {
   const { settings, state: { phase, verdict } } = b;
   if (verdict === undefined || verdict.step.kind === "over") return;
@@ -133,7 +140,7 @@ export function settleVerdict(b: StepBuilder): void {
   speak(b, verdict, { outcome: "none", why });
 }
 
-/** `waitMs`: how long what served before takes to come back, where this is bad. */
+/** Reports a verdict. `waitMs` is the delay until the rollback, if the verdict is bad. */
 function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
   const { epoch, handoff, requests, back } = verdict;
   const goesBack = spoken.outcome === "bad" && back !== undefined;
@@ -150,7 +157,9 @@ function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0):
   if (spoken.outcome === "none") notJudged(b);
 }
 
-/** How long the way back waits for a predecessor, which a third generation would end at once. */
+/**
+ * Returns how long a rollback waits for the draining predecessor, which another handoff would terminate immediately.
+ */
 function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
   const { predecessor } = state.envoys;
   if (predecessor === undefined || settings.verdict?.interruptDrain === true) return 0;
@@ -161,24 +170,24 @@ function over(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs: number)
   b.set({ verdict: { ...verdict, step: { kind: "over", verdict: spoken, atMs } } });
 }
 
-/** What has to come in place of the epoch that serves; undefined: the epoch may stay, or nothing has come of it. */
+/** Returns the rollback that a bad verdict requires, or undefined if there is none or its attempts are used up. */
 export function wayBack({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
   if (verdict?.step.kind !== "going_back" || verdict.back === undefined) return undefined;
   const { tries, notBeforeMs } = verdict.step;
   return tries < RECOVERY_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
 }
 
-/** What may still come in place of the epoch that is judged. */
+/** Returns the plan that the open verdict may still roll back to. */
 export function mayComeBack({ verdict }: State): Plan | undefined {
   return verdict?.step.kind === "over" ? undefined : verdict?.back;
 }
 
-/** What comes back if this epoch dies: it has not stood the test, or has failed it. */
+/** Returns the plan to roll back to if this epoch dies before it has a passing verdict. */
 export function untested(state: State, { plan }: Judged): Plan | undefined {
   return state.verdict?.plan.key === plan.key ? mayComeBack(state) : undefined;
 }
 
-/** One more handoff on the way back begins; if it fails, the next one follows after a growing pause. */
+/** Counts a rollback attempt and sets the backoff for the next one. */
 export function countWayBack(b: StepBuilder): void {
   const { verdict } = b.state;
   if (verdict?.step.kind !== "going_back") return;

@@ -1,5 +1,8 @@
-// Owns: what is remembered of a plan that has served and was bad: it is refused, also by the next supervisor, and what comes in its place is the
-// last good one. Must not: start anything.
+/**
+ * Remembers plans that served and were rolled back, so that neither this supervisor nor the next starts them again.
+ *
+ * @module
+ */
 
 import type { Plan } from "../model/epoch.ts";
 import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
@@ -8,17 +11,20 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { takenBack } from "../gate/taken_back.ts";
 import { wentBack } from "./trial.ts";
 
-/** `back`: what comes instead. `why`: for the links of a pushed executable. */
+/**
+ * Records a plan that served badly as refused, and makes `back` the last good plan. `why` is reported if a pushed
+ * binary is rolled back with it.
+ */
 export function refuseServed(b: StepBuilder, bad: Plan, refusal: Refusal, why: string, back: Plan): void {
   const { bootstrapDigest, binaryDigest } = bad;
   const { gate } = b.state;
   const mark = gate?.digest === bootstrapDigest && gate.mark !== undefined ? { mark: gate.mark } : {};
-  // Where the executable has changed as well, that may be at fault.
+  // Blame the bootstrap only if the binary did not change as well.
   const isBootstraps = bootstrapDigest !== back.bootstrapDigest && binaryDigest === back.binaryDigest;
   const served: Pick<Refused, "hasServed" | "mark"> = isBootstraps ? { hasServed: true, ...mark } : {};
-  // Without a try left: it did run, and its users have paid for it.
+  // Allow no retries: this plan has already harmed clients.
   const entry = { refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit, ...served };
-  // With any bootstrap, where it is the executable that was on trial.
+  // A binary on probation is bad with any bootstrap.
   const isBad = ({ key, binaryDigest }: Plan) => key === bad.key || binaryDigest === b.state.trial?.binaryDigest;
   const proven = [back, ...b.state.proven.filter((p) => !isBad(p) && p.key !== back.key)].slice(0, 2);
   b.set({ refused: [entry, ...b.state.refused].slice(0, REFUSED_KEPT), proven });
@@ -26,13 +32,13 @@ export function refuseServed(b: StepBuilder, bad: Plan, refusal: Refusal, why: s
   wentBack(b, why, bad, back);
 }
 
-/** `good`: what the next supervisor starts with where it finds a refused bootstrap. */
+/** Persists the rolled-back bootstraps, with the plan that the next supervisor should start instead of any of them. */
 export function keepRefused(b: StepBuilder, { bootstrapPath }: Plan): void {
   const good = bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
   b.do({ kind: "keep_refused", refused: takenBack(b.state), good });
 }
 
-/** What the supervisor before this one, or the other slot of the pod, has taken back. */
+/** Loads the bootstraps that the previous supervisor, or the pod's other slot, rolled back. */
 export function refusedFound(b: StepBuilder, found: readonly RefusedBootstrap[], first: string | undefined): void {
   const others = b.state.refused.filter(({ hasServed }) => !hasServed);
   const tries = b.settings.retryLimit;
@@ -42,7 +48,7 @@ export function refusedFound(b: StepBuilder, found: readonly RefusedBootstrap[],
   b.set({ refused: [...refused, ...others].slice(0, REFUSED_KEPT), first: first ?? b.state.first });
 }
 
-/** Whether it was this content that was refused. */
+/** Whether a refusal applies to this combination of bootstrap and binary. */
 export function isAbout(
   refused: Refused,
   { bootstrapDigest, binaryDigest }: Pick<Plan, "bootstrapDigest" | "binaryDigest">,

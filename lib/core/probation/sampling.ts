@@ -1,4 +1,8 @@
-// Owns: when the serving epoch is asked for its traffic, and what is kept of the answers. Must not: judge.
+/**
+ * Samples the serving epoch's traffic counters for verdicts.
+ *
+ * @module
+ */
 
 import type { Epoch } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
@@ -8,20 +12,25 @@ import { hardestOf, tells } from "./comparison.ts";
 import { countedBetween } from "./counting.ts";
 import type { JudgedTraffic, Sample, Traffic, VerdictTerms } from "../model/traffic.ts";
 
-/** Envoy's main thread is busy with the answer: of a hundred milliseconds this takes one, but there are a few samples in each window. */
+/**
+ * The sampling interval as a multiple of the response time, so that sampling takes about 1 % of Envoy's main thread.
+ */
 const SHARE_OF_TIME = 100;
 const LEAST_SAMPLES = 4;
 
-/** What is left out around a flush of statistics (every 5 s by default) is a tenth. */
+/**
+ * The shortest sampling interval. The interval that spans a stats flush (every 5 s by default) is skipped, which loses
+ * a tenth.
+ */
 const BETWEEN_FLUSHES_MS = 500;
 const LONGEST_PACE_MS = 10_000;
 
-/** As an epoch begins to serve, and as its successor is about to be made. */
+/** Schedules an immediate traffic sample, if verdicts are enabled. */
 export function beginSampling(b: StepBuilder): void {
   if (b.settings.verdict !== undefined) b.timer("traffic", 0);
 }
 
-/** Called by the timer. */
+/** Queries the serving epoch's traffic counters. */
 export function askTraffic(b: StepBuilder): void {
   const epoch = sampled(b);
   if (epoch === undefined) return;
@@ -36,7 +45,7 @@ export function askTraffic(b: StepBuilder): void {
   });
 }
 
-/** An answer, or none: the next question follows it. */
+/** Stores a traffic sample, if the query succeeded, and schedules the next one. */
 export function trafficSeen(
   b: StepBuilder,
   { attempt, askedAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
@@ -50,7 +59,7 @@ export function trafficSeen(
   b.timer("traffic", Math.round(Math.min(Math.max(paceMs(b.state, terms.windowMs), costMs), dueInMs(b))));
 }
 
-/** What this epoch did in the last window. */
+/** Returns this epoch's traffic in the last window, as the baseline for its successor. */
 export function trafficBefore(
   { state: { traffic }, settings: { verdict }, nowMs }: StepBuilder,
   { attempt, liveAtMs }: Epoch,
@@ -62,14 +71,14 @@ export function trafficBefore(
 }
 
 /**
- * A request counts when it ends, so the slowest ones are missing in an epoch's first time. One that served for less than a window, or is judged
- * later than after one, can't be compared by them: long polls alone would condemn the next.
+ * Removes the slow request counts from a baseline of a different length. Requests count when they end, so a short
+ * period lacks the slowest ones, and long polls alone would fail the comparison.
  */
 export function withoutSlow({ slowRequests: _, ...traffic }: Traffic): Traffic {
   return traffic;
 }
 
-/** What the serving epoch has done since then. */
+/** Returns the serving epoch's traffic since `sinceMs`. */
 export function trafficSince(state: State, sinceMs: number): JudgedTraffic {
   const samples = samplesSince(state, sinceMs);
   const [first, last] = [samples[0]?.atMs ?? 0, samples.at(-1)?.atMs ?? 0];
@@ -78,10 +87,7 @@ export function trafficSince(state: State, sinceMs: number): JudgedTraffic {
   return { ...countedBetween(samples), halves };
 }
 
-/**
- * Too little of that could be counted, perhaps only because a parent drains, or did until less than a window ago. The epoch has done no more
- * than its counters say, which have its parent's in them.
- */
+/** Whether there is too little traffic for a verdict only because samples were skipped while a parent was draining. */
 export function isHidden({ state, nowMs }: StepBuilder, sinceMs: number, terms: VerdictTerms): boolean {
   const samples = samplesSince(state, sinceMs);
   const last = samples.at(-1);
@@ -94,7 +100,7 @@ function samplesSince({ traffic }: State, sinceMs: number): readonly Sample[] {
   return traffic?.all.filter(({ atMs }) => atMs >= sinceMs) ?? [];
 }
 
-/** The epoch that serves, where it is to be judged by. */
+/** Returns the serving epoch, if verdicts are enabled. */
 function sampled({ state: { phase }, settings }: StepBuilder): Epoch | undefined {
   if (settings.verdict === undefined) return undefined;
   return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
@@ -103,7 +109,7 @@ function sampled({ state: { phase }, settings }: StepBuilder): Epoch | undefined
 function keep(b: StepBuilder, attempt: number, sample: Sample, windowMs: number): void {
   const { traffic } = b.state;
   const before = traffic?.attempt === attempt ? traffic.all : [];
-  // One more than the window holds, from which the first of them counts.
+  // Keep one sample from before the window, as the starting point for the first interval.
   const first = before.findLastIndex(({ atMs }) => atMs <= b.nowMs - windowMs);
   b.set({ traffic: { attempt, all: [...before.slice(Math.max(0, first)), sample] } });
 }
@@ -117,7 +123,7 @@ function paceMs(state: State, windowMs: number): number {
   return Math.min(LONGEST_PACE_MS, Math.max(BETWEEN_FLUSHES_MS, windowMs / 6));
 }
 
-/** The last sample of a window comes with its end; a window that goes on has the pace of all others. */
+/** Returns the time until the verdict window ends, so that a sample is taken exactly then. */
 function dueInMs({ state: { verdict }, nowMs }: StepBuilder): number {
   return verdict?.step.kind === "window" && verdict.step.untilMs >= nowMs ? verdict.step.untilMs - nowMs : Infinity;
 }

@@ -1,5 +1,9 @@
-// Owns: the trial of another executable: what it has to prove itself against, for how long, what comes back where it does not, and what
-// becomes of the links that a push or a rollback has moved. Must not: start anything; recovery.ts does.
+/**
+ * Probation of a new binary: how long it must run, what replaces it if it dies, and whether the binary store's links
+ * are kept.
+ *
+ * @module
+ */
 
 import type { Effect } from "../model/effect.ts";
 import type { Epoch, Plan } from "../model/epoch.ts";
@@ -10,27 +14,29 @@ import type { Refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { Pending, State } from "../model/state.ts";
 
-/** Whether what waits would bring an executable that has not proved itself. */
+/** Whether the queued triggers may start a new binary that needs probation. */
 export function isTrial({ binaryTrialMs }: Settings, { sources }: Pending): boolean {
   return binaryTrialMs > 0 && (sources.includes("push") || sources.includes("binary"));
 }
 
-/** A push or a rollback has moved the links, and asks for the epoch that they name. */
+/** Records that a push or rollback has changed the binary store's links and requests a new epoch. */
 export function switchAsked(b: StepBuilder, { source, requests: [request] }: Trigger): void {
   const isSwitch = source === "push" || source === "rollback";
   if (isSwitch && request !== undefined) b.set({ switched: { kind: "asked", request } });
 }
 
-/** The epoch that these requests asked for does not come. `serving`: what serves instead. */
+/** Reverts the links if one of these failed requests changed them. `serving` is the plan that keeps serving. */
 export function switchFailed(b: StepBuilder, requests: readonly string[], why: Refusal, serving?: Plan): void {
   const { switched } = b.state;
   if (switched?.kind === "asked" && requests.includes(switched.request)) undo(b, why.detail, serving);
 }
 
-/** Counts from LIVE on. A later epoch of the same executable goes on with the trial, one of another ends it. */
+/**
+ * Starts the probation of a new binary at LIVE. A later epoch of the same binary continues it; another binary ends it.
+ */
 export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { binaryDigest }: Plan): void {
   const { pending, switched, trial } = b.state;
-  // A push moves the link before it asks: a handoff that began in between has read it, and counts as that push's.
+  // A push changes the link before it sends its trigger. A handoff that began in between has the new binary too.
   const isNew = handoff.onTrial || (pending !== undefined && isTrial(b.settings, pending));
   if (isNew && before.binaryDigest !== binaryDigest) {
     b.set({ trial: { binaryDigest, before, drained: handoff.drained ?? false } });
@@ -41,7 +47,10 @@ export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { bin
   } else if (switched?.kind === "on_trial" && before.binaryDigest !== binaryDigest) keep(b);
 }
 
-/** Undefined: not on trial. `afresh`: what comes back can't be handed over to, as it could not hand over. */
+/**
+ * Returns the rollback plan if this epoch's binary is on probation. `afresh` is true if the rollback needs a cold
+ * restart.
+ */
 export function trialOf(
   { trial }: State,
   { plan }: Epoch,
@@ -50,14 +59,14 @@ export function trialOf(
   return { back: trial.before, afresh: trial.drained };
 }
 
-/** Another plan comes in place of one that served: the links name its executable, but for those of a push that is still to come. */
+/** Reverts the links after a rollback to another binary, unless a newer push has changed them. */
 export function wentBack(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
   if (bad.binaryDigest === back.binaryDigest) return;
   b.set({ trial: undefined });
   if (b.state.switched?.kind !== "asked") undo(b, why, back, bad);
 }
 
-/** Called after every step: when the trial of a pushed executable is over, its links are kept, or moved back. */
+/** Keeps or reverts the links once the probation of a pushed binary is over. */
 export function settleSwitch(b: StepBuilder): void {
   const { phase, switched, trial } = b.state;
   if (switched?.kind !== "on_trial") return;
@@ -86,7 +95,7 @@ function write(b: StepBuilder, effect: Effect): void {
   b.do(effect);
 }
 
-/** One write is done. */
+/** Counts one finished write of the binary store's links. */
 export function linksWritten(b: StepBuilder): void {
   const { switched } = b.state;
   if (switched?.kind !== "settling") return;

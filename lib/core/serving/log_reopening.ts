@@ -1,8 +1,9 @@
-// Owns: SIGUSR1, forwarded so that Envoy reopens its access logs. Must not: reach an epoch whose successor may be attached.
-
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** Kept until no child is attached to the newest epoch; a child that opened its logs before the rotation gets it as well. */
+/**
+ * Forwards a pending SIGUSR1 so that Envoy reopens its access logs. During a handoff the signal is deferred, so that it
+ * reaches a successor that opened its logs before the rotation.
+ */
 export function reopenLogs(b: StepBuilder): void {
   const { phase, reopenWanted } = b.state;
   if (!reopenWanted || phase.kind !== "serving") return;

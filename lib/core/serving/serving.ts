@@ -1,5 +1,8 @@
-// Owns: the phase in which one epoch serves: watchdog, the predecessor's end.
-// Must not: know how a successor is made.
+/**
+ * The `serving` phase: one epoch serves and no handoff is in progress. Runs the watchdog and watches for peers.
+ *
+ * @module
+ */
 
 import { type Exit, mayBeClean } from "../model/epoch.ts";
 import type { Event, Inventory, Vitals } from "../model/event.ts";
@@ -19,7 +22,7 @@ import { handBack, makeWay } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { clearWay, mayFork } from "../drain/stand_in.ts";
 
-/** Every event while one epoch serves and no handoff is under way. */
+/** Handles an event while one epoch serves and no handoff is in progress. */
 export function serving(b: StepBuilder, phase: Serving, event: Event): void {
   switch (event.kind) {
     case "child_exited":
@@ -39,7 +42,7 @@ export function serving(b: StepBuilder, phase: Serving, event: Event): void {
       listeningSeen(b, phase.epoch, event);
       return vitals(b, phase, event);
     case "inventory":
-      // An answer to a question from before LIVE says nothing about what the epoch has now.
+      // A response to a request sent before LIVE may describe the predecessor.
       if (event.attempt !== phase.epoch.attempt || event.askedAtMs < phase.epoch.liveAtMs) return;
       inventory(b, phase, event.inventory);
       return;
@@ -61,16 +64,16 @@ function newestExited(b: StepBuilder, phase: Serving, exit: Exit): void {
   const takeover = peerEpoch?.takeover;
   if (takeover?.leaves === false && b.settings.slot?.failover === true) return handBack(b, epoch, exit, takeover);
   const isOrphan = now?.step.kind === "given_up";
-  // An epoch that dies soon after each LIVE would be started for ever.
+  // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted forever.
   if ((peerEpoch !== undefined || isOrphan) && rejoins < REVIVAL_TRIES) {
     return rejoin(b, epoch, exit, peerEpoch, rejoins + 1);
   }
-  // Ended by protocol between two looks, or by itself: the next look tells.
+  // A peer's successor may have terminated it between two polls. The next poll shows whether there is one.
   if (mayBeClean(exit) && peerEpoch === undefined) return b.next({ kind: "supersede", epoch, exit });
   newestDied(b, epoch, exit);
 }
 
-/** Shared base id: has another pod's successor come? As long as its predecessor drains, none can. */
+/** Checks whether a peer has started a successor. None can start while a peer's epoch is still draining. */
 function peersObserved(b: StepBuilder, { epoch }: Serving, askedAtMs: number, seen: PeerObservation): void {
   if (askedAtMs < epoch.liveAtMs || b.state.envoys.peerEpoch !== undefined) return;
   if (hasPeerSuccessor(b.state, epoch, seen)) return b.next({ kind: "hand_over", epoch, stop: undefined });
@@ -81,7 +84,7 @@ function peersObserved(b: StepBuilder, { epoch }: Serving, askedAtMs: number, se
   if (seen.handoffUnderWay === true) b.timer("observe_peers", LOOK_FAST_MS);
 }
 
-/** For an epoch without an admin: the word of process and sockets. */
+/** Updates the serving epoch's health from its process and sockets, for when its admin endpoint is unavailable. */
 function vitals(b: StepBuilder, phase: Serving, seen: Vitals): void {
   const { epoch } = phase;
   const { detail, listens } = seen;
@@ -90,16 +93,17 @@ function vitals(b: StepBuilder, phase: Serving, seen: Vitals): void {
     b.to({ ...phase, health });
     return planRecovery(b);
   }
-  // A parent that listens nowhere was told to by a successor that was LIVE.
+  // An Envoy without any listening socket was told to drain by a successor that became LIVE.
   const isDraining = listens !== undefined && !listens.admin && !listens.traffic;
   const alive = seen.alive && !isDraining;
   if (health.kind === "admin_lost") {
-    // `on_lost_admin: keep` keeps what serves; this epoch accepts nothing, and a new epoch takes over from it as from any parent.
+    // Recover even with `on_lost_admin: keep`, which only protects an epoch that serves. This one accepts no
+    // connections, but can still hand its sockets to a successor.
     if (seen.alive && isDraining && health.recoveries < RECOVERY_TRIES) {
       clearWay(b, epoch.number + 1);
       if (mayFork(b.state, epoch.number + 1)) return beginRecovery(b, phase);
     }
-    // Not at the first look: a process that just ended is reaped in a moment.
+    // Wait for the watchdog timeout: a process that has just exited will be reaped in a moment.
     const sinceMs = alive ? undefined : health.unwellSinceMs ?? b.nowMs;
     const lost = { ...health, unwellSinceMs: sinceMs };
     if (sinceMs === undefined || b.nowMs - sinceMs < b.settings.watchdogMs) return b.to({ ...phase, health: lost });
@@ -119,7 +123,8 @@ function recover(b: StepBuilder, phase: Serving): void {
 function watch(b: StepBuilder, phase: Serving): void {
   const { epoch, health } = phase;
   b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-  // Admin is asked even when it was lost: it may come back by an epoch started behind epochd's back, and it costs nothing.
+  // Query the admin endpoint even after it was lost. The request is cheap, and an epoch started outside epochd may have
+  // restored it.
   const { attempt, number, plan: { admin } } = epoch;
   const isToBeSeen = health.kind !== "answering" || intakeProblem(b.state, epoch) !== undefined;
   if (isToBeSeen) b.do({ kind: "ask_vitals", attempt, epoch: number, admin });

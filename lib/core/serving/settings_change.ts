@@ -1,4 +1,8 @@
-// Owns: what new settings mean for what is already under way: timers that run by an old one. Must not: start or end anything.
+/**
+ * Applies changed settings to the timers that are already running.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Subject } from "../model/event.ts";
@@ -8,10 +12,13 @@ import { watchdogTickMs } from "../envoys/health.ts";
 import { waited } from "../handoff/scheduling.ts";
 import { planRecovery } from "../handoff/failure.ts";
 
-/** The step builder carries the new settings already. What belongs to an epoch that runs (its drain, its end) keeps its own. */
+/**
+ * Restarts running timers with the new values in `b.settings`. A running epoch keeps its own drain and parent shutdown
+ * times.
+ */
 export function retune(b: StepBuilder): void {
   const { phase, debouncing } = b.state;
-  // `debounce_max` goes on: it bounds the wait of a change that was seen by then.
+  // `debounce_max` keeps running: it limits the delay of a change that has already been seen.
   if (debouncing !== undefined) b.timer("debounce", b.settings.debounceMs);
   if (phase.kind === "serving" || phase.kind === "replacing") {
     b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
@@ -31,7 +38,7 @@ export function retune(b: StepBuilder): void {
   waited(b);
 }
 
-/** The file is not watched any more, so its last content says nothing about now. */
+/** Forgets the last content of a file that is no longer watched. */
 export function unwatched(b: StepBuilder, subject: Subject): void {
   const { [subject]: _seen, ...seen } = b.state.seen;
   const { [subject]: _watch, ...watch } = b.state.watch;

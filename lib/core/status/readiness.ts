@@ -1,4 +1,8 @@
-// Owns: what Ready means, and the marker that follows it. Must not: write files.
+/**
+ * Defines when the service is Ready, and keeps the ready marker file in step with that.
+ *
+ * @module
+ */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import { askIntake, intakeProblem } from "../envoys/listener_health.ts";
@@ -6,7 +10,7 @@ import type { Epoch } from "../model/epoch.ts";
 import type { Envoys } from "../model/envoys.ts";
 import type { State } from "../model/state.ts";
 
-/** The epoch that new connections reach, where one serves and is well. */
+/** Returns the epoch that receives new connections, or undefined if no healthy epoch does. */
 export function readyEpoch(state: State): Epoch | undefined {
   const epoch = servingEpoch(state);
   return epoch !== undefined && intakeProblem(state, epoch) !== undefined ? undefined : epoch;
@@ -17,12 +21,12 @@ function servingEpoch(state: State): Epoch | undefined {
   switch (phase.kind) {
     case "serving":
       return phase.health.kind === "hung" || isOthers(envoys) ? undefined : phase.epoch;
-    // Its own listeners are open until a successor is LIVE; from then on the successor must be there.
+    // This epoch's listeners stay open until a successor is LIVE. After that, readiness depends on the successor.
     case "handing_over":
       return phase.isDeaf && !phase.successorLive ? undefined : phase.epoch;
     case "superseded":
       return phase.markerHeld ? phase.epoch : undefined;
-    // It serves as before until it is known whether a successor comes.
+    // The epoch keeps serving until it is known whether a peer will take over.
     case "stopping":
       return phase.step.kind === "awaiting_successor" && !isOthers(envoys) ? phase.newest : undefined;
     case "replacing":
@@ -37,17 +41,17 @@ function servingEpoch(state: State): Epoch | undefined {
   }
 }
 
-/** Another pod is Ready as long as its Envoy drains. No supervisor is Ready for an orphan. */
+/** Whether a peer is still Ready, which it is while its Envoy drains. An orphan has no supervisor to report Ready. */
 function isOthers({ peerEpoch }: Envoys): boolean {
   return peerEpoch !== undefined && peerEpoch.orphanPid === undefined;
 }
 
-/** What is told: for kubelet a pod is Ready only with a marker that can be written. */
+/** Whether the service is Ready. kubelet sees only the marker, so a marker that cannot be written means not Ready. */
 export function isReady(state: State): boolean {
   return readyEpoch(state) !== undefined && state.markerProblem === undefined;
 }
 
-/** Called after every step: the marker appears and goes with readiness, in the step that changed it. */
+/** Writes or removes the ready marker, and reports the change, if readiness differs from that of `before`. */
 export function readiness(b: StepBuilder, before: State): void {
   const was = readyEpoch(before);
   const is = readyEpoch(b.state);
@@ -61,7 +65,10 @@ export function readiness(b: StepBuilder, before: State): void {
   b.do({ kind: "remove_marker" });
 }
 
-/** Refreshed through the same queue as every decision: a supervisor that hangs lets its marker go stale. */
+/**
+ * Rewrites the ready marker and schedules the next refresh. This runs on the event queue, so the marker goes stale if
+ * the supervisor hangs.
+ */
 export function refreshMarker(b: StepBuilder): void {
   const epoch = readyEpoch(b.state);
   if (epoch === undefined) return;

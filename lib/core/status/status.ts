@@ -1,58 +1,62 @@
-// Owns: the shape in which a service is shown to people and programs. Must not: be stored; view.ts derives it.
+/**
+ * The status of a service as the API returns it. view.ts derives it from the state. All durations are in milliseconds.
+ *
+ * @module
+ */
 
 import type { Refusal } from "../model/refusal.ts";
 import type { Role } from "../model/fact.ts";
 import type { TriggerSource, WatchMode } from "../model/event.ts";
 
-/** One living Envoy. */
+/** The status of one running Envoy process. */
 export interface EpochStatus {
   readonly epoch: number;
   readonly attempt: number;
   readonly role: Role;
   readonly pid?: number;
-  /** For example `1.40.0`; absent until LIVE. */
+  /** The Envoy version, for example `1.40.0`. Absent until LIVE. */
   readonly version?: string;
   readonly bootstrapDigest: string;
   readonly binaryDigest: string;
   readonly admin: string;
   readonly ageMs: number;
   readonly liveForMs?: number;
-  /** Of a predecessor: when its successor ends it, whatever it still holds. */
+  /** For a predecessor: the time until its successor terminates it, even if it still has connections. */
   readonly endsInMs?: number;
 }
 
-/** Triggers that wait for their turn, as one. */
+/** The queued triggers, merged into one entry. */
 export interface Waiting {
   readonly sources: readonly TriggerSource[];
   readonly forMs: number;
-  /** Absent where no epoch serves yet. */
+  /** Why the triggers wait. Absent if no epoch is serving yet. */
   readonly reason?: "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
-  /** What the gate of the fleet says, or why it does not answer. */
+  /** The gate's reason for not approving the change, or the error from contacting the gate. */
   readonly why?: string;
-  /** At the latest, where the reason has a time. */
+  /** The longest remaining wait, if it is known. */
   readonly startsInMs?: number;
-  /** What it comes after: a handoff, or the end of an epoch that drains. */
+  /** The handoff in progress, or (`epoch`) the draining epoch, that the triggers wait for. */
   readonly handoff?: number;
   readonly epoch?: number;
-  /** Why its turn will refuse it, unless the content changes until then. */
+  /** The refusal that the handoff will get unless the content changes first. */
   readonly refusal?: Refusal;
 }
 
-/** What the traffic says of the epoch of a handoff. */
+/** The result of comparing a new epoch's error rates with its predecessor's. */
 export interface VerdictStatus {
   readonly epoch: number;
   readonly handoff: number;
   readonly outcome: "awaited" | "good" | "bad" | "none";
-  /** While it is awaited; absent once its window is over, and goes on until enough is counted. */
+  /** The time left in the verdict window. Absent once the window is extended to collect more requests. */
   readonly inMs?: number;
-  /** From here on once it is in: one line with the numbers. */
+  /** A one-line explanation with the measured numbers. Present once there is a verdict. */
   readonly why?: string;
   readonly agoMs?: number;
-  /** Of a bad one, what becomes of what served before: absent where there is nothing else, or nothing has come of it. */
+  /** The state of the rollback after a bad verdict. Absent if there is no earlier plan or the rollback failed. */
   readonly back?: { readonly kind: "follows" } | { readonly kind: "serves"; readonly epoch: number };
 }
 
-/** One service at one moment. */
+/** The status of one service at one moment. */
 export interface ServiceStatus {
   readonly phase:
     | "idle"
@@ -66,59 +70,59 @@ export interface ServiceStatus {
     | "superseded"
     | "standing_by"
     | "ended";
-  /** Where in the phase, for example `preflight`, `initialising`, `draining`. */
+  /** The step within the phase, for example `preflight`, `initialising` or `draining`. */
   readonly step?: string;
   readonly ready: boolean;
-  /** Why not ready, or what is odd although it is. */
+  /** Why the service is not Ready, or a problem that it has despite being Ready. */
   readonly note?: string;
   readonly epochs: readonly EpochStatus[];
-  /** Its Envoys outlive this supervisor. */
+  /** Set if this service's Envoys keep running when the supervisor dies. */
   readonly outlivesSupervisor?: true;
-  /** The hot restart sockets that its epochs keep as long as they hand over, although others are asked for. */
+  /** The kind of hot restart socket in use, if it differs from the setting. It cannot change across a handoff. */
   readonly keptSockets?: "files" | "abstract";
-  /** Answers the newest epoch in place of its predecessor, which died while it drained. */
+  /** The process that responds to the serving epoch in place of a predecessor that died while draining. */
   readonly standIn?: { readonly epoch: number; readonly pid: number; readonly forMs: number };
-  /** `drain: until_empty`: what keeps the predecessor from its end; absent until it was looked at. */
+  /** With `drain: until_empty`: what keeps the predecessor from being terminated. Absent before the first check. */
   readonly drain?: {
     readonly epoch: number;
     readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
     readonly connections: number;
-    /** Why it has no stand-in, without which it is not ended. */
+    /** Why no stand-in could be started. Without one the predecessor is not terminated early. */
     readonly problem?: string;
   };
-  /** On the epoch of the last handoff; absent where `verdict_window` is 0s, and before the first. */
+  /** The verdict on the last handoff. Absent if `verdict_window` is 0s or there has been no handoff. */
   readonly verdict?: VerdictStatus;
-  /** The node's place in the fleet; absent without a gate. */
+  /** This node's fleet lock. Absent without a gate. */
   readonly gate?: {
-    /** `kept`: this node has failed, and no other is to follow. */
+    /** `kept`: a change failed on this node, which keeps the lock so that no other node follows. */
     readonly place: "none" | "held" | "kept";
     readonly forMs?: number;
-    /** What failed. */
+    /** The failure for which the lock is kept. */
     readonly why?: string;
   };
-  /** What the newest epoch has; absent until it was asked. */
+  /** The resources that the serving epoch has loaded. Absent before the first query. */
   readonly loaded?: {
     readonly listeners: number;
     readonly clusters: number;
-    /** Over gRPC, and for how long it has been so. */
+    /** Whether the gRPC control plane is connected, and for how long it has been in that state. */
     readonly controlPlane?: { readonly connected: boolean; readonly forMs: number };
-    /** Subscriptions whose last update it rejected. */
+    /** The xDS subscriptions whose last update Envoy rejected. */
     readonly rejected: readonly string[];
   };
-  /** Handoffs since the start of this supervisor whose successor was forked, or that did without one. */
+  /** The number of handoffs since this supervisor started, not counting those in `refusals`. */
   readonly handoffs: number;
-  /** Handoffs that were refused before that, and cost nothing. */
+  /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
   readonly waiting?: Waiting;
-  /** Newest first: what was refused and will not be tried again by itself. */
+  /** Refused changes, newest first. epochd does not start these again by itself. */
   readonly refused: readonly {
     readonly refusal: Refusal;
     readonly bootstrapDigest?: string;
     readonly binaryDigest?: string;
-    /** Of the permission by which it came, where the fleet's gate gave one with a mark. */
+    /** The id of the gate's approval for this change, if the approval had one. */
     readonly mark?: string;
     readonly agoMs: number;
-    /** `false`: an epoch that was asked for later is LIVE. */
+    /** `false` if the refusal is obsolete: a later requested epoch is LIVE, or the watched file has changed. */
     readonly stands?: false;
   }[];
   readonly watch: readonly {
@@ -129,12 +133,12 @@ export interface ServiceStatus {
   readonly exitCode?: number;
 }
 
-/** A slot that stands by does what it is for if it could take over. */
+/** Whether this slot is on standby and is not known to be unable to take over. */
 export function standsByWell({ phase, step }: ServiceStatus): boolean {
   return phase === "standing_by" && step !== "unable";
 }
 
-/** What a person has to know of what was refused; a recovery or a rollback that became LIVE since then changes nothing about it. */
+/** Returns the refusals that still need an operator's attention. A recovery or rollback does not make one obsolete. */
 export function standingRefusals({ refused }: ServiceStatus): ServiceStatus["refused"] {
   return refused.filter(({ stands }) => stands !== false);
 }

@@ -1,5 +1,3 @@
-// Owns: the status of a service, derived from its state. Must not: hold or change anything.
-
 import { intakeProblem } from "../envoys/listener_health.ts";
 import { addressText } from "../../base/address.ts";
 import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
@@ -14,7 +12,7 @@ import { livingEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
 import { wayBack } from "../probation/judgement.ts";
 
-/** The status at `nowMs`, a time of the clock that the events had. */
+/** Derives the status of a service from its state. `nowMs` is on the monotonic clock of the events. */
 export function view(state: State, nowMs: number): ServiceStatus {
   const { phase, pending } = state;
   const step = stepOf(state);
@@ -52,7 +50,9 @@ export function view(state: State, nowMs: number): ServiceStatus {
   };
 }
 
-/** Until an epoch that was asked for is LIVE, or the watched file holds something else: put back, or mended and on its way. */
+/**
+ * Whether a refusal is still current: no requested epoch has become LIVE since, and the watched files are unchanged.
+ */
 function isStanding({ wishedLiveAtMs, seen }: State, { atMs, bootstrapDigest, binaryDigest }: Refused): boolean {
   const isGone = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
@@ -107,7 +107,7 @@ function waitingOf(state: State, pending: Pending, nowMs: number): NonNullable<S
   const { liveAtMs, plan: { parentShutdownTimeMs: shutdownMs } } = phase.epoch;
   return {
     ...told,
-    // At the latest: it may end before.
+    // This is an upper limit, since the predecessor may exit earlier.
     ...(shutdownMs === undefined ? {} : { startsInMs: Math.max(0, liveAtMs + shutdownMs - nowMs) }),
     ...(predecessor === undefined ? {} : { epoch: predecessor }),
   };
@@ -166,51 +166,53 @@ function loadedOf(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
 function noteOf(state: State): string | undefined {
   const { phase, markerProblem } = state;
   if (phase.kind === "ended") return phase.reason;
-  if (phase.kind === "stopping" && phase.after === "stand_by") return "drains, then the other slot starts";
-  if (phase.kind === "stopping" && phase.after !== undefined) return "drains, then starts afresh";
+  if (phase.kind === "stopping" && phase.after === "stand_by") return "draining; the other slot starts afterwards";
+  if (phase.kind === "stopping" && phase.after !== undefined) return "draining; restarts at epoch 0 afterwards";
   if (phase.kind === "serving" || phase.kind === "replacing") {
-    if (phase.health.kind === "hung") return "newest epoch does not answer";
-    if (phase.health.kind === "admin_lost") return "a failed successor took the admin, requests go on";
+    if (phase.health.kind === "hung") return "the serving epoch is unresponsive";
+    if (phase.health.kind === "admin_lost") {
+      return "a failed successor took the admin endpoint; traffic is still served";
+    }
   }
   if (phase.kind === "serving") {
     const problem = intakeProblem(state, phase.epoch);
     if (problem === "listeners_closed") return "another program closed its listeners, connections are refused";
-    if (problem === "listeners_awaited") return "its control plane has not sent a listener yet";
-    if (problem === "listeners_removed") return "its control plane removed all listeners, connections are refused";
+    if (problem === "listeners_awaited") return "the control plane has not sent a listener yet";
+    if (problem === "listeners_removed") return "the control plane removed all listeners, connections are refused";
     if (problem === "health_failed") return "another program failed its health check";
   }
   const { peerEpoch } = state.envoys;
   if (phase.kind === "serving" && peerEpoch !== undefined && !isReady(state)) {
-    return `epoch ${peerEpoch.epoch} of another supervisor drains, ready when it is gone`;
+    return `epoch ${peerEpoch.epoch} of another supervisor is draining; ready when it has exited`;
   }
   const { standIn } = state.envoys;
   const isAsPlanned = standIn?.early !== undefined && standIn.step.kind !== "given_up";
   if (standIn !== undefined && !standIn.isPrecaution && !isAsPlanned) return standInNote(standIn);
-  if (phase.kind === "handing_over") return `epoch ${phase.epoch.number + 1} of another supervisor takes over`;
-  if (phase.kind === "superseded") return `epoch ${phase.epoch.number + 1} of another supervisor serves`;
+  if (phase.kind === "handing_over") return `epoch ${phase.epoch.number + 1} of another supervisor is taking over`;
+  if (phase.kind === "superseded") return `epoch ${phase.epoch.number + 1} of another supervisor is serving`;
   if (phase.kind === "standing_by") return standbyNote(phase);
   return markerProblem === undefined ? undefined : `ready marker: ${markerProblem}`;
 }
 
 function standbyNote({ isServed, epoch, check, drained }: StandingBy): string {
-  if (!isServed) return "no Envoy serves, the other slot comes first";
+  if (!isServed) return "no Envoy is serving; the other slot has priority to start one";
   const serves = `${epoch === undefined ? "an epoch" : `epoch ${epoch}`} of the other slot serves`;
   if (drained?.plan !== undefined) return `${serves} until it has drained, then this slot starts`;
   if (check.kind === "able") return `${serves}, this slot can take over`;
-  return check.kind === "unable" ? `${serves}, this slot can't take over: ${check.refusal.detail}` : serves;
+  return check.kind === "unable" ? `${serves}, this slot cannot take over: ${check.refusal.detail}` : serves;
 }
 
 function standInNote({ epoch, step }: StandIn): string {
-  const died = `epoch ${epoch} died before its time`;
+  const died = `epoch ${epoch} died while draining`;
   if (step.kind === "given_up") return `${died} and has no stand-in: epoch ${epoch + 1} will abort`;
-  return `${died}, a stand-in answers epoch ${epoch + 1} in its place`;
+  return `${died}; a stand-in responds to epoch ${epoch + 1} in its place`;
 }
 
 function epochStatuses(state: State, nowMs: number): readonly EpochStatus[] {
   const all = livingEnvoys(state);
   const serving = all.find(([child, role]) => role === "newest" && "liveAtMs" in child)?.[0];
   const shutdownMs = serving?.plan.parentShutdownTimeMs;
-  // Its successor's flag counts, from LIVE of that successor.
+  // The successor's --parent-shutdown-time-s applies, counted from the successor's LIVE.
   const endsInMs = shutdownMs === undefined ? undefined : (serving as Epoch).liveAtMs + shutdownMs - nowMs;
   return all.map(([child, role]) => ({
     ...epochStatus(child, role, nowMs),

@@ -1,5 +1,9 @@
-// Owns: how wishes for a new epoch gather until their turn: content, debounce, coalescing, gap.
-// Must not: start anything; replacing.ts does.
+/**
+ * Collects requests for a new epoch: detects changed content, debounces it, and coalesces triggers into one queue
+ * entry. handoff/scheduling.ts decides when that entry starts.
+ *
+ * @module
+ */
 
 import type { Plan } from "../model/epoch.ts";
 import type { Content, Subject, Trigger, TriggerSource } from "../model/event.ts";
@@ -13,11 +17,11 @@ import { askTakeover } from "./desired_slot.ts";
 import { isAbout } from "../probation/refused_plans.ts";
 import { switchAsked, switchFailed } from "../probation/trial.ts";
 
-/** Sources that are watched files: a fleet sees a change of one at the same time. */
+/** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
 const FILES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
 const SUBJECTS: readonly Subject[] = ["bootstrap", "binary"];
 
-/** The plan that is running or, past its preflight, about to run: what a change is a change from. */
+/** Returns the plan to compare watched files with: the one that is running or, after preflight, about to run. */
 export function targetPlan(state: State): Plan | undefined {
   const phase = state.phase;
   switch (phase.kind) {
@@ -64,13 +68,16 @@ function differs(state: State, subject: Subject): boolean {
   return content?.kind === "usable" && plan !== undefined && content.digest !== digestOf(plan, subject);
 }
 
-/** Envoy reads what its bootstrap names when it starts: the newest epoch, or the child that follows it, has not read the last change. */
+/**
+ * Whether a file that the bootstrap references changed after the newest Envoy was spawned. Envoy reads such files only
+ * at startup.
+ */
 export function filesAreNewer(state: State): boolean {
   const newest = livingEnvoys(state)[0]?.[0];
   return newest !== undefined && newest.spawnedAtMs < state.filesChangedAtMs;
 }
 
-/** What differs from the newest plan, as the sources of a trigger. */
+/** Returns one trigger source for each watched input that differs from the current plan. */
 function changedSources(state: State): readonly (Subject | "files")[] {
   return [
     ...SUBJECTS.filter((subject) => differs(state, subject)),
@@ -78,20 +85,25 @@ function changedSources(state: State): readonly (Subject | "files")[] {
   ];
 }
 
-/** True when every watched path holds just what the newest plan runs. */
+/** Whether every watched file matches the current plan. False if nothing is watched or a file is unreadable. */
 export function unchanged(state: State): boolean {
   return !filesAreNewer(state) && SUBJECTS.some((subject) => state.seen[subject] !== undefined) &&
     SUBJECTS.every((subject) => state.seen[subject]?.kind !== "unusable" && !differs(state, subject));
 }
 
-/** The watched content that was refused already, and why; a file that it names may have been mended since. */
+/**
+ * Returns an earlier refusal of this bootstrap and binary, unless a file that the bootstrap references has changed
+ * since.
+ */
 export function refusedBefore(state: State, bootstrapDigest: string, binaryDigest: string): Refused | undefined {
   return state.refused.find((one) =>
     isAbout(one, { bootstrapDigest, binaryDigest }) && one.atMs >= state.filesChangedAtMs
   );
 }
 
-/** A watched path holds something else, or can't be used: told, and debounced where it is a change. */
+/**
+ * Records and reports the new content of a watched file, and starts the debounce if it differs from the current plan.
+ */
 export function contentSeen(b: StepBuilder, subject: Subject, content: Content, jitter: number): void {
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
@@ -103,17 +115,20 @@ export function contentSeen(b: StepBuilder, subject: Subject, content: Content, 
     return;
   }
   const { digest } = content;
-  // What returns may be something else by now.
+  // A file that becomes readable again may have different content.
   if (before?.kind === "unusable" && !differs(b.state, subject)) b.say({ kind: "content_back", subject, digest });
   else if (before !== undefined && (before.kind === "unusable" || before.digest !== digest)) {
     b.say({ kind: "content_changed", subject, digest });
   }
-  // The other one may have been refused together with what this one held until now.
+  // Compare both files: the other one may have been refused only in combination with this one's previous content.
   if (b.state.debouncing === undefined && !SUBJECTS.some((one) => differs(b.state, one))) return;
   debounce(b, subject, jitter);
 }
 
-/** Certificate and key come one after the other, and with an edit of the bootstrap. */
+/**
+ * Debounces a change to a file that the bootstrap references. A certificate, its key and the bootstrap often change in
+ * quick succession.
+ */
 export function namedFileChanged(b: StepBuilder, path: string, jitter: number): void {
   b.say({ kind: "named_file_changed", path });
   b.set({ filesChangedAtMs: b.nowMs, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
@@ -129,8 +144,8 @@ function debounce(b: StepBuilder, subject: Subject | "files", jitter: number): v
 }
 
 /**
- * An edit that came while a preflight was reading the one before it was no change then and is one now: what became LIVE is compared
- * with what was seen last.
+ * Compares the watched files with the current plan again and debounces any difference. This catches edits made while a
+ * handoff was applying older content.
  */
 export function catchUp(b: StepBuilder): void {
   const { debouncing, pending, seen } = b.state;
@@ -144,7 +159,9 @@ export function catchUp(b: StepBuilder): void {
   b.timer("debounce", b.settings.debounceMs);
 }
 
-/** What a handoff would be to: the content that was seen last, or what runs where nothing is watched. */
+/**
+ * Returns the bootstrap and binary digests that the next handoff would use. An unwatched file keeps the plan's digest.
+ */
 function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, string] {
   const digest = (one: Subject) => {
     const content = seen[one];
@@ -163,7 +180,7 @@ const ABOUT_CONTENT: readonly RefusalName[] = [
   "bootstrap_invalid",
 ];
 
-/** Remembered for a change that waits, now or in a moment. */
+/** Remembers that an early check refused the watched content, if a later preflight would certainly refuse it too. */
 export function checkedEarly(
   b: StepBuilder,
   why: Refusal,
@@ -173,15 +190,17 @@ export function checkedEarly(
 }
 
 /**
- * A change that waits, and is known to be refused, does not wait for its turn to say so: the user who edited the file learns of it now. What
- * was asked for by name waits on: a person may be about to mend it.
+ * Drops a queued file change that an early check has refused, so that the user learns of the error without waiting.
+ * Explicit requests stay queued, since their author may be about to fix the file.
+ *
+ * @returns Whether the change was dropped.
  */
 export function refuseWaiting(b: StepBuilder, pending: Pending): boolean {
   const { earlyRefusal, refused, seen } = b.state;
   const plan = targetPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
-  // It has to fail while it holds the lock, which then stops the fleet.
+  // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
   if (needsLock(b.state, pending)) return false;
   const [bootstrapDigest, binaryDigest] = wantedDigests(seen, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
@@ -192,14 +211,14 @@ export function refuseWaiting(b: StepBuilder, pending: Pending): boolean {
   return true;
 }
 
-/** The content has rested, or never does: one trigger for each subject that differs now. */
+/** Queues one trigger for each watched input that still differs when the debounce ends. */
 export function debounceOver(b: StepBuilder): void {
   const debouncing = b.state.debouncing;
   if (debouncing === undefined) return;
   b.set({ debouncing: undefined });
   const changed = changedSources(b.state);
   if (changed.length === 0) {
-    // Edited and put back, or caught up by a handoff meanwhile.
+    // The edit was reverted, or a handoff has applied it in the meantime.
     return drop(b, debouncing.subject, [], refusal("unchanged", unchangedDetail(b.state)));
   }
   for (const source of changed) {
@@ -210,12 +229,12 @@ export function debounceOver(b: StepBuilder): void {
 function unchangedDetail(state: State): string {
   for (const subject of SUBJECTS) {
     const content = state.seen[subject];
-    if (content?.kind === "unusable") return `${subject} can't be used: ${content.problem}`;
+    if (content?.kind === "unusable") return `${subject} cannot be used: ${content.problem}`;
   }
-  return "content is what the newest epoch runs";
+  return "the serving epoch already runs this content";
 }
 
-/** Every request that waits gets an answer, also when no turn will come. */
+/** Empties the trigger queue and reports the refusal to every request in it. */
 export function dropPending(b: StepBuilder, why: Refusal): void {
   const { pending } = b.state;
   if (pending === undefined) return;
@@ -223,13 +242,13 @@ export function dropPending(b: StepBuilder, why: Refusal): void {
   drop(b, sources[0] ?? "signal", requests, why);
 }
 
-/** The requested epoch does not come, and each request is told why. */
+/** Reports to these requests that their epoch will not start, and undoes a binary switch that one of them made. */
 export function drop(b: StepBuilder, source: TriggerSource, requests: readonly string[], why: Refusal): void {
   b.say({ kind: "trigger_dropped", source, requests, refusal: why });
   switchFailed(b, requests, why, newestEpoch(b.state)?.plan);
 }
 
-/** Takes a wish in: the first one waits for its turn, later ones join it. */
+/** Queues a trigger, merges it into the one already queued, or refuses it if this supervisor cannot start an epoch. */
 export function accept(b: StepBuilder, trigger: Trigger): void {
   if (trigger.takeover) return askTakeover(b, trigger);
   const { phase, pending } = b.state;
@@ -239,15 +258,18 @@ export function accept(b: StepBuilder, trigger: Trigger): void {
     return drop(b, source, requests, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   if (phase.kind === "handing_over" || phase.kind === "superseded") {
-    // It sees the same files, or is asked in the same way.
+    // The peer watches the same files and receives the same requests.
     const why = refusal("superseded", `epoch ${phase.epoch.number + 1} of another supervisor takes over`);
     return drop(b, source, requests, why);
   }
   if (phase.kind === "standing_by" || (phase.kind === "stopping" && phase.after === "stand_by")) {
-    const why = refusal("superseded", "the other slot of this pod serves: expected `epochd takeover`, or to ask there");
+    const why = refusal(
+      "superseded",
+      "the other slot of this pod is serving: run this command there, or run `epochd takeover` here",
+    );
     return drop(b, source, requests, why);
   }
-  // A new request replaces epochd's own plan to try again.
+  // A new request replaces a scheduled retry.
   if (trigger.source !== "retry") {
     b.set({ retry: undefined });
   }
@@ -257,7 +279,7 @@ export function accept(b: StepBuilder, trigger: Trigger): void {
     b.say({ kind: "trigger_accepted", source: trigger.source, requests: trigger.requests });
     b.set({ pending: fresh(b, trigger, jitterMs) });
   } else {
-    // epochd's own retry is no source beside a request.
+    // List `retry` as a source only if there is no other.
     const wishes = pending.sources.filter((source) => source !== "retry");
     const sources = wishes.length > 0 && (trigger.source === "retry" || wishes.includes(trigger.source))
       ? wishes
@@ -272,9 +294,9 @@ export function accept(b: StepBuilder, trigger: Trigger): void {
         when: pending.when === "always" ? "always" : trigger.when,
         force: pending.force || trigger.force,
         ...(pending.drained || trigger.drained ? { drained: true } : {}),
-        // One trigger that does not wait at the gate takes the others along; epochd's own retry asks for nothing new.
+        // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
         ...(trigger.source === "retry" ? {} : { isGated: pending.isGated === true && trigger.isGated === true }),
-        // A person does not wait for a fleet's jitter.
+        // An explicit request cancels the jitter delay.
         notBeforeMs: byContent ? pending.notBeforeMs : Math.min(pending.notBeforeMs, b.nowMs),
       },
     });
@@ -295,7 +317,7 @@ function fresh(b: StepBuilder, trigger: Trigger, jitterMs: number): Pending {
   };
 }
 
-/** Takes the waiting triggers out; their turn has come. */
+/** Removes the queued triggers from the state and returns them. */
 export function take(b: StepBuilder, pending: Pending): Pending {
   b.set({ pending: undefined });
   return pending;
