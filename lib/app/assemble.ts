@@ -42,7 +42,7 @@ import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/observed.ts";
 import type { ServicePorts } from "../runtime/service/perform.ts";
 import type { Epoch } from "../core/model/epoch.ts";
-import type { Subject } from "../core/model/event.ts";
+import type { WatchedFile } from "../core/model/event.ts";
 import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 
 export interface Assembled {
@@ -68,7 +68,7 @@ export interface Assembled {
   /** The sha256 of an executable by the name that plans have for it, once it is known. */
   shownDigest(digest: string): string;
   /** A watch by the settings of now. */
-  watchOf(subject: Subject): WatchedContent;
+  watchOf(subject: WatchedFile): WatchedContent;
   /** A preflight by settings that are only asked about. */
   preflightBy(config: ServiceConfig): Preflight;
   /** From the next preflight and the next watch on. */

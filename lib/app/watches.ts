@@ -3,14 +3,14 @@
 import { NamedFilesWatch } from "../adapters/files/named_files_watch.ts";
 import type { ServiceConfig } from "../config/fields/service_config.ts";
 import { flagValue } from "../config/rules/envoy_args.ts";
-import type { Subject } from "../core/model/event.ts";
+import type { WatchedFile } from "../core/model/event.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import { EarlyPreflight } from "../runtime/service/early_preflight.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Assembled } from "./assemble.ts";
 
 /** `files`: those that the bootstrap names. */
-type Watched = Subject | "files";
+type Watched = WatchedFile | "files";
 const WATCHED: readonly Watched[] = ["bootstrap", "binary", "files"];
 
 export class Watches {

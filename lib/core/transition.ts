@@ -11,32 +11,59 @@ import type { State } from "./model/state.ts";
 import type { PhaseChange } from "./model/phase_change.ts";
 import { type Step, StepBuilder } from "./model/step_builder.ts";
 import { isAwaited } from "./envoys/stale_events.ts";
-import { predecessorIsOverdue, reapDraining, thirdGenerationIsOverdue } from "./drain/draining.ts";
-import { askHeld, finishDrain, heldSeen, keepPredecessor, standInReady } from "./drain/emptying.ts";
-import { successorOf } from "./envoys/running.ts";
-import { keepPeerEpoch, peerEpochObserved } from "./drain/peer_epoch.ts";
-import { keepPeersInformed, publish } from "./coordination/coordination.ts";
-import { beginJoining, joining } from "./peers/joining.ts";
-import { enterStandingBy, standingBy } from "./peers/standing_by.ts";
-import { judge, settleVerdict } from "./probation/judgement.ts";
-import { askTraffic, trafficSeen } from "./probation/sampling.ts";
-import { dropTakeover, slotNamed } from "./triggers/desired_slot.ts";
-import { enterHandingOver, handingOver, supersede, superseded } from "./peers/handing_over.ts";
-import { readiness, refreshMarker } from "./status/readiness.ts";
-import { beginFirst, pausing, starting } from "./lifecycle/starting.ts";
-import { hearOfLiveChild } from "./handoff/live_unheard.ts";
-import { replacing } from "./handoff/replacing.ts";
+import { onPredecessorOverdue, onThirdGenerationOverdue, reapDraining } from "./drain/draining.ts";
+import {
+  finishDrain,
+  onRemainingConnections,
+  onStandInFailed,
+  onStandInReady,
+  queryRemainingConnections,
+} from "./drain/emptying.ts";
+import { successorOfPredecessor } from "./envoys/running.ts";
+import { checkPeerEpoch, dropObsoletePeerEpoch } from "./drain/peer_epoch.ts";
+import { publishEpoch, updatePeers } from "./coordination/coordination.ts";
+import { beginJoining, handleJoining } from "./peers/joining.ts";
+import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
+import { closeObsoleteVerdict, issueVerdictIfDue } from "./probation/judgement.ts";
+import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
+import { dropFulfilledTakeover, onSlotFileChanged } from "./triggers/desired_slot.ts";
+import { enterHandingOver, enterSuperseded, handleHandingOver, handleSuperseded } from "./peers/handing_over.ts";
+import { refreshMarker, updateReadiness } from "./status/readiness.ts";
+import { beginFirstStart, handlePausing, handleStarting } from "./lifecycle/starting.ts";
+import { inferLiveFromParentExit } from "./handoff/live_unheard.ts";
+import { handleReplacing } from "./handoff/replacing.ts";
 import { reopenLogs } from "./serving/log_reopening.ts";
-import { beginAfresh } from "./lifecycle/recovery.ts";
-import { refusedFound } from "./probation/refused_plans.ts";
-import { serving } from "./serving/serving.ts";
-import { linksWritten, settleSwitch } from "./probation/trial.ts";
-import { retune, unwatched } from "./serving/settings_change.ts";
-import { takeTurn, waited } from "./handoff/scheduling.ts";
-import { gateAnswered, gateFound, gateLeft, gateRested, keepGate, proved, releasePlace } from "./gate/gate.ts";
-import { afterPredecessor, keepStandIn, standInHeard, standInWaited } from "./drain/stand_in.ts";
-import { enterStopping, lastLeft, predecessorGone, stopAsked, stopping } from "./lifecycle/shutdown.ts";
-import { accept, checkedEarly, contentSeen, debounceOver, namedFileChanged, unchanged } from "./triggers/triggers.ts";
+import { beginEpochZero } from "./lifecycle/recovery.ts";
+import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
+import { handleServing } from "./serving/serving.ts";
+import { finishBinarySwitch, onLinksWritten } from "./probation/trial.ts";
+import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
+import { onDelayElapsed, startQueuedHandoff } from "./handoff/scheduling.ts";
+import {
+  forceReleaseFleetLock,
+  onFleetLockReleased,
+  onGateBackoffElapsed,
+  onGateProbationElapsed,
+  onGateRecordLoaded,
+  onGateResponse,
+  releaseUnneededFleetLock,
+} from "./gate/gate.ts";
+import { onStandInEvent, onStandInTimer, standInIfExitedEarly, stopUnneededStandIn } from "./drain/stand_in.ts";
+import {
+  enterStopping,
+  handleStopping,
+  onPredecessorExited,
+  onStopRequested,
+  onThirdGenerationExited,
+} from "./lifecycle/shutdown.ts";
+import {
+  isContentUnchanged,
+  onContentRead,
+  onDebounceElapsed,
+  onEarlyCheckRefused,
+  onReferencedFileChanged,
+  queueTrigger,
+} from "./triggers/triggers.ts";
 
 /** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
@@ -44,20 +71,20 @@ export function transition(state: State, event: Event, settings: Settings): Step
   if (state.phase.kind === "ended") return b.step();
   if (isAwaited(state, event)) dispatch(b, event);
   else {
-    b.set({ lateAnswers: state.lateAnswers + 1 });
-    b.say({ kind: "late_answer", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
+    b.set({ staleEvents: state.staleEvents + 1 });
+    b.report({ kind: "late_answer", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   }
-  for (let change = b.takeChange(); change !== undefined; change = b.takeChange()) enter(b, change);
-  dropTakeover(b);
-  keepPeerEpoch(b);
-  keepStandIn(b);
-  settleSwitch(b);
-  settleVerdict(b);
-  takeTurn(b);
-  keepGate(b);
+  for (let change = b.takeChange(); change !== undefined; change = b.takeChange()) enterPhase(b, change);
+  dropFulfilledTakeover(b);
+  dropObsoletePeerEpoch(b);
+  stopUnneededStandIn(b);
+  finishBinarySwitch(b);
+  closeObsoleteVerdict(b);
+  startQueuedHandoff(b);
+  releaseUnneededFleetLock(b);
   reopenLogs(b);
-  readiness(b, state);
-  keepPeersInformed(b, state);
+  updateReadiness(b, state);
+  updatePeers(b, state);
   return b.step();
 }
 
@@ -66,162 +93,162 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "start":
       if (b.state.phase.kind !== "idle") return;
       if (b.settings.slot !== undefined) return enterStandingBy(b);
-      return b.settings.crossPod ? beginJoining(b, 0) : beginFirst(b);
+      return b.settings.crossPod ? beginJoining(b, 0) : beginFirstStart(b);
     case "trigger":
-      return accept(b, event.trigger);
+      return queueTrigger(b, event.trigger);
     case "content":
-      return contentSeen(b, event.subject, event.content, event.jitter);
+      return onContentRead(b, event.subject, event.content, event.jitter);
     case "named_file_changed":
-      return namedFileChanged(b, event.path, event.jitter);
+      return onReferencedFileChanged(b, event.path, event.jitter);
     case "checked_early":
-      return checkedEarly(b, event.refusal, event.looked);
+      return onEarlyCheckRefused(b, event.refusal, event.looked);
     case "watch":
       b.set({ watch: { ...b.state.watch, [event.subject]: event.mode } });
-      return b.say({ kind: "watch_changed", subject: event.subject, mode: event.mode, why: event.why });
+      return b.report({ kind: "watch_changed", subject: event.subject, mode: event.mode, why: event.why });
     case "unwatched":
-      return unwatched(b, event.subject);
+      return onWatchRemoved(b, event.subject);
     case "slot_named":
-      return slotNamed(b, event.slot);
+      return onSlotFileChanged(b, event.slot);
     case "refused_found":
-      return refusedFound(b, event.refused, event.first);
+      return onRolledBackBootstrapsLoaded(b, event.refused, event.first);
     case "gate_found":
-      return gateFound(b, event.record);
+      return onGateRecordLoaded(b, event.record);
     case "gate_answered":
-      return gateAnswered(b, event.answer);
+      return onGateResponse(b, event.answer);
     case "gate_left":
-      return gateLeft(b, event.problem);
+      return onFleetLockReleased(b, event.problem);
     case "release_place":
-      return releasePlace(b);
+      return forceReleaseFleetLock(b);
     case "settings":
-      return retune(b);
+      return onSettingsChanged(b);
     case "stop":
-      return stopAsked(b, event.source);
+      return onStopRequested(b, event.source);
     case "finish_drain":
       return finishDrain(b);
     case "reopen_logs":
       return b.set({ reopenWanted: true });
     case "handoff_lock":
       if (event.taken) b.set({ handoffLock: true });
-      return byPhase(b, event);
+      return dispatchToPhase(b, event);
     case "marker":
-      return markerAnswered(b, event.problem);
+      return onMarkerResult(b, event.problem);
     case "binary_not_kept":
-      return b.say({ kind: "binary_not_kept", problem: event.problem });
+      return b.report({ kind: "binary_not_kept", problem: event.problem });
     case "links_written":
-      return linksWritten(b);
+      return onLinksWritten(b);
     case "published":
-      return publishAnswered(b, event.problem);
+      return onPublishResult(b, event.problem);
     case "peers_observed":
-      peerEpochObserved(b, event.askedAtMs, event.observation);
-      return byPhase(b, event);
+      checkPeerEpoch(b, event.askedAtMs, event.observation);
+      return dispatchToPhase(b, event);
     case "timer":
-      return timer(b, event, event.name);
+      return onTimer(b, event, event.name);
     case "child_exited":
-      return childExited(b, event);
+      return onChildExited(b, event);
     case "held":
-      return heldSeen(b, event);
+      return onRemainingConnections(b, event);
     case "traffic":
-      trafficSeen(b, event);
-      return judge(b);
+      onTrafficSample(b, event);
+      return issueVerdictIfDue(b);
     case "stand_in_ready":
-      return standInReady(b);
+      return onStandInReady(b);
     case "stand_in_began":
     case "stand_in_ended": {
       const { standIn } = b.state.envoys;
-      standInHeard(b, event);
-      if (event.kind === "stand_in_ended") keepPredecessor(b, standIn, event.end);
-      return byPhase(b, event);
+      onStandInEvent(b, event);
+      if (event.kind === "stand_in_ended") onStandInFailed(b, standIn, event.end);
+      return dispatchToPhase(b, event);
     }
     default:
-      return byPhase(b, event);
+      return dispatchToPhase(b, event);
   }
 }
 
 /** Handles an Envoy's exit. Draining Envoys are reaped here in any phase; other exits go to the phase's handler. */
-function childExited(b: StepBuilder, event: Extract<Event, { kind: "child_exited" }>): void {
+function onChildExited(b: StepBuilder, event: Extract<Event, { kind: "child_exited" }>): void {
   const { attempt, exit } = event;
-  hearOfLiveChild(b, attempt, exit);
+  inferLiveFromParentExit(b, attempt, exit);
   const { predecessor } = b.state.envoys;
   const role = reapDraining(b, attempt, exit);
-  if (role === undefined) return byPhase(b, event);
+  if (role === undefined) return dispatchToPhase(b, event);
   const { phase } = b.state;
-  if (role === "third_generation") return lastLeft(b);
-  const successor = successorOf(phase);
+  if (role === "third_generation") return onThirdGenerationExited(b);
+  const successor = successorOfPredecessor(phase);
   if (predecessor !== undefined && successor !== undefined) {
-    afterPredecessor(b, predecessor.epoch.number, successor.epoch, exit, successor.isTold);
+    standInIfExitedEarly(b, predecessor.epoch.number, successor.epoch, exit, successor.mayHaveTerminatedParent);
   }
-  if (phase.kind === "stopping") return predecessorGone(b, phase);
+  if (phase.kind === "stopping") return onPredecessorExited(b, phase);
 }
 
-function timer(b: StepBuilder, event: Event, name: TimerName): void {
+function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
   switch (name) {
     case "debounce":
     case "debounce_max":
-      return debounceOver(b);
+      return onDebounceElapsed(b);
     case "jitter":
     case "min_gap":
-      return waited(b);
+      return onDelayElapsed(b);
     case "gate":
-      return gateRested(b);
+      return onGateBackoffElapsed(b);
     case "proving":
-      return proved(b, unchanged(b.state));
+      return onGateProbationElapsed(b, isContentUnchanged(b.state));
     case "marker":
       return refreshMarker(b);
     case "heartbeat":
-      return publish(b);
+      return publishEpoch(b);
     case "retry":
-      return retry(b);
+      return queueRetry(b);
     case "trial":
       return b.set({ trial: undefined });
     case "predecessor":
-      return predecessorIsOverdue(b);
+      return onPredecessorOverdue(b);
     case "third_generation":
-      return thirdGenerationIsOverdue(b);
+      return onThirdGenerationOverdue(b);
     case "held":
-      return askHeld(b);
+      return queryRemainingConnections(b);
     case "traffic":
-      return askTraffic(b);
+      return queryTraffic(b);
     case "stand_in":
-      return standInWaited(b);
+      return onStandInTimer(b);
     default:
-      return byPhase(b, event);
+      return dispatchToPhase(b, event);
   }
 }
 
-function byPhase(b: StepBuilder, event: Event): void {
+function dispatchToPhase(b: StepBuilder, event: Event): void {
   const { phase } = b.state;
   switch (phase.kind) {
     case "idle":
     case "ended":
       return;
     case "starting":
-      return starting(b, phase, event);
+      return handleStarting(b, phase, event);
     case "pausing":
-      return pausing(b, phase, event);
+      return handlePausing(b, phase, event);
     case "serving":
-      return serving(b, phase, event);
+      return handleServing(b, phase, event);
     case "replacing":
-      return replacing(b, phase, event);
+      return handleReplacing(b, phase, event);
     case "stopping":
-      return stopping(b, phase, event);
+      return handleStopping(b, phase, event);
     case "joining":
-      return joining(b, phase, event);
+      return handleJoining(b, phase, event);
     case "handing_over":
-      return handingOver(b, phase, event);
+      return handleHandingOver(b, phase, event);
     case "superseded":
-      return superseded(b, phase, event);
+      return handleSuperseded(b, phase, event);
     case "standing_by":
-      return standingBy(b, phase, event);
+      return handleStandingBy(b, phase, event);
   }
 }
 
 /** Carries out a phase change that a handler requested with `b.next`. */
-function enter(b: StepBuilder, change: PhaseChange): void {
+function enterPhase(b: StepBuilder, change: PhaseChange): void {
   switch (change.kind) {
     case "join":
-      return beginJoining(b, change.tries, { wish: change.wish });
+      return beginJoining(b, change.tries, { restartGoal: change.wish });
     case "start_afresh":
-      return beginAfresh(b, change.goal);
+      return beginEpochZero(b, change.goal);
     case "stop":
       return enterStopping(b, change.stopping);
     case "hand_over":
@@ -229,27 +256,27 @@ function enter(b: StepBuilder, change: PhaseChange): void {
     case "stand_by":
       return enterStandingBy(b, change);
     case "supersede":
-      return supersede(b, change.epoch, change.exit, undefined, false);
+      return enterSuperseded(b, change.epoch, change.exit, undefined, false);
   }
 }
 
-function retry(b: StepBuilder): void {
+function queueRetry(b: StepBuilder): void {
   const { retry } = b.state;
   if (retry === undefined) return;
   const { when, isGated = false } = retry;
-  accept(b, { source: "retry", requests: [], when, force: false, isGated, jitter: 0 });
+  queueTrigger(b, { source: "retry", requests: [], when, force: false, isGated, jitter: 0 });
 }
 
-function publishAnswered(b: StepBuilder, problem: string | undefined): void {
+function onPublishResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.publishProblem) return;
   b.set({ publishProblem: problem });
-  if (problem === undefined) b.say({ kind: "publish_back" });
-  else b.say({ kind: "publish_failed", problem });
+  if (problem === undefined) b.report({ kind: "publish_back" });
+  else b.report({ kind: "publish_failed", problem });
 }
 
-function markerAnswered(b: StepBuilder, problem: string | undefined): void {
+function onMarkerResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.markerProblem) return;
   b.set({ markerProblem: problem });
-  if (problem === undefined) b.say({ kind: "marker_back" });
-  else b.say({ kind: "marker_failed", problem });
+  if (problem === undefined) b.report({ kind: "marker_back" });
+  else b.report({ kind: "marker_failed", problem });
 }

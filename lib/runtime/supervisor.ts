@@ -1,6 +1,6 @@
 // Owns: the services of one supervisor and the record that all of them write into. Must not: know how a service decides.
 
-import type { Happening, TriggerSource } from "../core/model/event.ts";
+import type { EventData, TriggerSource } from "../core/model/event.ts";
 import type { ExitCode, Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "../observe/log/supervisor_fact.ts";
 import type { Observer, RecordedFact } from "../observe/record.ts";
@@ -202,7 +202,7 @@ export class Supervisor implements Control {
     return () => this.#observers.delete(observer);
   }
 
-  #all(happening: Happening): void {
+  #all(happening: EventData): void {
     for (const { service } of this.#members.values()) service.submit(happening);
   }
 

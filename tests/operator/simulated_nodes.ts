@@ -205,7 +205,7 @@ function statusOf(reading: Exclude<Reading, { kind: "silent" }>): unknown {
   }));
   if (reading.kind === "stands_by") {
     const step = { yes: "able", no: "unable", unknown: "checking" }[reading.able];
-    return { phase: "standing_by", step, note: "this slot can't take over", epochs: [], refused };
+    return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], refused };
   }
   if (reading.kind === "busy") return { phase: reading.phase, epochs: [], refused };
   const { epoch, bootstrap: bootstrapDigest, liveForMs, verdict } = reading;

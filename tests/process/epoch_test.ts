@@ -20,9 +20,9 @@ Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with c
 
 for (
   const [description, behaviours, reasonPattern] of [
-    ["never becomes LIVE", { liveAfterMs: "never" }, /its admin said \w+/],
-    ["has an admin that never responds", { admin: "hang" }, /its admin never answered/],
-    ["has an admin that refuses connections", { admin: "refuse" }, /its admin never answered/],
+    ["never becomes LIVE", { liveAfterMs: "never" }, /its last state was \w+/],
+    ["has an admin that never responds", { admin: "hang" }, /its admin endpoint never responded/],
+    ["has an admin that refuses connections", { admin: "refuse" }, /its admin endpoint never responded/],
     [
       "returns invalid JSON from /server_info",
       { serverInfo: '{"state": "LIVE", "ver' },
@@ -30,7 +30,7 @@ for (
     ],
     ["reports another epoch number", {
       serverInfo: JSON.stringify({ state: "LIVE", version: "0/1.40.0/", command_line_options: { restart_epoch: 5 } }),
-    }, /its admin never answered/],
+    }, /its admin endpoint never responded/],
   ] as const
 ) {
   Deno.test(`epochd exits with 4 at live_timeout if the first epoch ${description}`, async () => {

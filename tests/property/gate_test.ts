@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import type { GateAnswer, GateRecord } from "../../lib/core/model/gate.ts";
+import type { GateRecord, GateResponse } from "../../lib/core/model/gate.ts";
 import { DEFAULTS } from "../transcripts/settings.ts";
 import { Agenda } from "./world/agenda.ts";
 import { property } from "./check.ts";
@@ -98,7 +98,7 @@ class Fleet {
     });
   }
 
-  #ask(node: number): GateAnswer {
+  #ask(node: number): GateResponse {
     if (!this.semaphore.isThere) return { kind: "away", problem: "connection refused" };
     // Whether or not this node holds the lock.
     if (this.random.chance(0.1)) return { kind: "closed", why: "429 Too Many Requests" };

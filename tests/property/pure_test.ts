@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { type Event, type Happening, TIMER_NAMES } from "../../lib/core/model/event.ts";
+import { type Event, type EventData, TIMER_NAMES } from "../../lib/core/model/event.ts";
 import type { Settings } from "../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
-import { view } from "../../lib/core/status/view.ts";
+import { deriveStatus } from "../../lib/core/status/view.ts";
 import { property } from "./check.ts";
 import { happenings } from "./world/happenings.ts";
 import { anyScenario, anySettings, play } from "./world/scenario.ts";
@@ -30,7 +30,7 @@ property("a step + same input, same output, input untouched", anyScenario, { run
 /** Whatever can be said of every state. */
 function isSound(state: State): void {
   const { phase, envoys: { predecessor } } = state;
-  view(state, 1_000_000);
+  deriveStatus(state, 1_000_000);
   assert.ok(state.refused.length <= 16 && state.proven.length <= 2);
   if (phase.kind === "serving" && predecessor) {
     assert.notEqual(predecessor.epoch.attempt, phase.epoch.attempt);
@@ -57,7 +57,7 @@ Deno.test("plain data + a state that holds a function, a date or NaN is none", (
 const anyHappening = fc.oneof(...Object.values(happenings));
 
 /** Attempts of the state's own, so that strays hit as well as miss. */
-function aimed(happening: Happening, state: State, aim: number): Happening {
+function aimed(happening: EventData, state: State, aim: number): EventData {
   if (!("attempt" in happening) || aim < 0) return happening;
   return { ...happening, attempt: Math.max(0, state.attempts - aim) };
 }
@@ -125,7 +125,7 @@ property(
     // A repair may outlive its attempt, and a lock that came too late is let go.
     if (happening.kind === "segment_repaired" || happening.kind === "handoff_lock") return;
     const step = transition(after, { ...happening, attempt: 9_999, atMs }, scenario.settings);
-    assert.deepEqual(step.state, { ...after, lateAnswers: after.lateAnswers + 1 });
+    assert.deepEqual(step.state, { ...after, lateAnswers: after.staleEvents + 1 });
     assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["late_answer"]]);
   },
 );

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { property } from "./check.ts";
 import type { Envoy } from "./world/envoys.ts";
-import { EARLY_MS } from "../../lib/core/model/timing.ts";
+import { EXIT_TIME_TOLERANCE_MS } from "../../lib/core/model/timing.ts";
 import { stopBoundMs } from "./world/bounds.ts";
 import { anyScenario, play, type Scenario } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
@@ -25,7 +25,7 @@ function undisturbed(scenario: Scenario): World {
  * the protocol.
  */
 function orphans({ envoys, settings }: World): readonly string[] {
-  const latestMs = settings.parentShutdownTimeMs - EARLY_MS - ANSWER_MS;
+  const latestMs = settings.parentShutdownTimeMs - EXIT_TIME_TOLERANCE_MS - ANSWER_MS;
   const diedDraining = (orphan: Envoy) => {
     const parent = envoys.all.findLast(({ epoch, attempt }) => epoch === orphan.epoch - 1 && attempt < orphan.attempt);
     const { drainsSinceMs, endedAtMs = Infinity } = parent ?? {};

@@ -15,9 +15,9 @@ export function observation(args: readonly string[]): PeerObservation {
     { slot: { name: slot as PodSlot, bootstrap: "b0.yaml", leaves: word === "leaves", ...before } };
   return {
     heartbeat: beat === undefined ? { kind: "none" } : { kind: "beat", epoch: Number(beat), ageMs: 400 },
-    mine: args.includes("mine"),
+    isOwnRecord: args.includes("mine"),
     ...(args.includes("succeeded") ? { hasSucceededUs: true } : {}),
-    slots: slots === undefined ? [] : slots.split(",").map(Number),
+    socketIndexes: slots === undefined ? [] : slots.split(",").map(Number),
     ...(owner === undefined ? {} : {
       owner: { ...OWNER, epoch: Number(epoch), ready: ready === "ready", ...relief, ...overdue, ...itsSlot },
       sameBoot: true,
@@ -26,7 +26,7 @@ export function observation(args: readonly string[]): PeerObservation {
       ? {}
       : { identity: { epoch: Number(answers), state: "LIVE", hotRestartVersion: "11.104", concurrency: 2 } }),
     handoffUnderWay: args.includes("lock"),
-    ...(args.includes("to_end") ? { isToEnd: true } : {}),
+    ...(args.includes("to_end") ? { isStopRequested: true } : {}),
     ...launches(value("unfinished"), value("orphans")),
   };
 }

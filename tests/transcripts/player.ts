@@ -1,6 +1,6 @@
 // Owns: playing a transcript: its input lines through the core, its output lines anew. Must not: touch files.
 
-import type { Happening, TimerName } from "../../lib/core/model/event.ts";
+import type { EventData, TimerName } from "../../lib/core/model/event.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
 import { happening } from "./script.ts";
@@ -91,7 +91,7 @@ class Player {
     return this.#step({ kind: "timer", name });
   }
 
-  #step(happening: Happening): string[] {
+  #step(happening: EventData): string[] {
     const { state, effects, facts } = transition(this.#state, { ...happening, atMs: this.#nowMs }, this.#settings);
     this.#state = state;
     for (const effect of effects) {

@@ -3,12 +3,12 @@
 import type { Exit, Plan } from "../../lib/core/model/epoch.ts";
 import type {
   Content,
-  Happening,
+  EventData,
   Inventory,
   StandInEnd,
-  Subject,
   Subscription,
   Vitals,
+  WatchedFile,
 } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { PodSlot } from "../../lib/core/model/peer_observation.ts";
@@ -53,7 +53,7 @@ export function plan(name: string): Plan {
  *     open [DIGEST] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
  *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
  */
-export function happening(line: string, nowMs: number): Happening {
+export function happening(line: string, nowMs: number): EventData {
   const [word = "", ...args] = line.split(" ");
   const attempt = Number(args[0]);
   const rest = (from: number) => args.slice(from).join(" ");
@@ -193,14 +193,14 @@ export function happening(line: string, nowMs: number): Happening {
     case "marker":
       return { kind: "marker", problem: args[0] === "ok" ? undefined : rest(0) };
     case "watch":
-      return { kind: "watch", subject: args[0] as Subject, mode: args[1] as "polling", why: rest(2) };
+      return { kind: "watch", subject: args[0] as WatchedFile, mode: args[1] as "polling", why: rest(2) };
     case "file":
       return { kind: "named_file_changed", path: args[0] ?? "", jitter: 0.5 };
     case "content": {
       const content: Content = args[1] === "unusable"
         ? { kind: "unusable", problem: rest(2) }
         : { kind: "usable", digest: args[1] ?? "" };
-      return { kind: "content", subject: args[0] as Subject, content, jitter: 0.5 };
+      return { kind: "content", subject: args[0] as WatchedFile, content, jitter: 0.5 };
     }
     default:
       throw new Error(`no such word in a transcript: ${line}`);
@@ -214,7 +214,7 @@ function trigger(
   drained = false,
   takeover = false,
   isGated = false,
-): Happening {
+): EventData {
   const how = {
     force,
     ...(drained ? { drained } : {}),

@@ -5,11 +5,11 @@ import type { TimerName } from "../../lib/core/model/event.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import type { State } from "../../lib/core/model/state.ts";
 import { isReady } from "../../lib/core/status/readiness.ts";
-import { view } from "../../lib/core/status/view.ts";
+import { deriveStatus } from "../../lib/core/status/view.ts";
 
 /** Where the service is, who lives, and which timers run. */
 export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
-  const { phase, step, epochs, waiting } = view(state, nowMs);
+  const { phase, step, epochs, waiting } = deriveStatus(state, nowMs);
   const who = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
   const running = [...timers.keys()].sort().join(" ");
   return [

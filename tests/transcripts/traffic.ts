@@ -1,9 +1,9 @@
 // Owns: the words of a transcript for what an Envoy has counted. Must not: know which event they belong to.
 
-import type { TrafficAnswer } from "../../lib/core/model/traffic.ts";
+import type { TrafficCounters } from "../../lib/core/model/traffic.ts";
 
 /** `none`, or `FLUSH REQUESTS FAILED [SLOW]`. */
-export function traffic([flush, all, bad, slow]: readonly string[]): TrafficAnswer | undefined {
+export function traffic([flush, all, bad, slow]: readonly string[]): TrafficCounters | undefined {
   if (flush === "none") return undefined;
   const requests = { all: Number(all), bad: Number(bad) };
   const none = { all: 0, bad: 0 };

@@ -6,7 +6,7 @@
 
 import { watchMainThread } from "../processes/main_thread.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
-import type { Connections, IdentityAnswer, Inventory, Subscription } from "../../core/model/event.ts";
+import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
 import { addressText } from "../../base/address.ts";
 import { AdminHolder } from "../sockets/admin_holder.ts";
@@ -14,7 +14,7 @@ import { stalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { LISTENERS_TARGET, SOURCES_TARGET, withTimeouts } from "../xds/fetch_timeouts.ts";
 import { listenerError, REASONS_ALONE, WITH_LISTENERS } from "../xds/listener_errors.ts";
-import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
+import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 import { slowRequestsIn, trafficIn, trafficTarget } from "./traffic_stats.ts";
 import { COUNTERS, hasSubscriptions, LISTENERS, subscriptionsIn, TIMES } from "../xds/subscriptions.ts";
 
@@ -59,7 +59,7 @@ export class EnvoyAdmin implements Admin {
     this.#pids = options.pids ?? (() => []);
   }
 
-  async identity(admin: AdminAddress, pid?: number): Promise<IdentityAnswer> {
+  async identity(admin: AdminAddress, pid?: number): Promise<IdentityResult> {
     const reply = await this.ask(admin, pid, "GET", "/server_info");
     if (reply.kind === "none") {
       const stalled = this.#stalledOf(pid);
@@ -141,8 +141,8 @@ export class EnvoyAdmin implements Admin {
   async traffic(
     admin: AdminAddress,
     pid?: number,
-    question: TrafficQuestion = {},
-  ): Promise<TrafficAnswer | undefined> {
+    question: TrafficQuery = {},
+  ): Promise<TrafficCounters | undefined> {
     const rows = parseRows(await this.#body(admin, pid, trafficTarget(question)) ?? "");
     if (rows === undefined) return undefined;
     const { slowRequestMs: boundMs } = question;

@@ -5,7 +5,7 @@
  */
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import type { Held } from "../../core/model/event.ts";
+import type { RemainingConnections } from "../../core/model/event.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { AskedEnvoy } from "../../runtime/service/ports.ts";
 import type { IdleWitness } from "../metrics/idle_witness.ts";
@@ -56,7 +56,7 @@ export async function readHeld(
   isDeaf: boolean,
   witness: IdleWitness,
   stale: StaleCount,
-): Promise<Held | undefined> {
+): Promise<RemainingConnections | undefined> {
   const listening = isDeaf ? { admin: false, traffic: false } : await readListening(pid, admin);
   const last = await lastFlush(envoy, successor, await stale.of((epoch) => epoch.pid === pid));
   const sockets = last?.connections === 0 ? await countAccepted(pid, admin) : last?.connections;
@@ -70,7 +70,7 @@ async function lastFlush(
   envoy: EnvoyAdmin,
   { admin, pid }: AskedEnvoy,
   staleCount: number,
-): Promise<Pick<Held, "connections" | "flush"> | undefined> {
+): Promise<Pick<RemainingConnections, "connections" | "flush"> | undefined> {
   const reply = await envoy.ask(admin, pid, "GET", gaugesTarget(LAST_FLUSH));
   const stats = reply.kind === "reply" && reply.status === 200 ? parseStats(reply.body) : undefined;
   const [connections, flush] = [stats?.get("server.parent_connections"), stats?.get("server.uptime")];

@@ -1,7 +1,7 @@
 import { adminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal, type RefusalName } from "../../core/model/refusal.ts";
-import type { KnownBy } from "../../core/model/event.ts";
+import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/slots_port.ts";
 import { dirname, join } from "node:path";
@@ -240,7 +240,7 @@ export class EnvoyPreflight implements Preflight {
     return this.#passed(plan, files, verdict.cached ? "checked_before" : undefined);
   }
 
-  #passed(plan: Plan, files: string, known?: KnownBy): PreflightOutcome {
+  #passed(plan: Plan, files: string, known?: ValidationShortcut): PreflightOutcome {
     this.#passedWith.set(plan.key, files);
     return { kind: "passed", plan, cached: known !== undefined, ...(known === undefined ? {} : { known }) };
   }

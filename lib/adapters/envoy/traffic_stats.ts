@@ -5,7 +5,7 @@
  */
 
 import { asTree, list, type Tree } from "../../base/proto_json.ts";
-import type { Share, SlowRequests, TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
+import type { Share, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 
 const HTTP = ["downstream_rq_completed", "downstream_rq_5xx", "no_route"];
 const CLUSTER = [
@@ -48,7 +48,7 @@ const COUNTED = [
  * Builds one admin URL for all traffic stats, so that no stats flush can fall between two requests. With 1,000
  * listeners and 1,000 clusters, Envoy's main thread needs 17 ms for the counters and 56 ms for all stat types (1.40.0).
  */
-export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuestion): string {
+export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuery): string {
   const names = slowRequestMs === undefined ? COUNTED : [...COUNTED, REQUEST_TIMES];
   const filter = encodeURIComponent(`^(${names.join("|")})$`);
   const more = slowRequestMs !== undefined ? "&histogram_buckets=detailed" : withFlush ? "" : "&type=Counters";
@@ -59,7 +59,7 @@ export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuestion): st
  * Sums Envoy's stats into totals and failures for requests, TLS handshakes and upstream connections. A missing stat
  * counts as 0.
  */
-export function trafficIn(stats: ReadonlyMap<string, number>): TrafficAnswer {
+export function trafficIn(stats: ReadonlyMap<string, number>): TrafficCounters {
   const flush = stats.get(FLUSH);
   const own = [...stats].filter(([name]) => !/^(http|listener)\.admin\./.test(name) && !isPart(name, stats));
   const sum = (scope: string, ...names: readonly string[]) =>

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { readContent, readText } from "../../base/content.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
-import { firstStart } from "../../core/gate/first_start.ts";
+import { chooseFirstBootstrap } from "../../core/gate/first_start.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { RefusedBootstraps } from "../../runtime/service/ports.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
@@ -41,7 +41,7 @@ export class RefusedFile implements RefusedBootstraps {
     const content = await readContent(bootstrapPath);
     const configured = refused.find(({ digest }) => content.kind === "read" && digest === content.digest);
     if (configured === undefined) return { refused };
-    const { snapshot: first } = firstStart({ own: good, starts });
+    const { snapshot: first } = chooseFirstBootstrap({ own: good, starts });
     if (isCounted) await this.#write({ ...recorded, starts: starts + 1 });
     return first === undefined ? { refused } : { refused, instead: { first, configured } };
   }

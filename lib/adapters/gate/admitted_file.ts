@@ -1,4 +1,4 @@
-import type { GateAnswer } from "../../core/model/gate.ts";
+import type { GateResponse } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import { readContent } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";
@@ -18,7 +18,7 @@ export class AdmittedFile implements GateBackend {
 
   constructor(private readonly path: string, private readonly bootstrapPath: () => string) {}
 
-  async ask(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateAnswer> {
+  async ask(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateResponse> {
     const bootstrap = await readContent(this.bootstrapPath());
     // Let an unreadable bootstrap through the gate, so that preflight reports the problem.
     const digest = bootstrap.kind === "read" ? bootstrap.digest : "";

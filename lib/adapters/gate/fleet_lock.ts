@@ -6,7 +6,7 @@
  */
 
 import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
-import type { GateAnswer } from "../../core/model/gate.ts";
+import type { GateResponse } from "../../core/model/gate.ts";
 import { reason } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
@@ -23,7 +23,7 @@ const TIMEOUT_MS = 5_000;
 const MAX_BODY_BYTES = 65_536;
 const MAX_SAID = 300;
 
-type Reply = { readonly kind: "done" } | Exclude<GateAnswer, { readonly kind: "open" }>;
+type Reply = { readonly kind: "done" } | Exclude<GateResponse, { readonly kind: "open" }>;
 
 /** A fleet gate that acquires a lock from a FleetLock server before a hot restart and releases it afterwards. */
 export class FleetLock implements GateBackend {
@@ -31,7 +31,7 @@ export class FleetLock implements GateBackend {
 
   constructor(private readonly options: FleetLockOptions) {}
 
-  async ask(): Promise<GateAnswer> {
+  async ask(): Promise<GateResponse> {
     const reply = await this.#post("pre-reboot");
     return reply.kind === "done" ? { kind: "open" } : reply;
   }

@@ -1,7 +1,7 @@
 import { basename, join } from "node:path";
 import { readText } from "../../base/content.ts";
-import { type FirstStart, firstStart } from "../../core/gate/first_start.ts";
-import type { GateAnswer, GateRecord } from "../../core/model/gate.ts";
+import { chooseFirstBootstrap, type FirstStart } from "../../core/gate/first_start.ts";
+import type { GateRecord, GateResponse } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { FleetGate } from "../../runtime/service/ports.ts";
 import { reason } from "../../base/errors.ts";
@@ -13,7 +13,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
 export interface GateBackend {
   /** Whether an approval is a lock that must be released afterwards. */
   readonly hasPlaces: boolean;
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer>;
+  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
   leave(): Promise<string | undefined>;
 }
 
@@ -65,7 +65,7 @@ export class RecordedGate implements FleetGate {
     if (own !== undefined && isSlot) return { record: { place, ...isByDigest } };
     const taken = await this.takeFleets?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
-    const first = firstStart({ own, fleet, starts });
+    const first = chooseFirstBootstrap({ own, fleet, starts });
     if (isCounted && (own !== undefined || fleet !== undefined)) await this.#write({ starts: starts + 1 });
     return {
       record: { place, ...isByDigest, ...(first.snapshot === undefined ? {} : { admitted: first.snapshot }) },
@@ -74,7 +74,7 @@ export class RecordedGate implements FleetGate {
     };
   }
 
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer> {
+  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse> {
     return this.#queue.run(async () => {
       const { backend } = this;
       const isFirstRequest = backend.hasPlaces && this.#place === undefined;

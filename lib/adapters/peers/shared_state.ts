@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import type { Owner, PeerObservation, Published, Question } from "../../core/model/peer_observation.ts";
+import type { Owner, PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { Admin, PodState } from "../../runtime/service/ports.ts";
 import { FileLock } from "../files/flock.ts";
 import { Heartbeat } from "./heartbeat.ts";
@@ -66,7 +66,7 @@ export class SharedPodState implements PodState {
     this.#wallMs = options.wallMs ?? Date.now;
   }
 
-  async look({ admin, askOwner, probeLock, probeTakeover }: Question): Promise<PeerObservation> {
+  async look({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
     const { sockets, self, baseId } = this.options;
     const [beat, named, slots, handoffUnderWay, isToEnd] = await Promise.all([
       this.#heartbeat.read(),
@@ -94,13 +94,13 @@ export class SharedPodState implements PodState {
         ? { kind: "none" }
         : { kind: "beat", epoch: beat.epoch, ageMs: this.#wallMs() - beat.unixMs },
       ...(owner === undefined ? {} : { owner, sameBoot }),
-      mine: owner?.instance === instance,
+      isOwnRecord: owner?.instance === instance,
       ...(owner !== undefined && sameBoot && owner.pod !== pod && owner.succeeds?.includes(pod) === true
         ? { hasSucceededUs: true }
         : {}),
-      slots,
+      socketIndexes: slots,
       ...(handoffUnderWay === undefined ? {} : { handoffUnderWay }),
-      ...(isToEnd && { isToEnd }),
+      ...(isToEnd && { isStopRequested: isToEnd }),
       ...(identity === undefined ? {} : { identity }),
       ...(launches === undefined ? {} : { launches }),
       ...(otherLives ? { otherBase: { baseId: named.baseId, pod: named.pod } } : {}),

@@ -11,7 +11,7 @@ import {
   ResponseTimeout,
 } from "../../adapters/http/http_client.ts";
 import { readLimited } from "../../base/limited_read.ts";
-import type { Waiting } from "../../core/status/status.ts";
+import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { WrittenConfig } from "../../config/fields/written.ts";
 import type { LedgerEntry } from "../../observe/ledger/ledger.ts";
@@ -54,7 +54,7 @@ export interface Restarted {
   readonly request: string;
   readonly outcome: Until;
   /** What the restart is waiting for, if it is still queued. */
-  readonly waiting?: Waiting;
+  readonly waiting?: WaitingStatus;
   readonly from?: number;
   readonly to?: number;
 }
@@ -78,7 +78,7 @@ export interface SwitchAnswer {
   readonly version?: string;
   readonly request?: string;
   /** What the restart is waiting for, if it is still queued. */
-  readonly waiting?: Waiting;
+  readonly waiting?: WaitingStatus;
 }
 
 /** An open subscription to a supervisor's events. */

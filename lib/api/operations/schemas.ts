@@ -6,7 +6,7 @@ import { configSchema } from "../../config/fields/schema.ts";
 import { serviceSchema } from "../../config/fields/service_schema.ts";
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import type { FieldChange } from "../../config/rules/lifecycle.ts";
-import type { EpochStatus, ServiceStatus, VerdictStatus, Waiting } from "../../core/status/status.ts";
+import type { EpochStatus, ServiceStatus, VerdictStatus, WaitingStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList, SlotInfo } from "../../runtime/binaries/binaries.ts";
@@ -54,7 +54,7 @@ const waiting = z.looseObject(
     handoff: count.optional().describe("the handoff that is under way before it"),
     epoch: count.optional().describe("the epoch that drains before it"),
     refusal: refusal.optional().describe("why its turn will refuse it, unless the content changes until then"),
-  } satisfies Shape<Waiting>,
+  } satisfies Shape<WaitingStatus>,
 );
 const waitsFor = waiting.optional().describe("of a request that was accepted: what it waits for");
 

@@ -1,6 +1,6 @@
 // Owns: what the API answers about services at work: status, epochs, restart, events, health. Must not: change configurations.
 
-import type { Waiting } from "../../core/status/status.ts";
+import type { WaitingStatus } from "../../core/status/status.ts";
 import type { Control, SupervisorStatus } from "../../runtime/control.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";
 import { eventStream, resumeAfter } from "./event_stream.ts";
@@ -53,7 +53,7 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
 }
 
 /** What a request that was just accepted waits for; nothing where its turn has come. */
-export function waitsFor(control: Control, service: string): { readonly waiting?: Waiting } {
+export function waitsFor(control: Control, service: string): { readonly waiting?: WaitingStatus } {
   const { services } = control.status();
   const waiting = Object.hasOwn(services, service) ? services[service]!.waiting : undefined;
   return waiting === undefined ? {} : { waiting };

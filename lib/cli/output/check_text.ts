@@ -1,7 +1,7 @@
 // Owns: how a supervisor does in one line and one exit code, as monitoring plugins answer (Nagios: 0 OK, 1 WARNING, 2 CRITICAL).
 // Must not: ask for it or write it.
 
-import { standingRefusals, standsByWell } from "../../core/status/status.ts";
+import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 
@@ -13,13 +13,13 @@ export interface Check {
 
 export function checkOf({ services, config, stopping }: SupervisorStatus): Check {
   const all = Object.entries(services);
-  const critical = all.filter(([, service]) => !service.ready && !standsByWell(service)).map((
+  const critical = all.filter(([, service]) => !service.ready && !isHealthyStandby(service)).map((
     [name, { phase, note }],
   ) => `${name} is not ready (${phase}${note === undefined ? "" : `: ${note}`})`);
   if (all.length === 0) critical.push("no service runs");
   const warning = all.flatMap(([name, service]) => [
     ...(service.ready && service.note !== undefined ? [`${name}: ${service.note}`] : []),
-    ...standingRefusals(service).map(({ refusal }) => `${name} refused ${refusal.name}: ${refusal.detail}`),
+    ...currentRefusals(service).map(({ refusal }) => `${name} refused ${refusal.name}: ${refusal.detail}`),
   ]);
   if (config?.refused !== undefined) {
     const { path = "epochd.yaml", refused } = config;

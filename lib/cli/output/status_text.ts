@@ -3,7 +3,7 @@
 import type { WatchMode } from "../../core/model/event.ts";
 import { shown } from "../../config/fields/shown_value.ts";
 import type { Role } from "../../core/model/fact.ts";
-import { type ServiceStatus, standingRefusals, standsByWell, type VerdictStatus } from "../../core/status/status.ts";
+import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { envoyVersion } from "../../core/model/epoch.ts";
 import { oneLine, plural, shortDigest, showMs } from "../../observe/words.ts";
@@ -41,7 +41,7 @@ function configText(config: ConfigSummary | undefined, paint: Paint): string {
 function serviceText(name: string, service: ServiceStatus, paint: Paint, connectionCount?: ConnectionCount): string {
   const ready = service.ready
     ? paint("green", "ready")
-    : standsByWell(service)
+    : isHealthyStandby(service)
     ? paint("green", "stands by")
     : paint("red", "not ready");
   const phase = service.step === undefined ? service.phase : `${service.phase} (${service.step})`;
@@ -62,7 +62,7 @@ function serviceText(name: string, service: ServiceStatus, paint: Paint, connect
     const since = `has waited ${showMs(forMs)}`;
     lines.push(`  a trigger by ${sources.join(", ")} ${since}: ${waitingText(service.waiting)}`);
   }
-  for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of standingRefusals(service)) {
+  for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
     const of = [
       ...(bootstrapDigest === undefined ? [] : [`bootstrap ${shortDigest(bootstrapDigest)}`]),
       ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),

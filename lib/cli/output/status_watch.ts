@@ -2,7 +2,7 @@
 // once a second, or after what changed.
 
 import { type Client, connectTo, type History, type PastHandoff } from "../../api/client/client.ts";
-import { type ServiceStatus, standingRefusals } from "../../core/status/status.ts";
+import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
@@ -215,7 +215,7 @@ function plainLines(terminal: Terminal): Show {
 
 function summary(service: ServiceStatus, connectionCount: ConnectionCount | undefined): string {
   const { phase, step, ready, note, epochs } = service;
-  const refused = standingRefusals(service);
+  const refused = currentRefusals(service);
   const each = epochs.map(({ epoch, role }) => {
     const count = connectionCount === undefined ? "" : ` (${connectionsOf(role, connectionCount)} connections)`;
     return `${role} ${epoch}${count}`;

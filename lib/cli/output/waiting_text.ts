@@ -1,16 +1,16 @@
 // Owns: what a trigger waits for, in words. Must not: decide it.
 
-import type { Waiting } from "../../core/status/status.ts";
+import type { WaitingStatus } from "../../core/status/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 
 /** `epoch 3 drains, starts in about 10 s`. */
-export function waitingText(waiting: Waiting): string {
+export function waitingText(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
   const turn = `${whyOf(waiting)}${startsInMs === undefined ? "" : `, starts in about ${showMs(startsInMs)}`}`;
   return refusal === undefined ? turn : `${turn}, and will be refused (${refusal.name}): ${oneLine(refusal.detail)}`;
 }
 
-function whyOf({ reason, handoff, epoch, why }: Waiting): string {
+function whyOf({ reason, handoff, epoch, why }: WaitingStatus): string {
   switch (reason) {
     case "handoff":
       return handoff === undefined ? "a handoff is under way" : `handoff ${handoff} is under way`;

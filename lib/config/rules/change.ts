@@ -1,6 +1,6 @@
 // Owns: what asking for another configuration comes to, as values. Must not: decide or apply.
 
-import type { Waiting } from "../../core/status/status.ts";
+import type { WaitingStatus } from "../../core/status/status.ts";
 import type { Written } from "../fields/written.ts";
 import type { FieldChange, ServiceAction, Verdict } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
@@ -44,7 +44,7 @@ export interface ServiceOutcome {
   /** Names the trigger, where there was one: facts carry it. */
   readonly request?: string;
   /** What that trigger waits for; absent where its turn has come. */
-  readonly waiting?: Waiting;
+  readonly waiting?: WaitingStatus;
   /** Open now, of the epoch that would be replaced or end; only where it was asked what would happen. */
   readonly connections?: number;
 }

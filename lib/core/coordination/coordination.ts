@@ -9,9 +9,9 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
-import { HEARTBEAT_MS, KILL_AFTER_MS, LOOK_MS, overdueAfterMs } from "../model/timing.ts";
+import { HEARTBEAT_MS, KILL_AFTER_MS, overdueAfterMs, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
-import { relievedEpoch } from "../drain/stand_in.ts";
+import { peerEpochWithStandIn } from "../drain/stand_in.ts";
 import { trafficBefore } from "../probation/sampling.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
@@ -22,7 +22,7 @@ export function publishedEpoch(phase: Phase): Epoch | undefined {
     case "replacing":
       return phase.from;
     case "handing_over":
-      return phase.isDeaf ? undefined : phase.epoch;
+      return phase.hasClosedListeners ? undefined : phase.epoch;
     case "stopping":
       return phase.step.kind === "awaiting_successor" ? phase.newest : undefined;
     default:
@@ -33,43 +33,43 @@ export function publishedEpoch(phase: Phase): Epoch | undefined {
 /**
  * In cross-pod mode, publishes what changed since `before`, and releases handoff.lock if the phase no longer needs it.
  */
-export function keepPeersInformed(b: StepBuilder, before: State): void {
+export function updatePeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
-  const isAsked = asksForEnd(phase);
-  if (isAsked !== asksForEnd(before.phase)) b.do({ kind: "ask_for_end", isAsked });
+  const isAsked = needsOtherSlotStopped(phase);
+  if (isAsked !== needsOtherSlotStopped(before.phase)) b.perform({ kind: "ask_for_end", isAsked });
   const was = publishedEpoch(before.phase);
   const is = publishedEpoch(phase);
   const wasReady = readyEpoch(before) !== undefined;
-  const isNews = is?.attempt !== was?.attempt || (readyEpoch(b.state) !== undefined) !== wasReady ||
-    relievedEpoch(before) !== relievedEpoch(b.state) ||
-    before.envoys.peerEpoch?.isAsked !== b.state.envoys.peerEpoch?.isAsked ||
-    (b.settings.slot !== undefined && isSlotNews(before, b.state));
-  if (is !== undefined && isNews) publish(b);
+  const hasChanged = is?.attempt !== was?.attempt || (readyEpoch(b.state) !== undefined) !== wasReady ||
+    peerEpochWithStandIn(before) !== peerEpochWithStandIn(b.state) ||
+    before.envoys.peerEpoch?.isFinishRequested !== b.state.envoys.peerEpoch?.isFinishRequested ||
+    (b.settings.slot !== undefined && hasSlotRecordChanged(before, b.state));
+  if (is !== undefined && hasChanged) publishEpoch(b);
   // Include `replacing`: a queued trigger can start a handoff in the same step in which the epoch became LIVE.
-  const looks = phase.kind === "serving" || phase.kind === "replacing";
-  if (is !== undefined && was === undefined && looks) b.timer("observe_peers", LOOK_MS);
+  const pollsPeers = phase.kind === "serving" || phase.kind === "replacing";
+  if (is !== undefined && was === undefined && pollsPeers) b.setTimer("observe_peers", PEER_POLL_MS);
   if (is === undefined && was !== undefined) b.stopTimer("heartbeat");
   // Also release a lock that was only requested, so that it is not granted later.
-  if (!needsLock(phase) && (b.state.handoffLock || needsLock(before.phase))) {
+  if (!needsHandoffLock(phase) && (b.state.handoffLock || needsHandoffLock(before.phase))) {
     b.set({ handoffLock: false });
-    b.do({ kind: "release_handoff_lock" });
+    b.perform({ kind: "release_handoff_lock" });
   }
 }
 
 /** Writes the heartbeat and owner.json for the serving epoch, and schedules the next heartbeat. */
-export function publish(b: StepBuilder): void {
+export function publishEpoch(b: StepBuilder): void {
   const epoch = publishedEpoch(b.state.phase);
   if (epoch === undefined) return;
   const ready = readyEpoch(b.state) !== undefined;
   const { number, version, plan: { admin, proof } } = epoch;
   const told = proof === undefined ? {} : { proof };
-  const standsInFor = relievedEpoch(b.state);
-  const isAsked = b.state.envoys.peerEpoch?.isAsked;
+  const standsInFor = peerEpochWithStandIn(b.state);
+  const isAsked = b.state.envoys.peerEpoch?.isFinishRequested;
   const relief = standsInFor === undefined ? {} : { standsInFor, ...(isAsked && { endsNow: isAsked }) };
   const isPredecessorOverdue = number > 0 && b.nowMs - epoch.liveAtMs >= overdueAfterMs(b.settings, epoch.plan);
-  const slot = slotOf(b, epoch);
-  b.do({
+  const slot = ownerSlotRecord(b, epoch);
+  b.perform({
     kind: "publish",
     epoch: number,
     ready,
@@ -80,36 +80,37 @@ export function publish(b: StepBuilder): void {
     ...(isPredecessorOverdue && { isPredecessorOverdue }),
     ...(slot && { slot }),
   });
-  b.timer("heartbeat", HEARTBEAT_MS);
+  b.setTimer("heartbeat", HEARTBEAT_MS);
 }
 
-function slotOf(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
+function ownerSlotRecord(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
   const { settings: { slot }, state } = b;
   const { plan } = epoch;
   if (slot === undefined) return undefined;
   const bootstrap = plan.bootstrapPath.slice(plan.bootstrapPath.lastIndexOf("/") + 1);
-  const { settled } = state.slotWish;
+  const { settled } = state.desiredSlot;
   const traffic = trafficBefore(b, epoch);
   return {
     name: slot.name,
     bootstrap,
     ...(settled && { settled }),
-    ...(leaves(state) && { leaves: true }),
+    ...(isAwaitingTakeover(state) && { leaves: true }),
     ...(traffic && { traffic }),
   };
 }
 
-function isSlotNews(before: State, now: State): boolean {
-  return before.slotWish.settled !== now.slotWish.settled || leaves(before) !== leaves(now);
+function hasSlotRecordChanged(before: State, now: State): boolean {
+  return before.desiredSlot.settled !== now.desiredSlot.settled ||
+    isAwaitingTakeover(before) !== isAwaitingTakeover(now);
 }
 
 /** Whether the service is shutting down and waiting for a peer to take over. False during a cold restart. */
-export function leaves({ phase }: Pick<State, "phase">): boolean {
+export function isAwaitingTakeover({ phase }: Pick<State, "phase">): boolean {
   return phase.kind === "stopping" && phase.after === undefined && phase.step.kind === "awaiting_successor";
 }
 
 /** Whether this slot needs the other slot to stop its Envoy and not start another. */
-function asksForEnd(phase: Phase): boolean {
+function needsOtherSlotStopped(phase: Phase): boolean {
   switch (phase.kind) {
     case "standing_by":
       return phase.drained?.plan !== undefined;
@@ -129,15 +130,15 @@ function asksForEnd(phase: Phase): boolean {
 export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
-  b.do({ kind: "observe_peers", ...(ask === "ask" ? { admin: newest.plan.admin } : {}), ...question });
-  b.timer("observe_peers", LOOK_MS);
+  b.perform({ kind: "observe_peers", ...(ask === "ask" ? { admin: newest.plan.admin } : {}), ...question });
+  b.setTimer("observe_peers", PEER_POLL_MS);
 }
 
 /**
  * Whether a phase needs handoff.lock: from before a spawn until LIVE, or until a dead child is reaped and the shared
  * memory repaired.
  */
-function needsLock(phase: Phase): boolean {
+function needsHandoffLock(phase: Phase): boolean {
   switch (phase.kind) {
     case "joining":
       return phase.step.kind !== "giving_way" && phase.step.kind !== "standing_back";
@@ -146,7 +147,7 @@ function needsLock(phase: Phase): boolean {
     case "replacing":
       return !["preflight", "counting", "awaiting_control_plane"].includes(phase.step.kind);
     case "handing_over":
-      return phase.mending !== undefined;
+      return phase.repairStep !== undefined;
     case "stopping":
       return phase.child !== undefined || phase.isRepairing === true ||
         phase.step.kind === "verifying" || phase.step.kind === "terminating";
@@ -164,18 +165,18 @@ function needsLock(phase: Phase): boolean {
  * Whether a peer has started a successor of `epoch`: the next epoch's hot restart socket exists and is not one of ours.
  */
 export function hasPeerSuccessor(state: State, epoch: Epoch, seen: PeerObservation): boolean {
-  const slot = (epoch.number + 1) % 3;
-  const ownInSlot = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === slot);
+  const socketIndex = (epoch.number + 1) % 3;
+  const isOwnSocket = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === socketIndex);
   // A successor that was just spawned has not bound its socket yet.
-  const comes = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === slot;
-  return !ownInSlot && (seen.slots.includes(slot) || comes);
+  const isStarting = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === socketIndex;
+  return !isOwnSocket && (seen.socketIndexes.includes(socketIndex) || isStarting);
 }
 
 /**
  * Returns how long a shutdown waits for a peer's successor: `live_timeout`, shortened so that the drain or parent
  * shutdown time that follows still fits into the pod's grace period.
  */
-export function successorBoundMs(b: StepBuilder): number {
+export function successorWaitTimeoutMs(b: StepBuilder): number {
   const { liveTimeoutMs, gracePeriodMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
   if (gracePeriodMs === 0) return liveTimeoutMs;
   const restMs = gracePeriodMs - Math.max(drainTimeMs, parentShutdownTimeMs) - KILL_AFTER_MS;

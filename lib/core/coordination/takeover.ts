@@ -4,25 +4,29 @@
  * @module
  */
 
-import { type Epoch, type Exit, exitText } from "../model/epoch.ts";
+import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { PeerEpoch, StartGoal, Takeover } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";
-import { REFUSED_KEPT, type Stopping } from "../model/state.ts";
+import { MAX_REFUSED, type Stopping } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { exited } from "../envoys/termination.ts";
+import { exitFact } from "../envoys/termination.ts";
 import { dropPending } from "../triggers/triggers.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
 
 /** Reports a takeover as LIVE, if this start was one. Returns the peer's epoch that is now draining, if any. */
-export function tookOver(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): PeerEpoch | undefined {
+export function reportTakeoverLive(
+  b: StepBuilder,
+  { takeover, peerEpoch }: StartGoal,
+  epoch: Epoch,
+): PeerEpoch | undefined {
   const waitsFor = peerEpoch && { ...peerEpoch, sinceMs: b.nowMs };
   if (takeover === undefined) return waitsFor;
   const { handoff, from, traffic } = takeover;
   const { id, requests, beganAtMs } = handoff;
   const to = epoch.number;
   const of = { handoff: id, from, to, requests };
-  b.say({
+  b.report({
     kind: "handoff_live",
     ...of,
     tookMs: b.nowMs - beganAtMs,
@@ -31,22 +35,22 @@ export function tookOver(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epo
   });
   beginVerdict(b, handoff, undefined, epoch, traffic);
   if (waitsFor !== undefined) return { ...waitsFor, takeover };
-  b.say({ kind: "handoff_done", ...of, drainedMs: 0 });
+  b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
   return undefined;
 }
 
 /** Reports a slot takeover as done, because the other slot's epoch has exited. */
-export function takeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
+export function reportTakeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
   if (takeover === undefined) return;
   const { handoff: { id, requests }, from } = takeover;
-  b.say({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
+  b.report({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
 }
 
 /** Reports a failed takeover and returns this slot to standby. */
-export function takeoverFailed(b: StepBuilder, { handoff, from, leaves }: Takeover, why: Refusal): void {
+export function failTakeover(b: StepBuilder, { handoff, from, isPeerStopping: leaves }: Takeover, why: Refusal): void {
   const { id, requests, beganAtMs } = handoff;
   const tookMs = b.nowMs - beganAtMs;
-  b.say({
+  b.report({
     kind: "handoff_failed",
     handoff: id,
     from,
@@ -56,15 +60,15 @@ export function takeoverFailed(b: StepBuilder, { handoff, from, leaves }: Takeov
     tookMs,
   });
   const entry = { refusal: why, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
-  b.set({ refused: [entry, ...b.state.refused].slice(0, REFUSED_KEPT) });
+  b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
   const mayStartAtMs = b.settings.slot?.failover ? b.nowMs : Infinity;
-  b.next({ kind: "stand_by", mayStartAtMs, refusal: why, ...(leaves && { misses: handoff.tries + 1 }) });
+  b.requestPhase({ kind: "stand_by", mayStartAtMs, refusal: why, ...(leaves && { misses: handoff.tries + 1 }) });
 }
 
 /** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */
-export function makeWay(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
+export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
   dropPending(b, refusal("superseded", "the other slot of this pod is taking over"));
-  b.say({ kind: "makes_way", slot, epoch: epoch.number });
+  b.report({ kind: "makes_way", slot, epoch: epoch.number });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
@@ -75,14 +79,14 @@ export function makeWay(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
     after: "stand_by",
     step: { kind: "ending_child" },
   };
-  b.next({ kind: "stop", stopping });
+  b.requestPhase({ kind: "stop", stopping });
 }
 
 /**
  * Fails a takeover whose epoch died while the other slot's was still draining. The other slot then restarts its own
  * plan.
  */
-export function handBack(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
-  b.say(exited(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "failover" });
-  takeoverFailed(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${exitText(exit)}`));
+export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
+  b.report(exitFact(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "failover" });
+  failTakeover(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`));
 }

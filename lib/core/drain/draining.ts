@@ -9,19 +9,19 @@ import { KILL_AFTER_MS, overdueAfterMs, PREDECESSOR_MARGIN_MS } from "../model/t
 import type { Exit, Plan } from "../model/epoch.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { beginEmptying } from "./emptying.ts";
-import { endChild, exited } from "../envoys/termination.ts";
+import { scheduleEmptyCheck } from "./emptying.ts";
+import { exitFact, terminateEnvoy } from "../envoys/termination.ts";
 
 /** Records an epoch as the draining predecessor, with a deadline based on its successor's parent shutdown time. */
 export function beginDraining(
   b: StepBuilder,
-  { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "boundMs" | "emptying">,
+  { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "overdueAfterMs" | "emptying">,
   successor: Plan,
 ): void {
   const boundMs = overdueAfterMs(b.settings, successor);
-  b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, boundMs } });
-  b.timer("predecessor", boundMs);
-  beginEmptying(b);
+  b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, overdueAfterMs: boundMs } });
+  b.setTimer("predecessor", boundMs);
+  scheduleEmptyCheck(b);
 }
 
 /** Moves the predecessor to the third generations, because its successor has been replaced or has exited. */
@@ -29,11 +29,11 @@ export function becomeThirdGeneration(b: StepBuilder): void {
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor === undefined) return;
   b.setEnvoys({ predecessor: undefined, thirdGenerations: [...thirdGenerations, predecessor] });
-  b.timer("third_generation", Math.max(0, overdueAtMs(predecessor) - b.nowMs));
+  b.setTimer("third_generation", Math.max(0, overdueAtMs(predecessor) - b.nowMs));
 }
 
 /** Removes the predecessor from the state and returns it, for when a peer's Envoy has become its successor. */
-export function handOverPredecessor(b: StepBuilder): Predecessor | undefined {
+export function releasePredecessor(b: StepBuilder): Predecessor | undefined {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return undefined;
   b.setEnvoys({ predecessor: undefined });
@@ -52,20 +52,20 @@ export function reapDraining(
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor?.epoch.attempt === attempt) {
     b.setEnvoys({ predecessor: undefined });
-    tellDone(b, predecessor, exit);
+    reportHandoffDone(b, predecessor, exit);
     return "predecessor";
   }
   const gone = thirdGenerations.find(({ epoch }) => epoch.attempt === attempt);
   if (gone === undefined) return undefined;
   const others = thirdGenerations.filter((one) => one !== gone);
   b.setEnvoys({ thirdGenerations: others });
-  tellDone(b, gone, exit);
+  reportHandoffDone(b, gone, exit);
   return "third_generation";
 }
 
 /** Reports a predecessor's exit and the completion of the handoff that replaced it. */
-export function tellDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Predecessor, exit: Exit): void {
-  b.say(exited(b, epoch, exit, "predecessor"), {
+export function reportHandoffDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Predecessor, exit: Exit): void {
+  b.report(exitFact(b, epoch, exit, "predecessor"), {
     kind: "handoff_done",
     handoff: handoff.id,
     from: epoch.number,
@@ -81,33 +81,33 @@ export function tellDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Pred
  * Its successor has already sent Terminate, so it is stopped or deadlocked and would block every later handoff
  * (docs/adr/0003).
  */
-export function predecessorIsOverdue(b: StepBuilder): void {
+export function onPredecessorOverdue(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return;
   killOverdue(b, predecessor);
-  b.timer("predecessor", PREDECESSOR_MARGIN_MS);
+  b.setTimer("predecessor", PREDECESSOR_MARGIN_MS);
 }
 
 /** Kills the third generations that have passed their deadline. */
-export function thirdGenerationIsOverdue(b: StepBuilder): void {
+export function onThirdGenerationOverdue(b: StepBuilder): void {
   const { thirdGenerations } = b.state.envoys;
   for (const one of thirdGenerations) if (overdueAtMs(one) <= b.nowMs) killOverdue(b, one);
-  if (thirdGenerations.length > 0) b.timer("third_generation", PREDECESSOR_MARGIN_MS);
+  if (thirdGenerations.length > 0) b.setTimer("third_generation", PREDECESSOR_MARGIN_MS);
 }
 
-function killOverdue(b: StepBuilder, { epoch: { number, attempt }, boundMs }: Predecessor): void {
-  b.say({ kind: "predecessor_overdue", epoch: number, boundMs });
-  b.do({ kind: "signal", attempt, signal: "SIGKILL" });
+function killOverdue(b: StepBuilder, { epoch: { number, attempt }, overdueAfterMs: boundMs }: Predecessor): void {
+  b.report({ kind: "predecessor_overdue", epoch: number, boundMs });
+  b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
 }
 
-function overdueAtMs({ drainsSinceMs, boundMs }: Predecessor): number {
+function overdueAtMs({ drainsSinceMs, overdueAfterMs: boundMs }: Predecessor): number {
   return drainsSinceMs + boundMs;
 }
 
 /** Kills all third generations. Call it only when no other Envoy is running, so that none is attached to them. */
 export function killThirdGenerations(b: StepBuilder): void {
   for (const { epoch } of b.state.envoys.thirdGenerations) {
-    endChild(b, epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
+    terminateEnvoy(b, epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
   }
 }
 
@@ -117,5 +117,5 @@ export function killThirdGenerations(b: StepBuilder): void {
  */
 export function wakePredecessor(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) b.do({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });
+  if (predecessor !== undefined) b.perform({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });
 }

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { HELD_POLL_FIRST_MS, HELD_POLL_MS, KILL_AFTER_MS, SETTLED_MS } from "../model/timing.ts";
+import { EMPTY_FOR_MS, EMPTY_POLL_FIRST_MS, EMPTY_POLL_MAX_MS, KILL_AFTER_MS } from "../model/timing.ts";
 import type { Emptying, StandIn } from "../model/envoys.ts";
 import type { Epoch } from "../model/epoch.ts";
-import type { Event, Held, StandInEnd } from "../model/event.ts";
+import type { Event, RemainingConnections, StandInEnd } from "../model/event.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver } from "../model/peer_phases.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
@@ -16,86 +16,92 @@ import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { hasPeerSuccessor } from "../coordination/coordination.ts";
-import { endStandIn, relievedEpoch, standIn } from "./stand_in.ts";
+import { peerEpochWithStandIn, startStandIn, stopStandIn } from "./stand_in.ts";
 
 /** Schedules the next check of the predecessor's connections. The interval grows the longer it drains. */
-export function beginEmptying(b: StepBuilder): void {
+export function scheduleEmptyCheck(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (b.settings.drain !== "until_empty" || predecessor === undefined) return;
   const paceMs = Math.round((b.nowMs - predecessor.drainsSinceMs) / 4);
-  b.timer("held", Math.min(HELD_POLL_MS, Math.max(HELD_POLL_FIRST_MS, paceMs)));
+  b.setTimer("held", Math.min(EMPTY_POLL_MAX_MS, Math.max(EMPTY_POLL_FIRST_MS, paceMs)));
 }
 
 /** Queries the draining predecessor's remaining connections. */
-export function askHeld(b: StepBuilder): void {
+export function queryRemainingConnections(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined || predecessor.emptying?.isEnding) return;
-  beginEmptying(b);
-  const successor = successorOf(b.state, b.settings);
+  scheduleEmptyCheck(b);
+  const successor = healthySuccessor(b.state, b.settings);
   if (b.settings.drain !== "until_empty" || successor === undefined) return;
   const { epoch: { attempt, plan: { admin } }, emptying } = predecessor;
   const by = { successor: successor.attempt, successorAdmin: successor.plan.admin };
-  b.do({ kind: "ask_held", attempt, admin, ...by, isDeaf: emptying?.closedAtFlush !== undefined });
+  b.perform({ kind: "ask_held", attempt, admin, ...by, isDeaf: emptying?.closedAtFlush !== undefined });
 }
 
 /**
  * Queries the remaining connections of an epoch that a peer's Envoy succeeds, once the peer's stand-in is ready.
  * Terminates the epoch immediately if the peer received `epochd drain --finish`.
  */
-export function askHeldByPeers(
+export function queryRemainingDuringHandover(
   b: StepBuilder,
   phase: HandingOver,
   seen: PeerObservation,
 ): Emptying | undefined {
   const { epoch: { number, attempt, plan: { admin } }, emptying } = phase;
   if (emptying?.isEnding) return emptying;
-  const { handoffUnderWay, mine, owner, sameBoot } = seen;
+  const { handoffUnderWay, isOwnRecord: mine, owner, sameBoot } = seen;
   // A peer holds the lock until it has published its new successor. Until then owner.json may describe a dead one.
   const isPresent = !mine && sameBoot === true && handoffUnderWay !== true &&
     hasPeerSuccessor(b.state, phase.epoch, seen);
   if (!isPresent || owner?.epoch !== number + 1 || owner.standsInFor !== number) return emptying;
-  if (owner.endsNow) return endForPeer(b, phase, emptying ?? { heldBy: "unseen", connections: 0 }, "drain_finished");
-  const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + SETTLED_MS;
+  if (owner.endsNow) {
+    return terminateForPeer(b, phase, emptying ?? { heldBy: "unseen", connections: 0 }, "drain_finished");
+  }
+  const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
   if (b.settings.drain !== "until_empty" || b.nowMs < mayEndAtMs) return emptying;
   const isDeaf = emptying?.closedAtFlush !== undefined;
-  b.do({ kind: "ask_held", attempt, admin, successorAdmin: owner.admin, isDeaf });
+  b.perform({ kind: "ask_held", attempt, admin, successorAdmin: owner.admin, isDeaf });
   return emptying;
 }
 
 /** Records the predecessor's remaining connections, and starts a stand-in if there are none. */
-export function heldSeen(b: StepBuilder, { attempt, held }: Extract<Event, { kind: "held" }>): void {
+export function onRemainingConnections(b: StepBuilder, { attempt, held }: Extract<Event, { kind: "held" }>): void {
   const { phase } = b.state;
-  if (phase.kind === "handing_over" && phase.epoch.attempt === attempt) return heldByPeersSeen(b, phase, held);
+  if (phase.kind === "handing_over" && phase.epoch.attempt === attempt) {
+    return onRemainingDuringHandover(b, phase, held);
+  }
   const { predecessor, standIn: now } = b.state.envoys;
-  if (predecessor?.epoch.attempt !== attempt || predecessor.emptying?.isEnding || predecessor.emptying?.isAsked) return;
-  const emptying = judge(b.nowMs, predecessor.emptying, held);
+  if (
+    predecessor?.epoch.attempt !== attempt || predecessor.emptying?.isEnding || predecessor.emptying?.isFinishRequested
+  ) return;
+  const emptying = assessEmptiness(b.nowMs, predecessor.emptying, held);
   b.setEnvoys({ predecessor: { ...predecessor, emptying } });
   // Poll again only when the predecessor may be terminated, because each poll scans all sockets of the machine.
-  if (emptying.quietSinceMs === b.nowMs) b.timer("held", SETTLED_MS);
-  const successor = b.settings.drain === "until_empty" ? successorOf(b.state, b.settings) : undefined;
+  if (emptying.quietSinceMs === b.nowMs) b.setTimer("held", EMPTY_FOR_MS);
+  const successor = b.settings.drain === "until_empty" ? healthySuccessor(b.state, b.settings) : undefined;
   if (emptying.heldBy !== "nothing" || successor === undefined || now?.early === "preparing") return;
-  standIn(b, predecessor.epoch.number, successor, "preparing");
+  startStandIn(b, predecessor.epoch.number, successor, "preparing");
 }
 
 /**
  * Like `onRemainingConnections`, for an epoch whose stand-in runs at a peer. The setting may have changed since the
  * query.
  */
-function heldByPeersSeen(b: StepBuilder, phase: HandingOver, held: Held | undefined): void {
+function onRemainingDuringHandover(b: StepBuilder, phase: HandingOver, held: RemainingConnections | undefined): void {
   if (b.settings.drain !== "until_empty" || phase.emptying?.isEnding || phase.vanishedSinceMs !== undefined) return;
-  const emptying = judge(b.nowMs, phase.emptying, held);
+  const emptying = assessEmptiness(b.nowMs, phase.emptying, held);
   const isEmpty = emptying.heldBy === "nothing";
-  b.to({ ...phase, emptying: isEmpty ? endForPeer(b, phase, emptying, "predecessor_empty") : emptying });
+  b.setPhase({ ...phase, emptying: isEmpty ? terminateForPeer(b, phase, emptying, "predecessor_empty") : emptying });
 }
 
-function endForPeer(
+function terminateForPeer(
   b: StepBuilder,
   { epoch: { attempt, number }, sinceMs }: HandingOver,
   emptying: Emptying,
   kind: "predecessor_empty" | "drain_finished",
 ): Emptying {
-  b.say({ kind, epoch: number, drainedMs: b.nowMs - sinceMs });
-  b.do({ kind: "signal", attempt, signal: "SIGTERM" });
+  b.report({ kind, epoch: number, drainedMs: b.nowMs - sinceMs });
+  b.perform({ kind: "signal", attempt, signal: "SIGTERM" });
   return { ...emptying, isEnding: true };
 }
 
@@ -107,7 +113,11 @@ function endForPeer(
  * look like upstream sockets to the kernel (transparent listeners). Envoy's count must come from a stats flush after
  * the last listener closed, which also transfers the final counters, unless the predecessor was idle throughout.
  */
-function judge(nowMs: number, before: Emptying | undefined, held: Held | undefined): Emptying {
+function assessEmptiness(
+  nowMs: number,
+  before: Emptying | undefined,
+  held: RemainingConnections | undefined,
+): Emptying {
   const problem = before?.problem === undefined ? {} : { problem: before.problem };
   if (held === undefined) return { heldBy: "unseen", connections: 0, ...problem };
   const connections = Math.max(held.sockets, held.connections);
@@ -115,12 +125,12 @@ function judge(nowMs: number, before: Emptying | undefined, held: Held | undefin
   const closedAtFlush = before?.closedAtFlush ?? held.flush;
   if (connections > 0) return { heldBy: "connections", connections, closedAtFlush, ...problem };
   const quietSinceMs = before?.quietSinceMs ?? nowMs;
-  const isEmpty = (held.isIdle || held.flush > closedAtFlush) && nowMs - quietSinceMs >= SETTLED_MS;
+  const isEmpty = (held.isIdle || held.flush > closedAtFlush) && nowMs - quietSinceMs >= EMPTY_FOR_MS;
   return { heldBy: isEmpty ? "nothing" : "connections", connections, closedAtFlush, quietSinceMs, ...problem };
 }
 
 /** Returns why `epochd drain --finish` cannot terminate the draining epoch now, or undefined if it can. */
-export function finishingRefusal(state: State, settings: Settings): Refusal | undefined {
+export function finishDrainRefusal(state: State, settings: Settings): Refusal | undefined {
   const { phase, envoys: { predecessor, peerEpoch } } = state;
   const number = drainingEpoch(state);
   const no = (why: string) => refusal("drain_not_finished", why);
@@ -137,7 +147,7 @@ export function finishingRefusal(state: State, settings: Settings): Refusal | un
   if (number === undefined) return no("no epoch drains");
   if (peerEpoch?.orphanPid !== undefined) return no(`epoch ${number} has no supervisor that could end it`);
   if (predecessor?.emptying?.isEnding) return no(`epoch ${number} ends already`);
-  if (successorOf(state, settings) !== undefined) return undefined;
+  if (healthySuccessor(state, settings) !== undefined) return undefined;
   return no(`epoch ${number} can't be ended while a handoff is under way or the serving epoch is silent`);
 }
 
@@ -150,61 +160,75 @@ export function drainingEpoch({ envoys: { peerEpoch, predecessor } }: State): nu
 export function finishDrain(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
   const number = drainingEpoch(b.state);
-  const successor = successorOf(b.state, b.settings);
-  if (number === undefined || successor === undefined || finishingRefusal(b.state, b.settings) !== undefined) return;
+  const successor = healthySuccessor(b.state, b.settings);
+  if (number === undefined || successor === undefined || finishDrainRefusal(b.state, b.settings) !== undefined) return;
   if (predecessor !== undefined) {
     const emptying = predecessor.emptying ?? { heldBy: "unseen", connections: 0 };
-    b.setEnvoys({ predecessor: { ...predecessor, emptying: { ...emptying, isAsked: true } } });
-  } else if (peerEpoch !== undefined) b.setEnvoys({ peerEpoch: { ...peerEpoch, isAsked: true } });
-  if (now?.early !== "preparing" && relievedEpoch(b.state) !== number) standIn(b, number, successor, "preparing");
+    b.setEnvoys({ predecessor: { ...predecessor, emptying: { ...emptying, isFinishRequested: true } } });
+  } else if (peerEpoch !== undefined) b.setEnvoys({ peerEpoch: { ...peerEpoch, isFinishRequested: true } });
+  if (now?.early !== "preparing" && peerEpochWithStandIn(b.state) !== number) {
+    startStandIn(b, number, successor, "preparing");
+  }
 }
 
 /**
  * Terminates the predecessor now that its stand-in is ready, if that is still wanted. A peer's epoch is terminated by
  * the peer, which learns of the stand-in from owner.json.
  */
-export function standInReady(b: StepBuilder): void {
+export function onStandInReady(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
   if (now?.early !== "preparing" || now.step.kind !== "starting") return;
   const isUntilEmpty = b.settings.drain === "until_empty";
   if (peerEpoch?.epoch === now.epoch) {
-    return isUntilEmpty || peerEpoch.isAsked ? b.setEnvoys({ standIn: { ...now, early: "needed" } }) : endStandIn(b);
+    return isUntilEmpty || peerEpoch.isFinishRequested
+      ? b.setEnvoys({ standIn: { ...now, early: "needed" } })
+      : stopStandIn(b);
   }
   const emptying = predecessor?.epoch.number === now.epoch ? predecessor.emptying : undefined;
-  const isMeant = (isUntilEmpty && emptying?.heldBy === "nothing") || emptying?.isAsked === true;
-  if (predecessor === undefined || !isMeant || successorOf(b.state, b.settings) === undefined) return endStandIn(b);
+  const isMeant = (isUntilEmpty && emptying?.heldBy === "nothing") || emptying?.isFinishRequested === true;
+  if (predecessor === undefined || !isMeant || healthySuccessor(b.state, b.settings) === undefined) {
+    return stopStandIn(b);
+  }
   const { epoch, drainsSinceMs } = predecessor;
   const drainedMs = b.nowMs - drainsSinceMs;
   b.setEnvoys({
     standIn: { ...now, early: "needed" },
-    predecessor: { ...predecessor, boundMs: drainedMs + KILL_AFTER_MS, emptying: { ...emptying, isEnding: true } },
+    predecessor: {
+      ...predecessor,
+      overdueAfterMs: drainedMs + KILL_AFTER_MS,
+      emptying: { ...emptying, isEnding: true },
+    },
   });
-  b.say({ kind: emptying.isAsked ? "drain_finished" : "predecessor_empty", epoch: epoch.number, drainedMs });
-  b.do({ kind: "signal", attempt: epoch.attempt, signal: "SIGTERM" });
-  b.timer("predecessor", KILL_AFTER_MS);
+  b.report({
+    kind: emptying.isFinishRequested ? "drain_finished" : "predecessor_empty",
+    epoch: epoch.number,
+    drainedMs,
+  });
+  b.perform({ kind: "signal", attempt: epoch.attempt, signal: "SIGTERM" });
+  b.setTimer("predecessor", KILL_AFTER_MS);
 }
 
 /** Lets the predecessor keep draining after its stand-in failed to start. Reports the problem once. */
-export function keepPredecessor(b: StepBuilder, failed: StandIn | undefined, end: StandInEnd): void {
+export function onStandInFailed(b: StepBuilder, failed: StandIn | undefined, end: StandInEnd): void {
   const { peerEpoch, predecessor } = b.state.envoys;
   if (failed?.early !== "preparing" || failed.step.kind === "ending" || !("problem" in end)) return;
   if (peerEpoch?.epoch === failed.epoch) {
-    const { isAsked: _, ...rest } = peerEpoch;
+    const { isFinishRequested: _, ...rest } = peerEpoch;
     b.setEnvoys({ peerEpoch: rest });
-    return b.say({ kind: "predecessor_kept", epoch: failed.epoch, problem: end.problem });
+    return b.report({ kind: "predecessor_kept", epoch: failed.epoch, problem: end.problem });
   }
   if (predecessor?.emptying === undefined || predecessor.epoch.number !== failed.epoch) return;
   const { problem } = end;
-  const { emptying: { quietSinceMs: _, isAsked: __, ...emptying }, epoch } = predecessor;
+  const { emptying: { quietSinceMs: _, isFinishRequested: __, ...emptying }, epoch } = predecessor;
   b.setEnvoys({ predecessor: { ...predecessor, emptying: { ...emptying, problem } } });
-  if (emptying.problem === undefined) b.say({ kind: "predecessor_kept", epoch: epoch.number, problem });
+  if (emptying.problem === undefined) b.report({ kind: "predecessor_kept", epoch: epoch.number, problem });
 }
 
 /**
  * Returns the healthy successor of the draining epoch, or undefined if there is none or a third generation is still
  * running.
  */
-function successorOf(state: State, { onSupervisorDeath }: Settings): Epoch | undefined {
+function healthySuccessor(state: State, { onSupervisorDeath }: Settings): Epoch | undefined {
   const { phase, envoys: { predecessor, thirdGenerations } } = state;
   const number = drainingEpoch(state);
   if (onSupervisorDeath === "serve" || number === undefined || thirdGenerations.length > 0) return undefined;

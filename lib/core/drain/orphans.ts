@@ -7,21 +7,21 @@
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
-import type { Orphan, Unfinished } from "../model/orphan.ts";
+import type { Orphan, StartingEnvoy } from "../model/orphan.ts";
 import type { Joining } from "../model/peer_phases.ts";
 import type { Settings } from "../model/settings.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Stopping, StopStep } from "../model/state.ts";
-import { KILL_AFTER_MS, LOOK_FAST_MS } from "../model/timing.ts";
-import { standBy } from "./stand_in.ts";
+import { KILL_AFTER_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
+import { startStandInForOrphan } from "./stand_in.ts";
 
 /** The shutdown step that terminates orphans. */
 export type EndingOrphans = Extract<StopStep, { kind: "ending_orphans" }>;
 
 /** How long an orphan whose parent has exited may take to become LIVE. A start without a parent needs no longer. */
-const ALONE_MS = 3_000;
+const PARENTLESS_TIMEOUT_MS = 3_000;
 /** A process that survives SIGKILL for this long is stuck in the kernel. */
-const UNENDING_MS = 3 * KILL_AFTER_MS;
+const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
 
 /**
  * Waits for another supervisor's Envoy that is still starting, since no other Envoy may start until then. It gets the
@@ -29,28 +29,29 @@ const UNENDING_MS = 3 * KILL_AFTER_MS;
  *
  * @returns "none" if no Envoy is starting, "waiting", or an error message if the wait has timed out.
  */
-export function awaitUnfinished(b: StepBuilder, phase: Joining, seen: PeerObservation): "none" | "waiting" | string {
+export function awaitStartingEnvoy(b: StepBuilder, phase: Joining, seen: PeerObservation): "none" | "waiting" | string {
   const unfinished = seen.launches?.unfinished;
   // If it responds LIVE, the INITIALIZING flag was left by a dead child that no supervisor recorded.
   if (unfinished === undefined || isLive(seen, unfinished.epoch)) return "none";
   const { epoch, pid, ageMs, isOrphan } = unfinished;
   // A child whose parent has exited may wait for it forever, and nothing serves meanwhile. Use a short timeout.
-  const isAlone = isOrphan && epoch > 0 && !seen.slots.some((slot) => slot !== epoch % 3);
-  const leftMs = (isAlone ? Math.min(ALONE_MS, b.settings.liveTimeoutMs) : b.settings.liveTimeoutMs) - ageMs;
-  if (leftMs < -UNENDING_MS - (isOrphan ? 0 : b.settings.liveTimeoutMs)) {
+  const isAlone = isOrphan && epoch > 0 && !seen.socketIndexes.some((slot) => slot !== epoch % 3);
+  const leftMs = (isAlone ? Math.min(PARENTLESS_TIMEOUT_MS, b.settings.liveTimeoutMs) : b.settings.liveTimeoutMs) -
+    ageMs;
+  if (leftMs < -UNKILLABLE_AFTER_MS - (isOrphan ? 0 : b.settings.liveTimeoutMs)) {
     return `epoch ${epoch} (pid ${pid}) of another supervisor has been initialising for ${
       Math.round(ageMs / 1000)
     } s ` + "and cannot be killed";
   }
   // The orphan's parent may have lost its own parent and need a stand-in. Check that once.
-  if (isOrphan && epoch > 0 && phase.awaited !== pid && seen.slots.includes((epoch - 1) % 3)) {
-    standBy(b, epoch - 1, seen);
+  if (isOrphan && epoch > 0 && phase.awaited !== pid && seen.socketIndexes.includes((epoch - 1) % 3)) {
+    startStandInForOrphan(b, epoch - 1, seen);
   }
-  if (isOrphan && leftMs <= 0) endUnfinished(b, unfinished);
-  else if (phase.awaited !== pid) b.say({ kind: "orphan_awaited", epoch, pid, boundMs: Math.max(0, leftMs) });
+  if (isOrphan && leftMs <= 0) killStartingOrphan(b, unfinished);
+  else if (phase.awaited !== pid) b.report({ kind: "orphan_awaited", epoch, pid, boundMs: Math.max(0, leftMs) });
   // Reset `sinceMs`: the join's own timeouts start when this Envoy is LIVE or has exited.
-  b.to({ ...phase, awaited: pid, sinceMs: b.nowMs });
-  b.timer("observe_peers", LOOK_FAST_MS);
+  b.setPhase({ ...phase, awaited: pid, sinceMs: b.nowMs });
+  b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   return "waiting";
 }
 
@@ -59,14 +60,18 @@ function isLive({ identity }: PeerObservation, epoch: number): boolean {
 }
 
 /** Kills a successor that is not LIVE after `live_timeout` and has no supervisor left to kill it. */
-export function endStuckSuccessor(b: StepBuilder, seen: PeerObservation): void {
+export function killStuckOrphan(b: StepBuilder, seen: PeerObservation): void {
   const unfinished = seen.launches?.unfinished;
-  if (unfinished?.isOrphan === true && unfinished.ageMs >= b.settings.liveTimeoutMs) endUnfinished(b, unfinished);
+  if (unfinished?.isOrphan === true && unfinished.ageMs >= b.settings.liveTimeoutMs) killStartingOrphan(b, unfinished);
 }
 
-function endUnfinished(b: StepBuilder, { epoch, pid }: Unfinished, why: "not_live" | "stop" = "not_live"): void {
-  b.say({ kind: "orphan_ending", epoch, pid, signal: "SIGKILL", why });
-  b.do({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
+function killStartingOrphan(
+  b: StepBuilder,
+  { epoch, pid }: StartingEnvoy,
+  why: "not_live" | "stop" = "not_live",
+): void {
+  b.report({ kind: "orphan_ending", epoch, pid, signal: "SIGKILL", why });
+  b.perform({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
 }
 
 /** Whether a requested shutdown has to look for orphans after terminating its own Envoys. */
@@ -76,38 +81,38 @@ export function mayLeaveOrphans({ onSupervisorDeath }: Settings, { times, exitCo
 
 /** Starts looking for orphans, after all of this supervisor's own Envoys have exited. */
 export function beginEndingOrphans(b: StepBuilder, phase: Stopping): void {
-  b.to({
+  b.setPhase({
     ...phase,
     step: { kind: "ending_orphans", sinceMs: b.nowMs, attempt: undefined, newest: undefined, stage: "looking" },
   });
-  lookForOrphans(b);
+  pollForOrphans(b);
 }
 
-function lookForOrphans(b: StepBuilder): void {
-  b.do({ kind: "observe_peers", askOwner: true, probeLock: true });
-  b.timer("observe_peers", LOOK_FAST_MS);
+function pollForOrphans(b: StepBuilder): void {
+  b.perform({ kind: "observe_peers", askOwner: true, probeLock: true });
+  b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
 /**
  * Handles an event while orphans are drained and terminated. Returns true when none is left or a peer has taken charge.
  */
-export function endingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
-  if (event.kind === "timer" && event.name === "observe_peers") lookForOrphans(b);
-  if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) hurry(b, phase, step);
+export function handleEndingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
+  if (event.kind === "timer" && event.name === "observe_peers") pollForOrphans(b);
+  if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) escalateOrphanStop(b, phase, step);
   if (event.kind !== "peers_observed" || event.askedAtMs < step.sinceMs) return false;
   const { launches, handoffUnderWay } = event.observation;
   const newest = launches?.orphans[0];
-  const isOver = step.stage !== "draining" && b.nowMs - step.sinceMs > b.settings.drainTimeMs + UNENDING_MS;
+  const isOver = step.stage !== "draining" && b.nowMs - step.sinceMs > b.settings.drainTimeMs + UNKILLABLE_AFTER_MS;
   // A peer that is starting now will take over from the orphan.
   if (newest === undefined || handoffUnderWay === true || isOver) {
     return true;
   }
-  if (step.stage === "looking") drain(b, phase, step, newest, event.observation);
+  if (step.stage === "looking") drainOrphan(b, phase, step, newest, event.observation);
   return false;
 }
 
 /** Drains an orphan's listeners gracefully. It gets SIGTERM when the drain time is over. */
-function drain(
+function drainOrphan(
   b: StepBuilder,
   phase: Stopping,
   step: EndingOrphans,
@@ -115,25 +120,25 @@ function drain(
   { owner, sameBoot, launches }: PeerObservation,
 ): void {
   // Kill a starting orphan first. SIGTERM would also terminate its parent, which has not drained (docs/adr/0007).
-  if (launches?.unfinished !== undefined) return endUnfinished(b, launches.unfinished, "stop");
+  if (launches?.unfinished !== undefined) return killStartingOrphan(b, launches.unfinished, "stop");
   const isDrained = phase.times > 1;
-  if (isDrained || owner === undefined || sameBoot !== true) return tell(b, phase, step, newest, "SIGTERM");
+  if (isDrained || owner === undefined || sameBoot !== true) return signalOrphan(b, phase, step, newest, "SIGTERM");
   const attempt = b.nextAttempt();
   const boundMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
-  b.to({ ...phase, step: { ...step, attempt, newest, stage: "draining" } });
-  b.do({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
-  b.timer("drain", boundMs);
-  b.say({ kind: "drain_began", epoch: newest.epoch, boundMs, form: "listeners" });
+  b.setPhase({ ...phase, step: { ...step, attempt, newest, stage: "draining" } });
+  b.perform({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
+  b.setTimer("drain", boundMs);
+  b.report({ kind: "drain_began", epoch: newest.epoch, boundMs, form: "listeners" });
 }
 
 /** Ends the current wait for an orphan: sends SIGTERM if it was draining, SIGKILL if it already had SIGTERM. */
-export function hurry(b: StepBuilder, phase: Stopping, step: EndingOrphans): void {
+export function escalateOrphanStop(b: StepBuilder, phase: Stopping, step: EndingOrphans): void {
   const { newest } = step;
-  if (newest !== undefined) tell(b, phase, step, newest, step.stage === "draining" ? "SIGTERM" : "SIGKILL");
+  if (newest !== undefined) signalOrphan(b, phase, step, newest, step.stage === "draining" ? "SIGTERM" : "SIGKILL");
 }
 
 /** Signals an orphan. On SIGTERM it also terminates its own predecessor (Envoy 1.38.3 to 1.40.0). */
-function tell(
+function signalOrphan(
   b: StepBuilder,
   phase: Stopping,
   step: EndingOrphans,
@@ -141,8 +146,8 @@ function tell(
   signal: "SIGTERM" | "SIGKILL",
 ): void {
   const { epoch, pid } = newest;
-  b.to({ ...phase, step: { ...step, newest, stage: signal === "SIGTERM" ? "ending" : "looking" } });
-  b.say({ kind: "orphan_ending", epoch, pid, signal, why: "stop" });
-  b.do({ kind: "signal_orphan", pid, signal, unlessLive: false });
-  b.timer("kill", KILL_AFTER_MS);
+  b.setPhase({ ...phase, step: { ...step, newest, stage: signal === "SIGTERM" ? "ending" : "looking" } });
+  b.report({ kind: "orphan_ending", epoch, pid, signal, why: "stop" });
+  b.perform({ kind: "signal_orphan", pid, signal, unlessLive: false });
+  b.setTimer("kill", KILL_AFTER_MS);
 }

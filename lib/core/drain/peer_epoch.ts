@@ -5,58 +5,67 @@
  * @module
  */
 
-import { EARLY_MS, LATE_WORD_MS } from "../model/timing.ts";
+import { EXIT_TIME_TOLERANCE_MS, LATE_TERMINATE_MS } from "../model/timing.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { PeerEpoch } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { takeoverDone } from "../coordination/takeover.ts";
+import { reportTakeoverDone } from "../coordination/takeover.ts";
 import { newestEpoch } from "../envoys/running.ts";
-import { boundStandIn, endStandIn, relievedEpoch, standBy, standIn } from "./stand_in.ts";
+import {
+  peerEpochWithStandIn,
+  shortenStandInDeadline,
+  startStandIn,
+  startStandInForOrphan,
+  stopStandIn,
+} from "./stand_in.ts";
 
 /**
  * Records the peer's draining epoch once our successor is LIVE. With `drain: until_empty` it also prepares a stand-in,
  * so that the peer can terminate its epoch as soon as that is empty.
  */
-export function peerEpochDrains(b: StepBuilder, peerEpoch: PeerEpoch | undefined, newest: Epoch): void {
+export function trackPeerEpoch(b: StepBuilder, peerEpoch: PeerEpoch | undefined, newest: Epoch): void {
   b.setEnvoys({ peerEpoch });
   if (peerEpoch === undefined || peerEpoch.orphanPid !== undefined || b.settings.drain !== "until_empty") return;
-  standIn(b, peerEpoch.epoch, newest, "preparing");
+  startStandIn(b, peerEpoch.epoch, newest, "preparing");
 }
 
 /** Reports, once, that the peer's draining epoch has exited or is overdue. */
-export function peerEpochObserved(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
+export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
   const { peerEpoch } = b.state.envoys;
   const newest = newestEpoch(b.state);
   if (peerEpoch === undefined || newest === undefined || askedAtMs < peerEpoch.sinceMs) return;
-  const { boundMs, epoch, orphanPid, sinceMs } = peerEpoch;
+  const { overdueAfterMs: boundMs, epoch, orphanPid, sinceMs } = peerEpoch;
   const drainedMs = b.nowMs - sinceMs;
-  const isRelieved = relievedEpoch(b.state) === epoch;
-  const isGone = !seen.slots.includes(epoch % 3);
+  const isRelieved = peerEpochWithStandIn(b.state) === epoch;
+  const isGone = !seen.socketIndexes.includes(epoch % 3);
   if (!isGone && drainedMs < boundMs) return;
   b.setEnvoys({ peerEpoch: undefined });
   if (!isGone) {
-    if (isRelieved) endStandIn(b);
+    if (isRelieved) stopStandIn(b);
     // Only its own supervisor can kill it. A hung predecessor does not affect our readiness.
-    b.say({ kind: "peer_overdue", epoch, boundMs });
-    if (orphanPid !== undefined) b.do({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
-    return takeoverDone(b, peerEpoch, newest.number);
+    b.report({ kind: "peer_overdue", epoch, boundMs });
+    if (orphanPid !== undefined) {
+      b.perform({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
+    }
+    return reportTakeoverDone(b, peerEpoch, newest.number);
   }
-  const isEarly = drainedMs < (newest.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) - EARLY_MS;
-  b.say({ kind: isEarly && !isRelieved ? "peer_lost" : "peer_ended", epoch, drainedMs });
-  takeoverDone(b, peerEpoch, newest.number);
+  const isEarly =
+    drainedMs < (newest.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) - EXIT_TIME_TOLERANCE_MS;
+  b.report({ kind: isEarly && !isRelieved ? "peer_lost" : "peer_ended", epoch, drainedMs });
+  reportTakeoverDone(b, peerEpoch, newest.number);
   // If it exited on time it has received Terminate, so the stand-in is needed only for a late repeat of that message.
-  if (isRelieved) return isEarly ? undefined : boundStandIn(b, LATE_WORD_MS);
-  if (isEarly) standIn(b, epoch, newest);
+  if (isRelieved) return isEarly ? undefined : shortenStandInDeadline(b, LATE_TERMINATE_MS);
+  if (isEarly) startStandIn(b, epoch, newest);
   // It may have been killed between two polls, just before it would have received Terminate.
-  else standBy(b, newest.number, seen, LATE_WORD_MS);
+  else startStandInForOrphan(b, newest.number, seen, LATE_TERMINATE_MS);
 }
 
 /**
  * Stops tracking the peer's epoch when our serving epoch exits or gets a successor. Envoy's protocol terminates it in
  * both cases.
  */
-export function keepPeerEpoch(b: StepBuilder): void {
+export function dropObsoletePeerEpoch(b: StepBuilder): void {
   const { phase, envoys: { peerEpoch } } = b.state;
   if (peerEpoch === undefined || phase.kind === "serving") return;
   if (phase.kind !== "stopping" || phase.newest === undefined) b.setEnvoys({ peerEpoch: undefined });
@@ -65,5 +74,5 @@ export function keepPeerEpoch(b: StepBuilder): void {
 /** Sends SIGCONT to the peer's draining epoch if it is an orphan, since it has no supervisor to do that. */
 export function wakePeerEpoch(b: StepBuilder): void {
   const pid = b.state.envoys.peerEpoch?.orphanPid;
-  if (pid !== undefined) b.do({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
+  if (pid !== undefined) b.perform({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
 }

@@ -11,8 +11,8 @@ import type { Event, StandInEnd } from "../model/event.ts";
 import type { StandIn } from "../model/envoys.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
-import { backoffMs, EARLY_MS, PREDECESSOR_MARGIN_MS, STAND_IN_TRIES } from "../model/timing.ts";
-import { livingEnvoys } from "../envoys/running.ts";
+import { backoffMs, EXIT_TIME_TOLERANCE_MS, PREDECESSOR_MARGIN_MS, STAND_IN_TRIES } from "../model/timing.ts";
+import { runningEnvoys } from "../envoys/running.ts";
 
 /** Returns when the successor will send Terminate to its parent: its own parent shutdown time after LIVE. */
 function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
@@ -25,7 +25,7 @@ function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
  *
  * @param isTold Whether the successor may have sent Terminate early, because it is being replaced or stopped.
  */
-export function afterPredecessor(
+export function standInIfExitedEarly(
   b: StepBuilder,
   epoch: number,
   successor: Child | Epoch,
@@ -37,19 +37,21 @@ export function afterPredecessor(
   if (now?.early === "needed" && now.epoch === epoch && now.step.kind !== "ending") return;
   const isOrderly = exit.code === 0 && exit.signal === undefined;
   const atMs = terminatesAtMs(b, successor);
-  const isEarly = isOrderly ? !isTold && b.nowMs < atMs - EARLY_MS : b.nowMs < atMs + EARLY_MS;
-  if (isEarly) standIn(b, epoch, successor);
+  const isEarly = isOrderly
+    ? !isTold && b.nowMs < atMs - EXIT_TIME_TOLERANCE_MS
+    : b.nowMs < atMs + EXIT_TIME_TOLERANCE_MS;
+  if (isEarly) startStandIn(b, epoch, successor);
 }
 
 /**
  * Starts a stand-in for `epoch` that runs until `successor` sends Terminate. With `early`, the epoch is still running.
  */
-export function standIn(b: StepBuilder, epoch: number, successor: Child | Epoch, early?: "preparing"): void {
+export function startStandIn(b: StepBuilder, epoch: number, successor: Child | Epoch, early?: "preparing"): void {
   const before = b.state.envoys.standIn;
   // An existing stand-in is for an older epoch and is no longer needed.
-  if (before !== undefined) b.do({ kind: "end_stand_in", attempt: before.attempt });
+  if (before !== undefined) b.perform({ kind: "end_stand_in", attempt: before.attempt });
   const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
-  begin(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, ...(early === undefined ? {} : { early }) });
+  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, ...(early === undefined ? {} : { early }) });
 }
 
 /**
@@ -58,55 +60,55 @@ export function standIn(b: StepBuilder, epoch: number, successor: Child | Epoch,
  *
  * @returns False while an older stand-in is still exiting.
  */
-export function standBy(
+export function startStandInForOrphan(
   b: StepBuilder,
   orphan: number,
-  { slots }: PeerObservation,
+  { socketIndexes: slots }: PeerObservation,
   boundMs: number = b.settings.liveTimeoutMs + PREDECESSOR_MARGIN_MS,
 ): boolean {
   const epoch = orphan - 1;
-  if (b.state.envoys.standIn !== undefined && b.state.envoys.standIn.epoch !== epoch) endStandIn(b);
+  if (b.state.envoys.standIn !== undefined && b.state.envoys.standIn.epoch !== epoch) stopStandIn(b);
   if (b.state.envoys.standIn !== undefined) return b.state.envoys.standIn.epoch === epoch;
   if (epoch < 0 || slots.includes(epoch % 3)) return true;
-  begin(b, { epoch, sinceMs: b.nowMs, untilMs: b.nowMs + boundMs, tries: 0, isPrecaution: true });
+  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs: b.nowMs + boundMs, tries: 0, isPrecaution: true });
   return true;
 }
 
-function begin(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): void {
+function spawnStandIn(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): void {
   const attempt = b.nextAttempt();
   b.setEnvoys({ standIn: { ...from, attempt, step: { kind: "starting" } } });
   const { epoch, early, isPrecaution, untilMs } = from;
   const boundMs = Math.max(1, untilMs - b.nowMs);
   const how = { ...(isPrecaution === undefined ? {} : { isPrecaution }), ...(early ? { awaits: true as const } : {}) };
-  b.do({ kind: "stand_in", attempt, epoch, boundMs, ...how });
+  b.perform({ kind: "stand_in", attempt, epoch, boundMs, ...how });
 }
 
 /** Handles the start or exit of the stand-in process. */
-export function standInHeard(
+export function onStandInEvent(
   b: StepBuilder,
   event: Extract<Event, { kind: "stand_in_began" | "stand_in_ended" }>,
 ): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined) return;
-  if (event.kind === "stand_in_ended") return ended(b, now, event.end);
+  if (event.kind === "stand_in_ended") return onStandInExited(b, now, event.end);
   if (now.step.kind !== "starting") return;
   const { epoch, early, isPrecaution, tries, untilMs } = now;
   b.setEnvoys({ standIn: { ...now, step: { kind: "standing", pid: event.pid, sinceMs: b.nowMs } } });
   // A planned stand-in is reported only if an earlier attempt failed.
   const isPlanned = early !== undefined && tries === 0;
   if (isPrecaution !== true && !isPlanned) {
-    b.say({ kind: "stand_in_began", epoch, pid: event.pid, boundMs: untilMs - b.nowMs });
+    b.report({ kind: "stand_in_began", epoch, pid: event.pid, boundMs: untilMs - b.nowMs });
   }
 }
 
 /** Restarts the stand-in after its backoff, or stops it at its deadline. */
-export function standInWaited(b: StepBuilder): void {
+export function onStandInTimer(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
-  if (now?.step.kind === "pausing") begin(b, now);
-  else if (now !== undefined && b.nowMs >= now.untilMs) endStandIn(b);
+  if (now?.step.kind === "pausing") spawnStandIn(b, now);
+  else if (now !== undefined && b.nowMs >= now.untilMs) stopStandIn(b);
 }
 
-function ended(b: StepBuilder, now: StandIn, end: StandInEnd): void {
+function onStandInExited(b: StepBuilder, now: StandIn, end: StandInEnd): void {
   const { early, epoch, isPrecaution = false, sinceMs, step, tries, untilMs } = now;
   const isEnding = step.kind === "ending";
   const hasFailed = end.kind === "failed" || end.kind === "name_taken";
@@ -118,64 +120,64 @@ function ended(b: StepBuilder, now: StandIn, end: StandInEnd): void {
     b.setEnvoys({ standIn: undefined });
     const why = hasFailed ? "not_needed" : end.kind;
     if (isPrecaution && end.kind !== "terminated") return;
-    return b.say({ kind: "stand_in_ended", epoch, why, stoodMs: b.nowMs - sinceMs });
+    return b.report({ kind: "stand_in_ended", epoch, why, stoodMs: b.nowMs - sinceMs });
   }
   const isOver = tries + 1 >= STAND_IN_TRIES;
   const waitMs = backoffMs(tries);
   b.setEnvoys({ standIn: { ...now, tries: tries + 1, step: { kind: isOver ? "given_up" : "pausing" } } });
-  b.say({ kind: "stand_in_failed", epoch, problem: end.problem, ...(isOver ? {} : { waitMs }) });
-  b.timer("stand_in", isOver ? Math.max(0, untilMs - b.nowMs) : waitMs);
+  b.report({ kind: "stand_in_failed", epoch, problem: end.problem, ...(isOver ? {} : { waitMs }) });
+  b.setTimer("stand_in", isOver ? Math.max(0, untilMs - b.nowMs) : waitMs);
 }
 
 /** Whether a stand-in holds the hot restart socket name that `epoch` would use. */
-export function isInTheWay(state: State, epoch: number): boolean {
+export function standInHoldsSocketName(state: State, epoch: number): boolean {
   const { standIn: now } = state.envoys;
   return now !== undefined && now.step.kind !== "given_up" && now.epoch % 3 === epoch % 3;
 }
 
 /** Stops the stand-in. An epoch that needs its socket name can start once it has exited. */
-export function endStandIn(b: StepBuilder): void {
+export function stopStandIn(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined || now.step.kind === "ending") return;
   if (now.step.kind === "pausing" || now.step.kind === "given_up") return b.setEnvoys({ standIn: undefined });
   b.setEnvoys({ standIn: { ...now, step: { kind: "ending" } } });
-  b.do({ kind: "end_stand_in", attempt: now.attempt });
+  b.perform({ kind: "end_stand_in", attempt: now.attempt });
 }
 
 /** Sets the stand-in's deadline now that the successor's LIVE time is known. */
-export function timeStandIn(b: StepBuilder, successor: Epoch): void {
+export function setStandInDeadline(b: StepBuilder, successor: Epoch): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined || now.epoch + 1 !== successor.number || now.step.kind === "pausing") return;
-  boundStandIn(b, terminatesAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
+  shortenStandInDeadline(b, terminatesAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
 }
 
 /** Shortens the stand-in's deadline to at most `boundMs` from now. */
-export function boundStandIn(b: StepBuilder, boundMs: number): void {
+export function shortenStandInDeadline(b: StepBuilder, boundMs: number): void {
   const { standIn: now } = b.state.envoys;
   const untilMs = b.nowMs + boundMs;
   if (now === undefined || untilMs >= now.untilMs) return;
   b.setEnvoys({ standIn: { ...now, untilMs } });
-  b.timer("stand_in", boundMs);
+  b.setTimer("stand_in", boundMs);
 }
 
 /** Returns the peer's epoch for which a stand-in is ready to take over, if any. */
-export function relievedEpoch({ envoys: { peerEpoch, standIn: now } }: State): number | undefined {
+export function peerEpochWithStandIn({ envoys: { peerEpoch, standIn: now } }: State): number | undefined {
   const isReady = now?.early === "needed" && (now.step.kind === "starting" || now.step.kind === "standing");
   return isReady && now.epoch === peerEpoch?.epoch ? now.epoch : undefined;
 }
 
 /** Stops the stand-in if the Envoy that needed it has exited or has been replaced. */
-export function keepStandIn(b: StepBuilder): void {
+export function stopUnneededStandIn(b: StepBuilder): void {
   const { standIn: now } = b.state.envoys;
   const { phase } = b.state;
-  if (now === undefined || (now.isPrecaution && isStoodBy(phase, now))) return;
+  if (now === undefined || (now.isPrecaution && isForJoinedOrphan(phase, now))) return;
   // An Envoy sends Terminate to its parent before its own successor is LIVE.
   const hasSaidAll = phase.kind === "handing_over" && phase.successorLive;
-  if (hasSaidAll || !livingEnvoys(b.state).some(([{ number }]) => number === now.epoch + 1)) endStandIn(b);
+  if (hasSaidAll || !runningEnvoys(b.state).some(([{ number }]) => number === now.epoch + 1)) stopStandIn(b);
 }
 
 /** Whether the stand-in serves an orphan that this supervisor is joining. */
-function isStoodBy(phase: Phase, { epoch }: StandIn): boolean {
+function isForJoinedOrphan(phase: Phase, { epoch }: StandIn): boolean {
   switch (phase.kind) {
     case "joining":
       return phase.awaited !== undefined ||
@@ -192,12 +194,13 @@ function isStoodBy(phase: Phase, { epoch }: StandIn): boolean {
  * Whether `epoch` can be spawned without its socket name colliding with an older epoch or a stand-in. Also false while
  * an empty predecessor is being replaced by its stand-in.
  */
-export function mayFork(state: State, epoch: number): boolean {
+export function canSpawnEpoch(state: State, epoch: number): boolean {
   const { predecessor, thirdGenerations } = state.envoys;
-  return thirdGenerations.length === 0 && predecessor?.emptying?.isEnding !== true && !isInTheWay(state, epoch);
+  return thirdGenerations.length === 0 && predecessor?.emptying?.isEnding !== true &&
+    !standInHoldsSocketName(state, epoch);
 }
 
 /** Stops a stand-in that holds the socket name that `epoch` needs. */
-export function clearWay(b: StepBuilder, epoch: number): void {
-  if (isInTheWay(b.state, epoch)) endStandIn(b);
+export function freeSocketName(b: StepBuilder, epoch: number): void {
+  if (standInHoldsSocketName(b.state, epoch)) stopStandIn(b);
 }

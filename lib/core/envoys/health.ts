@@ -5,7 +5,7 @@
  */
 
 import type { Epoch } from "../model/epoch.ts";
-import type { IdentityAnswer, Vitals } from "../model/event.ts";
+import type { IdentityResult, Vitals } from "../model/event.ts";
 import type { Health } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
@@ -18,26 +18,26 @@ export function watchdogTickMs(watchdogMs: number): number {
  * Distinguishes a lost admin endpoint from a hang. A hung Envoy still holds its admin socket, so an unresponsive one
  * without that socket has handed it to a successor.
  */
-export function hearVitals(b: StepBuilder, epoch: Epoch, health: Health, { alive, listens }: Vitals): Health {
-  const isMute = health.kind === "silent" || (health.kind === "hung" && health.by === "admin");
-  if (!isMute || !alive || listens === undefined || listens.admin || health.lost !== undefined) return health;
-  b.say({ kind: "admin_lost", epoch: epoch.number, policy: b.settings.onLostAdmin });
+export function healthAfterVitals(b: StepBuilder, epoch: Epoch, health: Health, { alive, listens }: Vitals): Health {
+  const isUnresponsive = health.kind === "silent" || (health.kind === "hung" && health.by === "admin");
+  if (!isUnresponsive || !alive || listens === undefined || listens.admin || health.lost !== undefined) return health;
+  b.report({ kind: "admin_lost", epoch: epoch.number, policy: b.settings.onLostAdmin });
   return { kind: "admin_lost", sinceMs: health.sinceMs, recoveries: 0, unwellSinceMs: undefined };
 }
 
 /** Returns the serving epoch's health after a /server_info request succeeded or failed. */
-export function hearAdmin(
+export function healthAfterAdminResponse(
   b: StepBuilder,
   epoch: Epoch,
   health: Health,
   askedAtMs: number,
-  answer: IdentityAnswer,
+  answer: IdentityResult,
 ): Health {
   // Ignore a request that was sent before LIVE or before the current problem began.
   if (askedAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
   if (answer.kind === "answered" && answer.identity.epoch === epoch.number) {
     if (health.kind === "hung" || health.kind === "admin_lost") {
-      b.say({ kind: "admin_back", epoch: epoch.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_back", epoch: epoch.number, silentMs: b.nowMs - health.sinceMs });
     }
     return { kind: "answering" };
   }
@@ -50,7 +50,7 @@ export function hearAdmin(
   // The epoch may have been unresponsive for one poll interval before that request.
   const { watchdogMs } = b.settings;
   if (b.nowMs - sinceMs < watchdogMs - watchdogTickMs(watchdogMs)) return { kind: "silent", sinceMs, lost: undefined };
-  return becomeHung(
+  return markHung(
     b,
     epoch,
     sinceMs,
@@ -59,15 +59,15 @@ export function hearAdmin(
 }
 
 /** Reports the serving epoch as hung, applies `on_hang`, and returns the new health. */
-export function becomeHung(
+export function markHung(
   b: StepBuilder,
   epoch: Epoch,
   sinceMs: number,
   detail: string,
 ): Extract<Health, { kind: "hung" }> {
   const policy = b.settings.onHang;
-  b.say({ kind: "epoch_hung", epoch: epoch.number, silentMs: b.nowMs - sinceMs, policy, detail });
+  b.report({ kind: "epoch_hung", epoch: epoch.number, silentMs: b.nowMs - sinceMs, policy, detail });
   // The serving epoch has no successor, so killing it harms no other Envoy. A stopped process would ignore SIGTERM.
-  if (policy === "kill") b.do({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
+  if (policy === "kill") b.perform({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
   return { kind: "hung", sinceMs, by: "admin", lost: undefined };
 }

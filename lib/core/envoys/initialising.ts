@@ -5,7 +5,7 @@
  */
 
 import type { Child, Epoch } from "../model/epoch.ts";
-import type { Event, IdentityAnswer } from "../model/event.ts";
+import type { Event, IdentityResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Initialising } from "../model/state.ts";
 import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
@@ -20,55 +20,62 @@ export type Progress =
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
 /** Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout. */
-export function progress(b: StepBuilder, seen: Initialising, event: Event): Progress {
+export function trackChildProgress(b: StepBuilder, seen: Initialising, event: Event): Progress {
   const { child } = seen;
   switch (event.kind) {
     case "spawned":
       if (event.attempt !== child.attempt) return { kind: "nothing" };
-      b.say({ kind: "epoch_spawned", epoch: child.number, attempt: child.attempt, pid: event.pid });
+      b.report({ kind: "epoch_spawned", epoch: child.number, attempt: child.attempt, pid: event.pid });
       return { kind: "going", seen: { ...seen, child: { ...child, pid: event.pid } } };
     case "spawn_failed":
       if (event.attempt !== child.attempt) return { kind: "nothing" };
       return { kind: "not_spawned", refusal: event.refusal };
     case "timer":
       if (event.name !== "poll" && event.name !== "deadline") return { kind: "nothing" };
-      askChild(b, child);
+      queryChildState(b, child);
       if (event.name === "poll") return { kind: "nothing" };
       return { kind: "going", seen: { ...seen, deadlineAtMs: b.nowMs } };
     case "identity":
-      return event.attempt === child.attempt ? answered(b, seen, event.askedAtMs, event.answer) : { kind: "nothing" };
+      return event.attempt === child.attempt
+        ? onAdminResponse(b, seen, event.askedAtMs, event.answer)
+        : { kind: "nothing" };
     default:
       return { kind: "nothing" };
   }
 }
 
-function answered(b: StepBuilder, seen: Initialising, askedAtMs: number, answer: IdentityAnswer): Progress {
-  const { child, heard, deadlineAtMs } = seen;
-  const told = heard?.identity.state;
+function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, answer: IdentityResult): Progress {
+  const { child, lastResponse: heard, deadlineAtMs } = seen;
+  const lastState = heard?.identity.state;
   const tookMs = b.nowMs - child.spawnedAtMs;
   // The parent responds at the admin address until the child takes it over. That is neither progress nor a failure.
   const mine = answer.kind === "answered" && answer.identity.epoch === child.number ? answer.identity : undefined;
   if (mine?.state === "LIVE") {
     const { version, hotRestartVersion } = mine;
-    b.say({ kind: "epoch_live", epoch: child.number, pid: child.pid ?? 0, version, tookMs });
+    b.report({ kind: "epoch_live", epoch: child.number, pid: child.pid ?? 0, version, tookMs });
     return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
   }
   if (deadlineAtMs !== undefined) {
-    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : tooLate(b, child, told, answer);
+    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : liveTimeoutResult(b, child, lastState, answer);
   }
-  b.timer("poll", pollAfterMs(tookMs));
+  b.setTimer("poll", livePollIntervalMs(tookMs));
   if (mine === undefined) return { kind: "nothing" };
-  if (mine.state !== told) b.say({ kind: "epoch_progress", epoch: child.number, state: mine.state, tookMs });
-  return { kind: "going", seen: { ...seen, heard: { identity: mine, askedAtMs } } };
+  if (mine.state !== lastState) b.report({ kind: "epoch_progress", epoch: child.number, state: mine.state, tookMs });
+  return { kind: "going", seen: { ...seen, lastResponse: { identity: mine, askedAtMs } } };
 }
 
-function tooLate(b: StepBuilder, child: Child, told: string | undefined, answer: IdentityAnswer): Progress {
+function liveTimeoutResult(
+  b: StepBuilder,
+  child: Child,
+  lastState: string | undefined,
+  answer: IdentityResult,
+): Progress {
   const tookMs = Math.min(b.settings.liveTimeoutMs, b.nowMs - child.spawnedAtMs);
   const seconds = Math.round(tookMs / 100) / 10;
   const unknown = answer.kind === "silent" && answer.why === "garbage"
     ? answer.detail
     : "its admin endpoint never responded";
-  const state = told === undefined ? unknown : `its last state was ${told}`;
+  const state = lastState === undefined ? unknown : `its last state was ${lastState}`;
   const stalled = answer.kind === "silent" && answer.stalled !== undefined ? `; ${answer.stalled}` : "";
   return {
     kind: "too_late",
@@ -76,18 +83,18 @@ function tooLate(b: StepBuilder, child: Child, told: string | undefined, answer:
   };
 }
 
-function askChild(b: StepBuilder, { attempt, plan }: Child): void {
-  b.do({ kind: "ask_identity", attempt, admin: plan.admin });
+function queryChildState(b: StepBuilder, { attempt, plan }: Child): void {
+  b.perform({ kind: "ask_identity", attempt, admin: plan.admin });
 }
 
 /** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */
-export function pollAfterMs(tookMs: number): number {
+export function livePollIntervalMs(tookMs: number): number {
   return tookMs < POLL_FAST_FOR_MS ? POLL_FAST_MS : POLL_SLOW_MS;
 }
 
 /** Starts the poll and deadline timers for a child that is spawned in this step, and returns its initial state. */
-export function watchChild(b: StepBuilder, child: Child): Initialising {
-  b.timer("deadline", b.settings.liveTimeoutMs);
-  b.timer("poll", pollAfterMs(0));
-  return { kind: "initialising", child, heard: undefined, deadlineAtMs: undefined };
+export function startPollingChild(b: StepBuilder, child: Child): Initialising {
+  b.setTimer("deadline", b.settings.liveTimeoutMs);
+  b.setTimer("poll", livePollIntervalMs(0));
+  return { kind: "initialising", child, lastResponse: undefined, deadlineAtMs: undefined };
 }

@@ -8,15 +8,15 @@ import type { Epoch } from "../model/epoch.ts";
 import type { Inventory, Subscription } from "../model/event.ts";
 import type { KnownInventory, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { CONTROL_PLANE_POLL_MS, INVENTORY_MS } from "../model/timing.ts";
+import { CONTROL_PLANE_POLL_MS, INVENTORY_POLL_MS } from "../model/timing.ts";
 
 /** Queries an epoch's loaded resources and its control plane connection. */
-export function askInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
-  b.do({
+export function queryInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
+  b.perform({
     kind: "ask_inventory",
     attempt,
     admin,
-    ...(controlPlaneClusters === undefined ? {} : { controlPlaneClusters }),
+    controlPlaneClusters,
   });
 }
 
@@ -26,20 +26,20 @@ export function inventoryOf({ inventory }: State, { attempt }: Pick<Epoch, "atte
 }
 
 /** Starts or resumes polling the serving epoch's inventory. A fully static configuration is queried only once. */
-export function keepInventory(b: StepBuilder, epoch: Epoch): void {
+export function startInventoryPolling(b: StepBuilder, epoch: Epoch): void {
   const known = inventoryOf(b.state, epoch);
-  if (known === undefined) return askInventory(b, epoch);
-  if (known.last.subscriptions !== undefined) b.timer("inventory", INVENTORY_MS);
+  if (known === undefined) return queryInventory(b, epoch);
+  if (known.last.subscriptions !== undefined) b.setTimer("inventory", INVENTORY_POLL_MS);
 }
 
 /**
  * Stores the serving epoch's inventory and reports rejected xDS updates. Returns true if all rejections have been
  * resolved.
  */
-export function inventorySeen(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
+export function recordInventory(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
   const before = inventoryOf(b.state, epoch);
   const isSame = before?.last.controlPlaneConnected === inventory.controlPlaneConnected;
-  const rejected = rejectedOf(inventory, before);
+  const rejected = rejectedSubscriptions(inventory, before);
   b.set({
     inventory: {
       attempt: epoch.attempt,
@@ -49,28 +49,31 @@ export function inventorySeen(b: StepBuilder, epoch: Epoch, inventory: Inventory
     },
   });
   const known = before?.rejected ?? [];
-  const isNews = rejected.some((name) => !known.includes(name));
-  if (isNews) b.say({ kind: "update_rejected", epoch: epoch.number, subscriptions: rejected });
-  const isMended = rejected.length === 0 && known.length > 0;
-  if (isMended) b.say({ kind: "update_accepted", epoch: epoch.number });
-  return isMended;
+  const hasNewRejection = rejected.some((name) => !known.includes(name));
+  if (hasNewRejection) b.report({ kind: "update_rejected", epoch: epoch.number, subscriptions: rejected });
+  const isResolved = rejected.length === 0 && known.length > 0;
+  if (isResolved) b.report({ kind: "update_accepted", epoch: epoch.number });
+  return isResolved;
 }
 
 /**
  * Schedules the next inventory query if the epoch uses xDS. `isUrgent` polls faster, because readiness depends on the
  * result.
  */
-export function planInventory(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
+export function scheduleInventoryPoll(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
   const known = inventoryOf(b.state, epoch);
   if (known !== undefined && known.last.subscriptions === undefined) return;
-  b.timer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_MS);
+  b.setTimer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_POLL_MS);
 }
 
 /**
  * Returns the subscriptions whose last update was rejected. Envoy only counts accepted and rejected updates, so this
  * compares with the previous poll. If both counters grew, the update counts as accepted.
  */
-function rejectedOf({ subscriptions = [] }: Inventory, before: KnownInventory | undefined): readonly string[] {
+function rejectedSubscriptions(
+  { subscriptions = [] }: Inventory,
+  before: KnownInventory | undefined,
+): readonly string[] {
   const was = new Map(before?.last.subscriptions?.map((one) => [one.name, one]));
   const isRejected = ({ name, isAnswered, accepted, rejected }: Subscription) => {
     const last = was.get(name);
@@ -84,15 +87,15 @@ function rejectedOf({ subscriptions = [] }: Inventory, before: KnownInventory | 
  * Returns the missing subscriptions that a starting successor is about to give up on, after which it would become LIVE
  * without them. "About to" is the last quarter of `initial_fetch_timeout`, which leaves time on a busy machine.
  */
-export function soonLacking(before: Inventory, now: Inventory): readonly string[] {
-  const lacks = lacking(before, now);
+export function subscriptionsAboutToTimeOut(before: Inventory, now: Inventory): readonly string[] {
+  const lacks = missingSubscriptions(before, now);
   return (now.subscriptions ?? []).filter(({ name, givesUp }) =>
     lacks.includes(name) && givesUp !== undefined && givesUp.inMs <= givesUp.ofMs / 4
   ).map(({ name }) => name);
 }
 
 /** Returns the subscriptions that had an xDS response in `before` (the predecessor) but have none in `now`. */
-export function lacking(before: Inventory, now: Inventory): readonly string[] {
+export function missingSubscriptions(before: Inventory, now: Inventory): readonly string[] {
   const had = new Set(before.subscriptions?.filter(({ isAnswered }) => isAnswered).map(({ name }) => name));
   return (now.subscriptions ?? []).filter(({ name, isAnswered }) => !isAnswered && had.has(name)).map(({ name }) =>
     name

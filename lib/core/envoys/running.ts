@@ -9,22 +9,22 @@ import type { Role } from "../model/fact.ts";
 import type { Phase, ReplaceStep, State, Stopping } from "../model/state.ts";
 
 /** A running Envoy and its role. */
-export type Living = readonly [Child | Epoch, Role];
+export type RunningEnvoy = readonly [Child | Epoch, Role];
 
 /** Returns all running Envoys of this supervisor, newest first. */
-export function livingEnvoys({ phase, envoys: { predecessor, thirdGenerations } }: State): readonly Living[] {
+export function runningEnvoys({ phase, envoys: { predecessor, thirdGenerations } }: State): readonly RunningEnvoy[] {
   const draining = [...(predecessor === undefined ? [] : [predecessor]), ...thirdGenerations];
-  return [...inActivity(phase), ...draining.map(({ epoch }) => [epoch, "predecessor"] as const)];
+  return [...envoysInPhase(phase), ...draining.map(({ epoch }) => [epoch, "predecessor"] as const)];
 }
 
 /** Returns the serving epoch, or undefined if there is none. */
 export function newestEpoch(state: State): Epoch | undefined {
-  const found = inActivity(state.phase).find(([, role]) => role === "newest")?.[0];
+  const found = envoysInPhase(state.phase).find(([, role]) => role === "newest")?.[0];
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }
 
 /** Returns the Envoys that the phase itself holds, which excludes the draining ones. */
-function inActivity(phase: Phase): readonly Living[] {
+function envoysInPhase(phase: Phase): readonly RunningEnvoy[] {
   switch (phase.kind) {
     case "idle":
     case "ended":
@@ -38,31 +38,31 @@ function inActivity(phase: Phase): readonly Living[] {
     case "serving":
       return [[phase.epoch, "newest"]];
     case "replacing":
-      return [...some(childOf(phase), "child"), [phase.from, "newest"]];
+      return [...withRole(startingChild(phase), "child"), [phase.from, "newest"]];
     case "starting":
-      return some(childOf(phase), "child");
+      return withRole(startingChild(phase), "child");
     case "stopping":
-      return [...some(phase.child, "child"), ...some(phase.newest, "newest")];
+      return [...withRole(phase.child, "child"), ...withRole(phase.newest, "newest")];
   }
 }
 
-function some(of: Child | Epoch | undefined, role: Role): readonly Living[] {
+function withRole(of: Child | Epoch | undefined, role: Role): readonly RunningEnvoy[] {
   return of === undefined ? [] : [[of, role]];
 }
 
 /** Returns the child that is starting or being killed, if any. */
-function childOf({ step }: Extract<Phase, { kind: "starting" | "replacing" }>): Child | undefined {
+function startingChild({ step }: Extract<Phase, { kind: "starting" | "replacing" }>): Child | undefined {
   return "child" in step ? step.child : undefined;
 }
 
 /** The starting child and the serving epoch that a shutdown has to terminate. */
-export type ToEnd = Pick<Stopping, "child" | "newest">;
+export type EnvoysToStop = Pick<Stopping, "child" | "newest">;
 
 /** Neither a starting child nor a serving epoch. */
-export const NOTHING: ToEnd = { child: undefined, newest: undefined };
+export const NO_ENVOYS: EnvoysToStop = { child: undefined, newest: undefined };
 
 /** Returns the Envoys that a shutdown beginning now has to terminate, apart from the draining ones. */
-export function toEnd(phase: Phase): ToEnd {
+export function envoysToStop(phase: Phase): EnvoysToStop {
   switch (phase.kind) {
     case "idle":
     case "joining":
@@ -71,15 +71,15 @@ export function toEnd(phase: Phase): ToEnd {
     case "ended":
     case "stopping":
     case "pausing":
-      return NOTHING;
+      return NO_ENVOYS;
     case "handing_over":
-      return { ...NOTHING, newest: phase.epoch };
+      return { ...NO_ENVOYS, newest: phase.epoch };
     case "serving":
-      return { ...NOTHING, newest: phase.epoch };
+      return { ...NO_ENVOYS, newest: phase.epoch };
     case "replacing":
-      return { ...NOTHING, child: childOf(phase), newest: phase.from };
+      return { ...NO_ENVOYS, child: startingChild(phase), newest: phase.from };
     case "starting":
-      return { ...NOTHING, child: childOf(phase) };
+      return { ...NO_ENVOYS, child: startingChild(phase) };
   }
 }
 
@@ -87,23 +87,28 @@ export function toEnd(phase: Phase): ToEnd {
  * Returns the running successor of the draining predecessor. `mayHaveTerminatedParent` is true if it had a reason to
  * send Terminate before the parent shutdown time.
  */
-export function successorOf(phase: Phase): { readonly epoch: Child | Epoch; readonly isTold: boolean } | undefined {
+export function successorOfPredecessor(
+  phase: Phase,
+): { readonly epoch: Child | Epoch; readonly mayHaveTerminatedParent: boolean } | undefined {
   switch (phase.kind) {
     case "serving":
       // The failed successor that took the admin endpoint made this epoch terminate its predecessor.
-      return { epoch: phase.epoch, isTold: phase.health.kind === "admin_lost" };
+      return { epoch: phase.epoch, mayHaveTerminatedParent: phase.health.kind === "admin_lost" };
     case "replacing":
-      return { epoch: phase.from, isTold: hasTakenAdmin(phase.step) || phase.health.kind === "admin_lost" };
+      return {
+        epoch: phase.from,
+        mayHaveTerminatedParent: hasTakenAdmin(phase.step) || phase.health.kind === "admin_lost",
+      };
     case "handing_over":
-      return { epoch: phase.epoch, isTold: true };
+      return { epoch: phase.epoch, mayHaveTerminatedParent: true };
     case "stopping": {
       const { newest: epoch, child, step } = phase;
-      return epoch && { epoch, isTold: child !== undefined || step.kind === "terminating" };
+      return epoch && { epoch, mayHaveTerminatedParent: child !== undefined || step.kind === "terminating" };
     }
     case "starting":
       // A child that has not attached starts without a parent.
-      return phase.step.kind === "initialising" && phase.step.heard !== undefined
-        ? { epoch: phase.step.child, isTold: false }
+      return phase.step.kind === "initialising" && phase.step.lastResponse !== undefined
+        ? { epoch: phase.step.child, mayHaveTerminatedParent: false }
         : undefined;
     case "idle":
     case "joining":
@@ -120,5 +125,5 @@ export function successorOf(phase: Phase): { readonly epoch: Child | Epoch; read
  * predecessor.
  */
 function hasTakenAdmin(step: ReplaceStep): boolean {
-  return step.kind === "initialising" ? step.heard !== undefined : "tookAdmin" in step && step.tookAdmin;
+  return step.kind === "initialising" ? step.lastResponse !== undefined : "tookAdmin" in step && step.tookAdmin;
 }

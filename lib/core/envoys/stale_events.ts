@@ -4,19 +4,19 @@
  * @module
  */
 
-import { checkAttempt } from "../model/peer_phases.ts";
+import { standbyPreflightAttempt } from "../model/peer_phases.ts";
 import type { Event } from "../model/event.ts";
 import type { Phase, State } from "../model/state.ts";
-import { livingEnvoys } from "./running.ts";
+import { runningEnvoys } from "./running.ts";
 
 /** Returns the attempt ids that are still in use, by running Envoys or by pending requests. */
 export function awaitedAttempts(state: State): readonly number[] {
-  const living = livingEnvoys(state).map(([{ attempt }]) => attempt);
-  return [...living, ...asked(state.phase), ...some(state.envoys.standIn?.attempt)];
+  const living = runningEnvoys(state).map(([{ attempt }]) => attempt);
+  return [...living, ...pendingAttempts(state.phase), ...toList(state.envoys.standIn?.attempt)];
 }
 
 /** Returns the attempt ids of pending preflights, lock requests and repairs, which have no Envoy process. */
-function asked(phase: Phase): readonly number[] {
+function pendingAttempts(phase: Phase): readonly number[] {
   switch (phase.kind) {
     case "joining":
       return [phase.attempt];
@@ -24,9 +24,9 @@ function asked(phase: Phase): readonly number[] {
     case "replacing":
       return "attempt" in phase.step ? [phase.step.attempt] : [];
     case "stopping":
-      return phase.step.kind === "ending_orphans" ? some(phase.step.attempt) : [];
+      return phase.step.kind === "ending_orphans" ? toList(phase.step.attempt) : [];
     case "standing_by":
-      return some(checkAttempt(phase.check));
+      return toList(standbyPreflightAttempt(phase.check));
     case "idle":
     case "serving":
     case "pausing":
@@ -37,7 +37,7 @@ function asked(phase: Phase): readonly number[] {
   }
 }
 
-function some(attempt: number | undefined): readonly number[] {
+function toList(attempt: number | undefined): readonly number[] {
   return attempt === undefined ? [] : [attempt];
 }
 

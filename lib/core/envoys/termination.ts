@@ -10,12 +10,12 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
 
 /** Builds the `epoch_exited` fact. Exactly one is reported for each spawned Envoy. */
-export function exited(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
+export function exitFact(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
   return {
     kind: "epoch_exited",
     epoch: child.number,
     attempt: child.attempt,
-    ...(child.pid === undefined ? {} : { pid: child.pid }),
+    pid: child.pid,
     exit,
     role,
     livedMs: b.nowMs - child.spawnedAtMs,
@@ -23,22 +23,22 @@ export function exited(b: StepBuilder, child: Child, exit: Exit, role: Role): Fa
 }
 
 /** Sends a terminating signal to an Envoy, reports it, and sets the `kill` timer in case the Envoy does not exit. */
-export function endChild(
+export function terminateEnvoy(
   b: StepBuilder,
   child: Child,
   role: Role,
   signal: "SIGTERM" | "SIGKILL",
   killAfterMs: number,
 ): void {
-  b.say({
+  b.report({
     kind: "epoch_ending",
     epoch: child.number,
-    ...(child.pid === undefined ? {} : { pid: child.pid }),
+    pid: child.pid,
     signal,
     role,
   });
-  b.do({ kind: "signal", attempt: child.attempt, signal });
-  b.timer("kill", killAfterMs);
+  b.perform({ kind: "signal", attempt: child.attempt, signal });
+  b.setTimer("kill", killAfterMs);
 }
 
 /**
@@ -46,13 +46,13 @@ export function endChild(
  * terminate its serving parent too (Envoy 1.38.3 to 1.40.0).
  */
 export function killChild(b: StepBuilder, child: Child): void {
-  endChild(b, child, "child", "SIGKILL", KILL_AFTER_MS);
+  terminateEnvoy(b, child, "child", "SIGKILL", KILL_AFTER_MS);
 }
 
 /**
  * Returns the drain timeout of an epoch: the current setting, or the --drain-time-s it was started with if that is
  * longer.
  */
-export function drainBoundMs(b: StepBuilder, { plan }: Epoch): number {
+export function drainTimeoutMs(b: StepBuilder, { plan }: Epoch): number {
   return Math.max(b.settings.drainTimeMs, plan.drainTimeMs ?? 0);
 }

@@ -5,11 +5,11 @@
  */
 
 /** The approved bootstraps available for the first start, as file names of their snapshots. */
-export interface FirstChoices {
+export interface ApprovedBootstraps {
   /** The last approved bootstrap that passed probation on this node. */
-  readonly own?: string | undefined;
+  readonly own?: string;
   /** The last bootstrap that was rolled out to the whole fleet. */
-  readonly fleet?: string | undefined;
+  readonly fleet?: string;
   /** The number of supervisor starts since an approved bootstrap was last LIVE on this node. */
   readonly starts: number;
 }
@@ -25,22 +25,22 @@ export interface FirstStart {
 }
 
 /** Start attempts for each approved bootstrap. One failure may be transient. */
-const TURNS = 2;
+const STARTS_PER_BOOTSTRAP = 2;
 
 /**
  * Chooses the bootstrap for this start. Approved bootstraps come first. If they keep failing, the configured one is
  * used, because serving matters more than the rollout order. If that fails too, the cycle repeats.
  */
-export function firstStart({ own, fleet, starts }: FirstChoices): FirstStart {
+export function chooseFirstBootstrap({ own, fleet, starts }: ApprovedBootstraps): FirstStart {
   const admitted = [
     ...(own === undefined ? [] : [{ from: "own", snapshot: own } as const]),
     ...(fleet === undefined || fleet === own ? [] : [{ from: "fleet", snapshot: fleet } as const]),
   ];
-  const turn = starts % (admitted.length * TURNS + 1);
-  const at = Math.floor(turn / TURNS);
-  const before = turn > 0 && turn % TURNS === 0 ? admitted[at - 1] : undefined;
+  const turn = starts % (admitted.length * STARTS_PER_BOOTSTRAP + 1);
+  const at = Math.floor(turn / STARTS_PER_BOOTSTRAP);
+  const before = turn > 0 && turn % STARTS_PER_BOOTSTRAP === 0 ? admitted[at - 1] : undefined;
   return {
     ...(admitted[at] ?? { from: "configured" } as const),
-    ...(before === undefined ? {} : { givenUp: before.snapshot }),
+    givenUp: before?.snapshot,
   };
 }

@@ -5,14 +5,14 @@
  */
 
 import type { Epoch, Plan } from "../model/epoch.ts";
-import type { AtGate, Gate, GateAnswer, GateRecord, Place } from "../model/gate.ts";
+import type { ApprovalRequest, FleetLockState, GateRecord, GateResponse, GateState } from "../model/gate.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { Refusal, RefusalName } from "../model/refusal.ts";
 import type { Pending, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { GATE_REST_FIRST_MS, GATE_REST_MAX_MS, PROVING_MS } from "../model/timing.ts";
+import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS, GATE_PROBATION_MS } from "../model/timing.ts";
 import { newestEpoch } from "../envoys/running.ts";
-import { forgetRefused, takenBack } from "./taken_back.ts";
+import { forgetRollback, rolledBackBootstraps } from "./rolled_back.ts";
 
 /** What came of the work of others, or of no work at all: this node has not failed. */
 const NO_FAILURE: readonly RefusalName[] = [
@@ -24,154 +24,166 @@ const NO_FAILURE: readonly RefusalName[] = [
   "unchanged",
 ];
 
-function change(b: StepBuilder, gate: Gate, patch: Partial<Gate>): void {
+function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>): void {
   b.set({ gate: { ...gate, ...patch } });
 }
 
 /** Enables the gate before the first start, and inherits any lock that the previous supervisor held. */
-export function gateFound(b: StepBuilder, { place, admitted, isByDigest }: GateRecord): void {
-  const held: Place | undefined = place &&
-    { ...place, sinceMs: b.nowMs, isCertain: true, isInherited: true, leaves: 0 };
+export function onGateRecordLoaded(b: StepBuilder, { place, admitted, isByDigest }: GateRecord): void {
+  const held: FleetLockState | undefined = place &&
+    { ...place, sinceMs: b.nowMs, isCertain: true, isInherited: true, failedReleases: 0 };
   b.set({
-    gate: { trigger: undefined, place: held, talk: "none", digest: undefined, isProving: false, admitted, isByDigest },
-    first: admitted ?? b.state.first,
+    gate: {
+      request: undefined,
+      lock: held,
+      activity: "none",
+      digest: undefined,
+      isOnProbation: false,
+      approved: admitted,
+      isByDigest,
+    },
+    firstSnapshot: admitted ?? b.state.firstSnapshot,
   });
 }
 
 /** Returns whether the queued triggers may start as far as the gate is concerned. If not, requests approval. */
-export function mayPass(b: StepBuilder, pending: Pending): boolean {
+export function requestApproval(b: StepBuilder, pending: Pending): boolean {
   const { gate } = b.state;
   if (gate === undefined || !pending.isGated) return true;
-  if (gate.trigger?.isOpen) {
-    change(b, gate, { trigger: undefined });
+  if (gate.request?.isApproved) {
+    updateGate(b, gate, { request: undefined });
     return true;
   }
-  const trigger: AtGate = gate.trigger ??
-    { sinceMs: b.nowMs, tries: 0, why: undefined, awaySinceMs: undefined, isOpen: false };
-  if (gate.talk !== "none") {
-    change(b, gate, { trigger });
+  const trigger: ApprovalRequest = gate.request ??
+    { sinceMs: b.nowMs, tries: 0, why: undefined, unreachableSinceMs: undefined, isApproved: false };
+  if (gate.activity !== "none") {
+    updateGate(b, gate, { request: trigger });
     return false;
   }
-  const place: Place = gate.place ?? { sinceMs: b.nowMs, isCertain: false, leaves: 0 };
-  change(b, gate, { trigger, place, talk: "asking" });
+  const place: FleetLockState = gate.lock ?? { sinceMs: b.nowMs, isCertain: false, failedReleases: 0 };
+  updateGate(b, gate, { request: trigger, lock: place, activity: "asking" });
   const serving = newestEpoch(b.state)?.plan.bootstrapDigest;
-  const refused = gate.isByDigest && pending.when === "changed" ? takenBack(b.state) : [];
-  b.do({
+  const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
+  b.perform({
     kind: "ask_gate",
-    ...(serving === undefined ? {} : { serving }),
+    serving,
     ...(refused.length === 0 ? {} : { refused }),
   });
   return false;
 }
 
 /** Whether these triggers must acquire the fleet lock before their handoff. */
-export function needsLock({ gate }: State, { isGated }: Pending): boolean {
+export function needsFleetLock({ gate }: State, { isGated }: Pending): boolean {
   return isGated === true && gate !== undefined && !gate.isByDigest;
 }
 
 /** Whether the preflight found a different bootstrap from the one that the gate approved. */
-export function passedOther({ gate }: State, { isGated }: Handoff, { bootstrapDigest }: Plan): boolean {
+export function bootstrapChangedSinceApproval(
+  { gate }: State,
+  { isGated }: Handoff,
+  { bootstrapDigest }: Plan,
+): boolean {
   return isGated === true && gate?.digest !== undefined && gate.digest !== bootstrapDigest;
 }
 
 /** Handles the gate's response to an approval request. */
-export function gateAnswered(b: StepBuilder, answer: GateAnswer): void {
+export function onGateResponse(b: StepBuilder, answer: GateResponse): void {
   const { gate } = b.state;
-  if (gate === undefined || gate.talk !== "asking") return;
-  const { trigger, place } = gate;
+  if (gate === undefined || gate.activity !== "asking") return;
+  const { request: trigger, lock: place } = gate;
   switch (answer.kind) {
     case "open": {
       // A gate that approves by digest has no locks.
       const held = answer.digest === undefined && place ? { ...place, isCertain: true, isInherited: false } : undefined;
-      change(b, gate, { talk: "none", place: held, digest: answer.digest, mark: answer.mark });
-      if (answer.isAgain && answer.digest !== undefined) forgetRefused(b, answer.digest);
-      return open(b, false);
+      updateGate(b, gate, { activity: "none", lock: held, digest: answer.digest, mark: answer.mark });
+      if (answer.isAgain && answer.digest !== undefined) forgetRollback(b, answer.digest);
+      return markApproved(b, false);
     }
     case "closed": {
       // A refusal does not release a lock from an earlier request: it may be a 401, a 429 or a server error.
-      change(b, gate, { talk: "none", place: place?.isCertain || place?.mayBeHeld ? place : undefined });
+      updateGate(b, gate, { activity: "none", lock: place?.isCertain || place?.mayBeHeld ? place : undefined });
       if (trigger === undefined) return;
       const { why } = answer;
-      if (trigger.why !== why) b.say({ kind: "gate_closed", why });
+      if (trigger.why !== why) b.report({ kind: "gate_closed", why });
       const { sinceMs, tries } = trigger;
-      return rest(b, { sinceMs, tries, why, awaySinceMs: undefined, isOpen: false });
+      return retryAfterBackoff(b, { sinceMs, tries, why, unreachableSinceMs: undefined, isApproved: false });
     }
     case "away":
-      change(b, gate, { talk: "none", place: place && { ...place, mayBeHeld: true } });
-      if (trigger !== undefined) away(b, trigger, answer.problem);
+      updateGate(b, gate, { activity: "none", lock: place && { ...place, mayBeHeld: true } });
+      if (trigger !== undefined) onGateUnreachable(b, trigger, answer.problem);
       return;
   }
 }
 
-function open(b: StepBuilder, isAway: boolean): void {
+function markApproved(b: StepBuilder, isAway: boolean): void {
   const { gate } = b.state;
-  if (gate?.trigger === undefined) return;
-  change(b, gate, { trigger: { ...gate.trigger, isOpen: true } });
-  b.say({ kind: "gate_passed", waitedMs: b.nowMs - gate.trigger.sinceMs, isAway });
+  if (gate?.request === undefined) return;
+  updateGate(b, gate, { request: { ...gate.request, isApproved: true } });
+  b.report({ kind: "gate_passed", waitedMs: b.nowMs - gate.request.sinceMs, isAway });
 }
 
 /**
  * Retries an unreachable gate. After `gate_wait` it reports the outage again, or proceeds without approval if so
  * configured.
  */
-function away(b: StepBuilder, trigger: AtGate, problem: string): void {
+function onGateUnreachable(b: StepBuilder, trigger: ApprovalRequest, problem: string): void {
   const { gateWaitMs, gateWhenUnreachable: policy } = b.settings;
-  const awaySinceMs = trigger.awaySinceMs ?? b.nowMs;
+  const awaySinceMs = trigger.unreachableSinceMs ?? b.nowMs;
   const awayMs = b.nowMs - awaySinceMs;
   const isOver = awayMs >= gateWaitMs;
-  const isNews = trigger.awaySinceMs === undefined || (isOver && trigger.isOverdue !== true);
-  if (isNews) b.say({ kind: "gate_away", problem, awayMs, policy });
-  const now: AtGate = {
+  const shouldReport = trigger.unreachableSinceMs === undefined || (isOver && trigger.isOverdue !== true);
+  if (shouldReport) b.report({ kind: "gate_away", problem, awayMs, policy });
+  const now: ApprovalRequest = {
     ...trigger,
     why: problem,
-    awaySinceMs,
+    unreachableSinceMs: awaySinceMs,
     ...(isOver ? { isOverdue: true } : {}),
-    ...(policy === "go" ? { goesAtMs: awaySinceMs + gateWaitMs } : {}),
+    ...(policy === "go" ? { proceedsAtMs: awaySinceMs + gateWaitMs } : {}),
   };
-  if (!isOver || policy === "wait") return rest(b, now, isOver ? undefined : gateWaitMs - awayMs);
+  if (!isOver || policy === "wait") return retryAfterBackoff(b, now, isOver ? undefined : gateWaitMs - awayMs);
   const { gate } = b.state;
-  if (gate !== undefined) change(b, gate, { trigger: now, digest: undefined });
-  open(b, true);
+  if (gate !== undefined) updateGate(b, gate, { request: now, digest: undefined });
+  markApproved(b, true);
 }
 
-function rest(b: StepBuilder, trigger: AtGate, atMostMs = Infinity): void {
+function retryAfterBackoff(b: StepBuilder, trigger: ApprovalRequest, atMostMs = Infinity): void {
   const { gate } = b.state;
   if (gate === undefined) return;
-  change(b, gate, { talk: "resting", trigger: { ...trigger, tries: trigger.tries + 1 } });
-  b.timer("gate", Math.min(restMs(trigger.tries), atMostMs));
+  updateGate(b, gate, { activity: "backoff", request: { ...trigger, tries: trigger.tries + 1 } });
+  b.setTimer("gate", Math.min(gateBackoffMs(trigger.tries), atMostMs));
 }
 
-function restMs(tries: number): number {
-  return Math.min(GATE_REST_MAX_MS, GATE_REST_FIRST_MS * 2 ** Math.min(tries, 10));
+function gateBackoffMs(tries: number): number {
+  return Math.min(GATE_BACKOFF_MAX_MS, GATE_BACKOFF_FIRST_MS * 2 ** Math.min(tries, 10));
 }
 
 /** Ends the backoff, so that the next step repeats any request that is still needed. */
-export function gateRested(b: StepBuilder): void {
+export function onGateBackoffElapsed(b: StepBuilder): void {
   const { gate } = b.state;
-  if (gate?.talk === "resting") change(b, gate, { talk: "none" });
+  if (gate?.activity === "backoff") updateGate(b, gate, { activity: "none" });
 }
 
 /**
  * Cancels the approval request of a trigger that no longer waits, and releases the fleet lock once nothing needs it.
  */
-export function keepGate(b: StepBuilder): void {
+export function releaseUnneededFleetLock(b: StepBuilder): void {
   const { gate, pending } = b.state;
   if (gate === undefined) return;
-  if (gate.trigger !== undefined && pending?.told !== "gate") change(b, gate, { trigger: undefined });
+  if (gate.request !== undefined && pending?.waitReason !== "gate") updateGate(b, gate, { request: undefined });
   // An approval is valid only in the step in which it arrives.
-  else if (gate.trigger?.isOpen) change(b, gate, { trigger: { ...gate.trigger, isOpen: false } });
+  else if (gate.request?.isApproved) updateGate(b, gate, { request: { ...gate.request, isApproved: false } });
   const now = b.state.gate ?? gate;
-  const { place, talk } = now;
-  if (place === undefined || !mayGo(b.state, place)) return;
+  const { lock: place, activity: talk } = now;
+  if (place === undefined || !canReleaseLock(b.state, place)) return;
   // The first release attempt skips the backoff, because a shutdown has no time for it.
-  if (talk !== "none" && !(talk === "resting" && place.leaves === 0)) return;
+  if (talk !== "none" && !(talk === "backoff" && place.failedReleases === 0)) return;
   // Cancel the retry, or it would reacquire the lock that was just released.
   if (place.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
-  change(b, now, { talk: "leaving" });
-  b.do({ kind: "leave_gate" });
+  updateGate(b, now, { activity: "leaving" });
+  b.perform({ kind: "leave_gate" });
 }
 
-function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boolean {
+function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: FleetLockState): boolean {
   const { gate, phase, retry } = state;
   if (isReleased && phase.kind !== "replacing") return true;
   if (keptFor !== undefined) return false;
@@ -179,7 +191,7 @@ function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boole
   if (isInherited && (phase.kind === "stopping" || phase.kind === "ended")) return false;
   switch (phase.kind) {
     case "serving":
-      return !gate?.trigger && !gate?.isProving && !isOnTrial(state) && !retry?.isGated;
+      return !gate?.request && !gate?.isOnProbation && !isVerdictOrTrialOpen(state) && !retry?.isGated;
     case "stopping":
       return phase.after === undefined;
     case "handing_over":
@@ -197,59 +209,59 @@ function mayGo(state: State, { keptFor, isReleased, isInherited }: Place): boole
 }
 
 /** Whether the serving epoch still awaits a verdict on its traffic, or its binary is on probation. */
-function isOnTrial({ trial, verdict }: State): boolean {
+function isVerdictOrTrialOpen({ trial, verdict }: State): boolean {
   return trial !== undefined || (verdict !== undefined && verdict.step.kind !== "over");
 }
 
 /** Handles the result of releasing the fleet lock. A failed release is retried with backoff. */
-export function gateLeft(b: StepBuilder, problem: string | undefined): void {
+export function onFleetLockReleased(b: StepBuilder, problem: string | undefined): void {
   const { gate } = b.state;
-  if (gate?.talk !== "leaving") return;
-  const { place } = gate;
+  if (gate?.activity !== "leaving") return;
+  const { lock: place } = gate;
   if (problem === undefined || place === undefined) {
-    change(b, gate, { talk: "none", place: undefined });
-    if (place?.isCertain) b.say({ kind: "gate_left", heldMs: b.nowMs - place.sinceMs });
+    updateGate(b, gate, { activity: "none", lock: undefined });
+    if (place?.isCertain) b.report({ kind: "gate_left", heldMs: b.nowMs - place.sinceMs });
     return;
   }
-  if (place.leaves === 0) b.say({ kind: "gate_away", problem, awayMs: 0, policy: "wait" });
-  change(b, gate, { talk: "resting", place: { ...place, leaves: place.leaves + 1 } });
-  b.timer("gate", restMs(place.leaves));
+  if (place.failedReleases === 0) b.report({ kind: "gate_away", problem, awayMs: 0, policy: "wait" });
+  updateGate(b, gate, { activity: "backoff", lock: { ...place, failedReleases: place.failedReleases + 1 } });
+  b.setTimer("gate", gateBackoffMs(place.failedReleases));
 }
 
 /** Releases the fleet lock at an operator's request, even if this supervisor has no record of holding it. */
-export function releasePlace(b: StepBuilder): void {
+export function forceReleaseFleetLock(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate === undefined) return;
-  const { sinceMs, leaves } = gate.place ?? { sinceMs: b.nowMs, leaves: 0 };
-  change(b, gate, { place: { sinceMs, leaves, isCertain: true, isReleased: true } });
+  const { sinceMs, failedReleases: leaves } = gate.lock ?? { sinceMs: b.nowMs, failedReleases: 0 };
+  updateGate(b, gate, { lock: { sinceMs, failedReleases: leaves, isCertain: true, isReleased: true } });
 }
 
 /** Keeps the fleet lock after a failed handoff or an early crash, so that no other node applies the change. */
-export function keepPlace(b: StepBuilder, { name, detail }: Refusal): void {
+export function holdLockAfterFailure(b: StepBuilder, { name, detail }: Refusal): void {
   const { gate } = b.state;
-  if (!gate?.place?.isCertain || gate.place.isReleased || NO_FAILURE.includes(name)) return;
-  change(b, gate, { place: { ...gate.place, keptFor: detail, isInherited: false } });
-  if (gate.place.keptFor === detail) return;
-  b.do({ kind: "keep_place", why: detail });
-  b.say({ kind: "gate_kept", why: detail });
+  if (!gate?.lock?.isCertain || gate.lock.isReleased || NO_FAILURE.includes(name)) return;
+  updateGate(b, gate, { lock: { ...gate.lock, keptFor: detail, isInherited: false } });
+  if (gate.lock.keptFor === detail) return;
+  b.perform({ kind: "keep_place", why: detail });
+  b.report({ kind: "gate_kept", why: detail });
 }
 
 /** Allows the fleet lock to be released again, because the failed change has been reverted or replaced. */
-export function putBack(b: StepBuilder): void {
+export function clearFailureHold(b: StepBuilder): void {
   const { gate } = b.state;
-  if (gate?.place?.keptFor === undefined) return;
-  change(b, gate, { place: { ...gate.place, keptFor: undefined } });
+  if (gate?.lock?.keptFor === undefined) return;
+  updateGate(b, gate, { lock: { ...gate.lock, keptFor: undefined } });
 }
 
 /** Starts the probation of a LIVE epoch. Until it ends, other nodes wait and a restart uses the previous bootstrap. */
-export function beginProving(b: StepBuilder, { plan }: Epoch, isWished: boolean): void {
-  if (isWished) putBack(b);
+export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
+  if (isRequested) clearFailureHold(b);
   const { gate } = b.state;
   if (gate === undefined) return;
-  change(b, gate, { isProving: true });
-  b.timer("proving", Math.max(PROVING_MS, b.settings.rollbackWithinMs));
+  updateGate(b, gate, { isOnProbation: true });
+  b.setTimer("proving", Math.max(GATE_PROBATION_MS, b.settings.rollbackWithinMs));
   // The approved bootstrap has started successfully, so reset its count of failed starts.
-  if (snapshotOf(plan) === gate.admitted) b.do({ kind: "keep_admitted", bootstrap: gate.admitted });
+  if (snapshotOf(plan) === gate.approved) b.perform({ kind: "keep_admitted", bootstrap: gate.approved });
 }
 
 /**
@@ -257,21 +269,21 @@ export function beginProving(b: StepBuilder, { plan }: Epoch, isWished: boolean)
  *
  * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
  */
-export function proved(b: StepBuilder, runsWatchedFiles: boolean): void {
+export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean): void {
   const { gate } = b.state;
   const newest = newestEpoch(b.state);
   if (gate === undefined) return;
-  if (isOnTrial(b.state)) return b.timer("proving", PROVING_MS);
-  const admitted = newest === undefined ? gate.admitted : snapshotOf(newest.plan);
-  change(b, gate, { isProving: false, admitted });
+  if (isVerdictOrTrialOpen(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
+  const admitted = newest === undefined ? gate.approved : snapshotOf(newest.plan);
+  updateGate(b, gate, { isOnProbation: false, approved: admitted });
   // The failed change was reverted before this supervisor started, so it will never see an edit.
-  if (runsWatchedFiles && gate.place?.isInherited) putBack(b);
-  if (admitted !== undefined && admitted !== gate.admitted) b.do({ kind: "keep_admitted", bootstrap: admitted });
+  if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
+  if (admitted !== undefined && admitted !== gate.approved) b.perform({ kind: "keep_admitted", bootstrap: admitted });
 }
 
 /** Extends the probation to `gate_wait` when the epoch's traffic was inconclusive. */
-export function notJudged(b: StepBuilder): void {
-  if (b.state.gate?.isProving) b.timer("proving", b.settings.gateWaitMs);
+export function extendGateProbation(b: StepBuilder): void {
+  if (b.state.gate?.isOnProbation) b.setTimer("proving", b.settings.gateWaitMs);
 }
 
 function snapshotOf({ bootstrapPath }: Plan): string {
@@ -279,6 +291,6 @@ function snapshotOf({ bootstrapPath }: Plan): string {
 }
 
 /** Returns the digest of the approved bootstrap that the next start may use, as a list of zero or one. */
-export function admittedDigest({ gate }: State): readonly string[] {
-  return gate?.admitted === undefined ? [] : [gate.admitted.split(".", 1)[0]!];
+export function approvedDigests({ gate }: State): readonly string[] {
+  return gate?.approved === undefined ? [] : [gate.approved.split(".", 1)[0]!];
 }

@@ -10,12 +10,12 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { Pending, Replacing, Serving } from "../model/state.ts";
 import { inventoryOf } from "../envoys/inventory.ts";
-import { watchChild } from "../envoys/initialising.ts";
+import { startPollingChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { isTrial } from "../probation/trial.ts";
-import { countWayBack, wayBack } from "../probation/judgement.ts";
+import { needsBinaryTrial } from "../probation/trial.ts";
+import { countRollbackAttempt, pendingRollback } from "../probation/judgement.ts";
 import { beginSampling } from "../probation/sampling.ts";
-import { drop, unchanged } from "../triggers/triggers.ts";
+import { dropRequests, isContentUnchanged } from "../triggers/triggers.ts";
 
 /**
  * Starts a handoff for the queued triggers by requesting a preflight. Drops them if they need a change and there is
@@ -23,18 +23,23 @@ import { drop, unchanged } from "../triggers/triggers.ts";
  */
 export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): void {
   const source = pending.sources[0] ?? "signal";
-  if (pending.when === "changed" && unchanged(b.state)) {
+  if (pending.when === "changed" && isContentUnchanged(b.state)) {
     b.set({ retry: undefined });
-    return drop(b, source, pending.requests, refusal("unchanged", "the serving epoch already runs this content"));
+    return dropRequests(
+      b,
+      source,
+      pending.requests,
+      refusal("unchanged", "the serving epoch already runs this content"),
+    );
   }
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
   const { requests, when, force, drained = false, isGated = false } = pending;
-  const onTrial = isTrial(b.settings, pending);
+  const onTrial = needsBinaryTrial(b.settings, pending);
   const how = { ...(drained ? { drained } : {}), ...(isGated ? { isGated } : {}) };
-  const handoff = number(b, { source, requests, when, force, tries, onTrial, ...how });
+  const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, ...how });
   const attempt = b.nextAttempt();
-  enter(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
-  b.do({
+  enterReplacing(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
+  b.perform({
     kind: "preflight",
     attempt,
     depth: "full",
@@ -50,31 +55,37 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
  * Starts a handoff without a preflight, to a plan that has already served: the current plan if a failed successor took
  * the admin endpoint, or the previous plan after a bad verdict.
  */
-export function beginRecovery(b: StepBuilder, phase: Serving): void {
-  const back = wayBack(b.state);
-  countWayBack(b);
-  const handoff = recoveryHandoff(b, back === undefined ? "recovery" : "verdict");
+export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
+  const back = pendingRollback(b.state);
+  countRollbackAttempt(b);
+  const handoff = createRecoveryHandoff(b, back === undefined ? "recovery" : "verdict");
   const attempt = b.nextAttempt();
   const { plan } = back ?? phase.epoch;
-  const isRepairing = b.state.flagLeft;
-  enter(b, phase, handoff, { kind: "awaiting_control_plane", attempt, plan, told: false, isRepairing });
-  if (isRepairing) b.do({ kind: "repair_segment", attempt });
-  else fork(b, plan, inventoryOf(b.state, phase.epoch)?.last);
+  const isRepairing = b.state.needsSegmentRepair;
+  enterReplacing(b, phase, handoff, {
+    kind: "awaiting_control_plane",
+    attempt,
+    plan,
+    hasReportedWait: false,
+    isRepairing,
+  });
+  if (isRepairing) b.perform({ kind: "repair_segment", attempt });
+  else lockAndSpawnSuccessor(b, plan, inventoryOf(b.state, phase.epoch)?.last);
 }
 
 /** Creates the record of a handoff that epochd starts by itself. */
-export function recoveryHandoff(b: StepBuilder, source: "recovery" | "verdict" = "recovery"): Handoff {
-  return number(b, { source, requests: [], when: "always", force: true, tries: 0, onTrial: false });
+export function createRecoveryHandoff(b: StepBuilder, source: "recovery" | "verdict" = "recovery"): Handoff {
+  return createHandoff(b, { source, requests: [], when: "always", force: true, tries: 0, onTrial: false });
 }
 
-function number(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
+function createHandoff(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
   b.set({ handoffs: b.state.handoffs + 1 });
   return { ...handoff, id: b.state.handoffs, beganAtMs: b.nowMs };
 }
 
-function enter(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
+function enterReplacing(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
   const { epoch: from, health } = phase;
-  b.say({
+  b.report({
     kind: "handoff_began",
     handoff: handoff.id,
     from: from.number,
@@ -82,19 +93,19 @@ function enter(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing
     source: handoff.source,
     requests: handoff.requests,
   });
-  b.to({ kind: "replacing", from, health, handoff, step });
+  b.setPhase({ kind: "replacing", from, health, handoff, step });
   beginSampling(b);
 }
 
 /** Spawns the successor for a plan that passed preflight. In cross-pod mode it acquires handoff.lock first. */
-export function fork(b: StepBuilder, plan: Plan, before: Inventory | undefined): void {
+export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, before: Inventory | undefined): void {
   const { phase } = b.state;
   if (phase.kind !== "replacing" || phase.step.kind !== "awaiting_control_plane") return;
   const { attempt } = phase.step;
   const step = { kind: "locking", attempt, plan, before, lockedAtMs: undefined, isRepairing: false } as const;
   if (!b.settings.crossPod) return spawnSuccessor(b, phase, step);
-  b.to({ ...phase, step });
-  b.do({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
+  b.setPhase({ ...phase, step });
+  b.perform({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
 }
 
 /** Spawns the successor of the serving epoch and starts polling it for LIVE. */
@@ -107,10 +118,10 @@ export function spawnSuccessor(
   const samePid = plan.binaryDigest === phase.from.plan.binaryDigest ? phase.from.pid : undefined;
   const { predecessor } = b.state.envoys;
   if (predecessor !== undefined) {
-    b.say({ kind: "third_generation", ends: predecessor.epoch.number, successor: child.number });
+    b.report({ kind: "third_generation", ends: predecessor.epoch.number, successor: child.number });
   }
-  b.to({ ...phase, step: { ...watchChild(b, child), before } });
-  b.do({
+  b.setPhase({ ...phase, step: { ...startPollingChild(b, child), before } });
+  b.perform({
     kind: "spawn",
     attempt,
     epoch: child.number,

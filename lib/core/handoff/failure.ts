@@ -5,44 +5,49 @@
  * @module
  */
 
-import { type Child, type Exit, exitText, type Plan } from "../model/epoch.ts";
-import type { IdentityAnswer, RepairOutcome, Vitals } from "../model/event.ts";
+import { type Child, type Exit, formatExit, type Plan } from "../model/epoch.ts";
+import type { IdentityResult, RepairOutcome, Vitals } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { type AdminLost, type Handoff, type Health, isOwn } from "../model/envoys.ts";
+import { type AdminLost, type Handoff, type Health, isRecoveryHandoff } from "../model/envoys.ts";
 import type { Replacing, State } from "../model/state.ts";
-import { REFUSED_KEPT } from "../model/state.ts";
+import { MAX_REFUSED } from "../model/state.ts";
 import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY_TRIES } from "../model/timing.ts";
 import { killChild } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { diedUnseen } from "../lifecycle/recovery.ts";
-import { beginRecovery } from "./begin.ts";
-import { becomeHung } from "../envoys/health.ts";
+import { onUnseenSuccessorDied } from "../lifecycle/recovery.ts";
+import { beginRecoveryHandoff } from "./begin.ts";
+import { markHung } from "../envoys/health.ts";
 import { inventoryOf } from "../envoys/inventory.ts";
-import { clearWay, mayFork } from "../drain/stand_in.ts";
-import { tellRepair } from "../envoys/segment.ts";
-import { handoffFailed } from "../lifecycle/handoff_outcome.ts";
-import { catchUp, refusedBefore } from "../triggers/triggers.ts";
+import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
+import { reportSegmentRepair } from "../envoys/segment.ts";
+import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
 
 /** The handoff step that follows once a failed successor has been reaped and the shared memory repaired. */
 export type CheckingAdmin = Extract<Replacing["step"], { kind: "checking_admin" }>;
 
 /** The digests of the bootstrap and the binary that a preflight checked. */
-export type Looked = { readonly bootstrapDigest: string; readonly binaryDigest: string };
+export type CheckedDigests = { readonly bootstrapDigest: string; readonly binaryDigest: string };
 
 /** Fails a handoff whose successor was never spawned. The shared memory and the admin endpoint need no repair. */
-export function failBeforeFork(b: StepBuilder, phase: Replacing, why: Refusal, looked: Looked | undefined): void {
+export function failBeforeSpawn(
+  b: StepBuilder,
+  phase: Replacing,
+  why: Refusal,
+  checked: CheckedDigests | undefined,
+): void {
   const { health, handoff } = phase;
-  const lost = lostOf(health);
+  const lost = lostAdminState(health);
   b.set({ refusals: b.state.refusals + 1 });
-  const isRecovery = isOwn(handoff) && lost !== undefined && health.kind !== "hung";
-  conclude(b, phase, why, looked, isRecovery ? { ...lost, recoveries: lost.recoveries + 1 } : health);
-  planRecovery(b);
+  const isRecovery = isRecoveryHandoff(handoff) && lost !== undefined && health.kind !== "hung";
+  finishFailedHandoff(b, phase, why, checked, isRecovery ? { ...lost, recoveries: lost.recoveries + 1 } : health);
+  scheduleAdminRecovery(b);
 }
 
 /** Kills a successor that failed. The serving epoch is checked after the successor has been reaped. */
-export function endSuccessor(b: StepBuilder, phase: Replacing, child: Child, why: Refusal, tookAdmin: boolean): void {
-  b.to({ ...phase, step: { kind: "ending", child, refusal: why, tookAdmin } });
+export function killSuccessor(b: StepBuilder, phase: Replacing, child: Child, why: Refusal, tookAdmin: boolean): void {
+  b.setPhase({ ...phase, step: { kind: "ending", child, refusal: why, tookAdmin } });
   killChild(b, child);
 }
 
@@ -52,7 +57,7 @@ export function endSuccessor(b: StepBuilder, phase: Replacing, child: Child, why
  * A child that dies while initialising leaves the INITIALIZING flag set, and every later epoch would exit with
  * "previous envoy process is still initializing" (Envoy 1.38.3 to 1.40.0).
  */
-export function reaped(
+export function onSuccessorReaped(
   b: StepBuilder,
   phase: Replacing,
   step: Extract<Replacing["step"], { kind: "initialising" | "ending" }>,
@@ -61,35 +66,35 @@ export function reaped(
   const { child } = step;
   const why = step.kind === "ending"
     ? step.refusal
-    : refusal("child_died", `epoch ${child.number} exited before LIVE: ${exitText(exit)}`);
-  const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.heard !== undefined;
+    : refusal("child_died", `epoch ${child.number} exited before LIVE: ${formatExit(exit)}`);
+  const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.lastResponse !== undefined;
   const { attempt, plan } = child;
-  b.to({ ...phase, step: { kind: "repairing", attempt, plan, refusal: why, tookAdmin, sinceMs: b.nowMs, exit } });
-  b.do({ kind: "repair_segment", attempt });
+  b.setPhase({ ...phase, step: { kind: "repairing", attempt, plan, refusal: why, tookAdmin, sinceMs: b.nowMs, exit } });
+  b.perform({ kind: "repair_segment", attempt });
 }
 
 /** Continues after the shared memory repair, successful or not, by checking the serving epoch's admin endpoint. */
-export function repaired(
+export function onSegmentRepaired(
   b: StepBuilder,
   phase: Replacing,
   step: Extract<Replacing["step"], { kind: "repairing" }>,
   outcome: RepairOutcome,
 ): void {
-  tellRepair(b, outcome);
+  reportSegmentRepair(b, outcome);
   const { plan, refusal, tookAdmin, sinceMs, exit } = step;
   const isClean = outcome.kind === "clean";
-  if (tookAdmin && isClean) return diedUnseen(b, phase, step);
-  if (tookAdmin && !wasAccepting(b.state, phase)) return adminLost(b, phase, plan, refusal);
+  if (tookAdmin && isClean) return onUnseenSuccessorDied(b, phase, step);
+  if (tookAdmin && !wasAccepting(b.state, phase)) return onAdminLost(b, phase, plan, refusal);
   const checking: CheckingAdmin = { kind: "checking_admin", plan, refusal, sinceMs, exit, isClean, tookAdmin };
-  b.to({ ...phase, step: checking });
-  checkAdmin(b, phase, checking);
+  b.setPhase({ ...phase, step: checking });
+  queryServingEpoch(b, phase, checking);
 }
 
 /** Queries whether the serving epoch still has its admin endpoint and, if in doubt, its listeners. */
-export function checkAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
+export function queryServingEpoch(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
   const { attempt, number, plan: { admin } } = phase.from;
-  if (!step.isClean && wasAccepting(b.state, phase)) b.do({ kind: "ask_vitals", attempt, epoch: number, admin });
-  if (!step.tookAdmin) b.do({ kind: "ask_identity", attempt, admin });
+  if (!step.isClean && wasAccepting(b.state, phase)) b.perform({ kind: "ask_vitals", attempt, epoch: number, admin });
+  if (!step.tookAdmin) b.perform({ kind: "ask_identity", attempt, admin });
 }
 
 /**
@@ -101,14 +106,14 @@ export function checkAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin
 export function onPredecessorSockets(b: StepBuilder, phase: Replacing, step: CheckingAdmin, vitals: Vitals): void {
   const { alive, listens } = vitals;
   const hasClosedListeners = alive && listens !== undefined && !listens.admin && !listens.traffic;
-  if (hasClosedListeners && wasAccepting(b.state, phase)) return diedUnseen(b, phase, step);
-  if (step.tookAdmin) adminLost(b, phase, step.plan, step.refusal);
+  if (hasClosedListeners && wasAccepting(b.state, phase)) return onUnseenSuccessorDied(b, phase, step);
+  if (step.tookAdmin) onAdminLost(b, phase, step.plan, step.refusal);
 }
 
 /** Whether the serving epoch had its admin and a listener before the handoff. If not, closed sockets prove nothing. */
 function wasAccepting(state: State, { from, health }: Replacing): boolean {
-  const intake = state.intake?.attempt === from.attempt ? state.intake : undefined;
-  if (lostOf(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
+  const intake = state.listenerHealth?.attempt === from.attempt ? state.listenerHealth : undefined;
+  if (lostAdminState(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
   // The sockets are first read one marker refresh after LIVE. Until then only Envoy's listener count is known.
   return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
 }
@@ -118,26 +123,26 @@ function wasAccepting(state: State, { from, health }: Replacing): boolean {
  *
  * Connections refused for `ADMIN_CHECK_MS` mean that it did. A timeout is left to the watchdog.
  */
-export function checkedAdmin(
+export function onAdminChecked(
   b: StepBuilder,
   phase: Replacing,
   step: CheckingAdmin,
   askedAtMs: number,
-  answer: IdentityAnswer,
+  answer: IdentityResult,
 ): void {
   const { from, health } = phase;
   // Ignore a watchdog request that was sent before the successor was reaped.
   if (askedAtMs < step.sinceMs) return;
   if (answer.kind === "answered" && answer.identity.epoch === from.number) {
     if (health.kind === "admin_lost") {
-      b.say({ kind: "admin_back", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_back", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
     }
-    return conclude(b, phase, step.refusal, step.plan, { kind: "answering" });
+    return finishFailedHandoff(b, phase, step.refusal, step.plan, { kind: "answering" });
   }
-  const lost = lostOf(health);
+  const lost = lostAdminState(health);
   if (answer.kind === "silent" && answer.why !== "refused" && (lost === undefined || health.kind === "hung")) {
     const heard = health.kind === "silent" || health.kind === "hung" ? health : undefined;
-    return conclude(
+    return finishFailedHandoff(
       b,
       phase,
       step.refusal,
@@ -146,30 +151,30 @@ export function checkedAdmin(
     );
   }
   const isRefused = answer.kind === "silent";
-  if (isRefused && step.isClean && lost === undefined) return diedUnseen(b, phase, step);
-  if (b.nowMs - step.sinceMs < ADMIN_CHECK_MS) return b.timer("admin_poll", ADMIN_CHECK_POLL_MS);
-  adminLost(b, phase, step.plan, step.refusal);
+  if (isRefused && step.isClean && lost === undefined) return onUnseenSuccessorDied(b, phase, step);
+  if (b.nowMs - step.sinceMs < ADMIN_CHECK_MS) return b.setTimer("admin_poll", ADMIN_CHECK_POLL_MS);
+  onAdminLost(b, phase, step.plan, step.refusal);
 }
 
-function adminLost(b: StepBuilder, phase: Replacing, plan: Plan, why: Refusal): void {
+function onAdminLost(b: StepBuilder, phase: Replacing, plan: Plan, why: Refusal): void {
   const { from, health, handoff } = phase;
-  const before = lostOf(health);
+  const before = lostAdminState(health);
   // An unresponsive control plane is not the plan's fault, so it never uses up the last recovery attempt.
   const isLastLeft = why.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
-  const more = isOwn(handoff) && !isLastLeft ? 1 : 0;
+  const more = isRecoveryHandoff(handoff) && !isLastLeft ? 1 : 0;
   const lost: AdminLost = before === undefined
     ? { kind: "admin_lost", sinceMs: b.nowMs, recoveries: 0, unwellSinceMs: undefined }
     : { ...before, recoveries: before.recoveries + more };
-  b.say({ kind: "admin_lost", epoch: from.number, policy: policyOf(b, lost) });
-  conclude(b, phase, why, plan, health.kind === "hung" ? { ...health, by: "vitals", lost } : lost);
-  planRecovery(b);
+  b.report({ kind: "admin_lost", epoch: from.number, policy: lostAdminPolicy(b, lost) });
+  finishFailedHandoff(b, phase, why, plan, health.kind === "hung" ? { ...health, by: "vitals", lost } : lost);
+  scheduleAdminRecovery(b);
 }
 
-function lostOf(health: Health): AdminLost | undefined {
+function lostAdminState(health: Health): AdminLost | undefined {
   return health.kind === "answering" ? undefined : health.kind === "admin_lost" ? health : health.lost;
 }
 
-function policyOf(b: StepBuilder, lost: AdminLost): "handoff" | "keep" {
+function lostAdminPolicy(b: StepBuilder, lost: AdminLost): "handoff" | "keep" {
   return lost.recoveries < RECOVERY_TRIES ? b.settings.onLostAdmin : "keep";
 }
 
@@ -177,15 +182,15 @@ function policyOf(b: StepBuilder, lost: AdminLost): "handoff" | "keep" {
  * Schedules a handoff to the same plan if the serving epoch has lost its admin endpoint. The first attempt starts
  * immediately, later ones with backoff.
  */
-export function planRecovery(b: StepBuilder): void {
+export function scheduleAdminRecovery(b: StepBuilder): void {
   const { phase } = b.state;
   if (phase.kind !== "serving" || phase.health.kind !== "admin_lost") return;
   const { health } = phase;
-  if (policyOf(b, health) !== "handoff") return;
+  if (lostAdminPolicy(b, health) !== "handoff") return;
   const isFirst = health.recoveries === 0 && health.sinceMs === b.nowMs;
-  if (isFirst) clearWay(b, phase.epoch.number + 1);
-  if (isFirst && mayFork(b.state, phase.epoch.number + 1)) beginRecovery(b, phase);
-  else b.timer("recovery", backoffMs(health.recoveries));
+  if (isFirst) freeSocketName(b, phase.epoch.number + 1);
+  if (isFirst && canSpawnEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
+  else b.setTimer("recovery", backoffMs(health.recoveries));
 }
 
 /** Names that say nothing about the content: the same may well work next time. */
@@ -195,53 +200,53 @@ function passing(why: Refusal): boolean {
     why.name === "handoff_elsewhere" || why.name === "resource_rejected";
 }
 
-function conclude(
+function finishFailedHandoff(
   b: StepBuilder,
   phase: Replacing,
   why: Refusal,
-  looked: Looked | Plan | undefined,
+  checked: CheckedDigests | Plan | undefined,
   health: Health,
 ): void {
   const { handoff, from } = phase;
-  handoffFailed(b, phase, why);
+  reportHandoffFailed(b, phase, why);
   const { tries } = handoff;
   // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and each
   // handoff closes the long-lived streams.
-  const costsDrain = health.kind === "admin_lost" && policyOf(b, health) === "handoff";
-  const before = looked && refusedBefore(b.state, looked.bootstrapDigest, looked.binaryDigest);
+  const costsDrain = health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff";
+  const before = checked && findEarlierRefusal(b.state, checked.bootstrapDigest, checked.binaryDigest);
   // These sources are never retried. A failed push or rollback switches the binary back and reports to its caller. A
   // rollback after a bad verdict has its own backoff, and a retry would start the refused plan.
-  const isOnce = handoff.source === "push" || handoff.source === "rollback" || handoff.source === "verdict";
+  const isSingleAttempt = handoff.source === "push" || handoff.source === "rollback" || handoff.source === "verdict";
   if (why.name === "refused_before" && before !== undefined && retryable(before.refusal)) {
     // A new trigger cancelled the scheduled retry of this content. Resume its remaining attempts.
-    planRetry(b, handoff, before.tries, before.refusal);
+    scheduleRetry(b, handoff, before.tries, before.refusal);
   } else if (["control_plane_away", "gate_closed", "handoff_elsewhere"].includes(why.name)) {
-    if (!isOnce) planRetry(b, handoff, tries, why);
+    if (!isSingleAttempt) scheduleRetry(b, handoff, tries, why);
   } else if (why.name === "resource_rejected") {
     // No timer is needed: the retry runs when Envoy next accepts an xDS update.
-    const isReplaced = isOnce || b.state.pending !== undefined;
+    const isReplaced = isSingleAttempt || b.state.pending !== undefined;
     b.set({
       retry: isReplaced ? undefined : { when: handoff.when, tries, ...(handoff.isGated ? { isGated: true } : {}) },
     });
-  } else if (!passing(why) && !isOwn(handoff)) {
+  } else if (!passing(why) && !isRecoveryHandoff(handoff)) {
     // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
     // digests.
-    const { bootstrapDigest, binaryDigest } = (b.state.filesChangedAtMs < handoff.beganAtMs ? looked : undefined) ??
+    const { bootstrapDigest, binaryDigest } = (b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined) ??
       { bootstrapDigest: undefined, binaryDigest: undefined };
     const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries };
     const others = b.state.refused.filter((r) =>
       r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
     );
-    b.set({ refused: [entry, ...others].slice(0, REFUSED_KEPT) });
-    if (retryable(why) && !isOnce && !costsDrain) planRetry(b, handoff, tries, why);
+    b.set({ refused: [entry, ...others].slice(0, MAX_REFUSED) });
+    if (retryable(why) && !isSingleAttempt && !costsDrain) scheduleRetry(b, handoff, tries, why);
   }
   const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
   const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
   // `on_hang: kill` was deferred during the handoff, because a successor may have been attached.
-  if (isToBeKilled) becomeHung(b, from, health.sinceMs, "still unresponsive after the handoff failed");
+  if (isToBeKilled) markHung(b, from, health.sinceMs, "still unresponsive after the handoff failed");
   enterServing(b, { epoch: from, health: settled });
   // A watched file was edited during this handoff, which used the older content.
-  if (looked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) catchUp(b);
+  if (checked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) recheckWatchedFiles(b);
 }
 
 /** Preflight's refusals are about the content and stay, but for a taken port and a full disk; what failed to run may have failed by circumstance. */
@@ -250,7 +255,7 @@ function retryable(why: Refusal): boolean {
     why.name === "address_in_use" || why.name === "snapshot_failed" || why.name === "internal_error";
 }
 
-function planRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
+function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
   // An unreachable control plane or a full disk is not the content's fault, so these are retried without a limit.
   const isUnlimited = why.name === "control_plane_away" || why.name === "snapshot_failed";
   const tries = isUnlimited ? 0 : tried;
@@ -259,6 +264,6 @@ function planRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, wh
   if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
   const waitMs = why.name === "snapshot_failed" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
   b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });
-  b.timer("retry", waitMs);
-  b.say({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });
+  b.setTimer("retry", waitMs);
+  b.report({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });
 }

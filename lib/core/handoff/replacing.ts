@@ -10,43 +10,43 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
 import { becomeThirdGeneration, beginDraining } from "../drain/draining.ts";
-import { exited, killChild } from "../envoys/termination.ts";
-import { enterLive } from "../lifecycle/enter_serving.ts";
-import { inventoryHeard } from "../envoys/listener_health.ts";
-import { askInventory, inventoryOf, soonLacking } from "../envoys/inventory.ts";
-import { adoptChild, newestDied, type Remains } from "../lifecycle/recovery.ts";
+import { exitFact, killChild } from "../envoys/termination.ts";
+import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
+import { onServingInventory } from "../envoys/listener_health.ts";
+import { inventoryOf, queryInventory, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
+import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
 import {
-  checkAdmin,
-  checkedAdmin,
-  endSuccessor,
-  failBeforeFork,
+  failBeforeSpawn,
+  killSuccessor,
+  onAdminChecked,
   onPredecessorSockets,
-  reaped,
-  repaired,
+  onSegmentRepaired,
+  onSuccessorReaped,
+  queryServingEpoch,
 } from "./failure.ts";
-import { fork, spawnSuccessor } from "./begin.ts";
+import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
-import { count, counted } from "../lifecycle/cold_restart.ts";
-import { progress } from "../envoys/initialising.ts";
+import { beginColdRestartDrain, countConnections } from "../lifecycle/cold_restart.ts";
+import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { hearAdmin, hearVitals, watchdogTickMs } from "../envoys/health.ts";
-import { tellRepair } from "../envoys/segment.ts";
-import { handoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { healthAfterAdminResponse, healthAfterVitals, watchdogTickMs } from "../envoys/health.ts";
+import { reportSegmentRepair } from "../envoys/segment.ts";
+import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { beginTrial } from "../probation/trial.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
-import { isOwn } from "../model/envoys.ts";
-import { passedOther } from "../gate/gate.ts";
-import { filesAreNewer, refusedBefore } from "../triggers/triggers.ts";
+import { isRecoveryHandoff } from "../model/envoys.ts";
+import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
+import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
 /** Handles an event while a handoff is in progress. */
-export function replacing(b: StepBuilder, phase: Replacing, event: Event): void {
-  if (event.kind === "child_exited") return childExited(b, phase, event.attempt, event.exit);
-  if (event.kind === "timer" && event.name === "watchdog") return watch(b, phase);
+export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event): void {
+  if (event.kind === "child_exited") return onChildExited(b, phase, event.attempt, event.exit);
+  if (event.kind === "timer" && event.name === "watchdog") return runWatchdog(b, phase);
   if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
-    judgeVitals(b, phase, event);
+    onVitals(b, phase, event);
     const judged = b.state.phase;
     if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
       onPredecessorSockets(b, judged, judged.step, event);
@@ -54,53 +54,60 @@ export function replacing(b: StepBuilder, phase: Replacing, event: Event): void 
     return;
   }
   if (event.kind === "timer" && event.name === "observe_peers") return observePeers(b, phase.from);
-  if (event.kind === "peers_observed" && isPreempted(b.state, phase, event.observation)) return giveWay(b, phase);
+  if (event.kind === "peers_observed" && isPreempted(b.state, phase, event.observation)) {
+    return abandonForPeer(b, phase);
+  }
   if (event.kind === "inventory" && event.attempt === phase.from.attempt && event.inventory !== undefined) {
-    inventoryHeard(b, phase.from, event.inventory);
+    onServingInventory(b, phase.from, event.inventory);
   }
   const step = phase.step;
-  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isForked(step)) {
-    return b.to({ ...phase, health: hearAdmin(b, phase.from, phase.health, event.askedAtMs, event.answer) });
+  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreparation(step)) {
+    return b.setPhase({
+      ...phase,
+      health: healthAfterAdminResponse(b, phase.from, phase.health, event.askedAtMs, event.answer),
+    });
   }
   switch (step.kind) {
     case "preflight":
-      return preflight(b, phase, step, event);
+      return handlePreflight(b, phase, step, event);
     case "counting":
       if (event.kind !== "connections" || event.attempt !== phase.from.attempt) return;
-      return counted(b, phase, step.plan, event.connections);
+      return beginColdRestartDrain(b, phase, step.plan, event.connections);
     case "awaiting_control_plane":
-      return awaiting(b, phase, step, event);
+      return handleControlPlaneWait(b, phase, step, event);
     case "locking":
-      return locking(b, phase, step, event);
+      return handleLocking(b, phase, step, event);
     case "initialising":
-      return initialising(b, phase, step, event);
+      return handleInitialising(b, phase, step, event);
     case "ending":
-      return ending(b, phase, step, event);
+      return handleSuccessorKill(b, phase, step, event);
     case "repairing":
-      if (event.kind === "segment_repaired" && event.attempt === step.attempt) repaired(b, phase, step, event.outcome);
+      if (event.kind === "segment_repaired" && event.attempt === step.attempt) {
+        onSegmentRepaired(b, phase, step, event.outcome);
+      }
       return;
     case "checking_admin":
       if (event.kind === "identity" && event.attempt === phase.from.attempt) {
-        checkedAdmin(b, phase, step, event.askedAtMs, event.answer);
-      } else if (event.kind === "timer" && event.name === "admin_poll") checkAdmin(b, phase, step);
+        onAdminChecked(b, phase, step, event.askedAtMs, event.answer);
+      } else if (event.kind === "timer" && event.name === "admin_poll") queryServingEpoch(b, phase, step);
       return;
   }
 }
 
-function preflight(
+function handlePreflight(
   b: StepBuilder,
   phase: Replacing,
   step: StepOf<"preflight">,
   event: Event,
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
-    b.say({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-    return failBeforeFork(b, phase, event.refusal, event.looked);
+    b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
+    return failBeforeSpawn(b, phase, event.refusal, event.looked);
   }
   if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
   const { plan } = event;
   const { bootstrapDigest, binaryDigest } = plan;
-  b.say({
+  b.report({
     kind: "preflight_passed",
     cached: event.cached,
     ...(event.known === undefined ? {} : { known: event.known }),
@@ -109,49 +116,52 @@ function preflight(
     binaryDigest,
   });
   if (phase.handoff.when === "changed") {
-    if (plan.key === phase.from.plan.key && !filesAreNewer(b.state)) {
-      return failBeforeFork(b, phase, refusal("unchanged", "the serving epoch already runs this content"), undefined);
+    if (plan.key === phase.from.plan.key && !hasNewerReferencedFiles(b.state)) {
+      return failBeforeSpawn(b, phase, refusal("unchanged", "the serving epoch already runs this content"), undefined);
     }
-    const before = refusedBefore(b.state, bootstrapDigest, binaryDigest);
+    const before = findEarlierRefusal(b.state, bootstrapDigest, binaryDigest);
     if (before !== undefined && phase.handoff.source !== "retry") {
       const detail = `${before.refusal.name}: ${before.refusal.detail}`;
-      return failBeforeFork(b, phase, refusal("refused_before", detail), plan);
+      return failBeforeSpawn(b, phase, refusal("refused_before", detail), plan);
     }
   }
-  if (passedOther(b.state, phase.handoff, plan)) {
+  if (bootstrapChangedSinceApproval(b.state, phase.handoff, plan)) {
     const why = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
-    return failBeforeFork(b, phase, refusal("gate_closed", why), undefined);
+    return failBeforeSpawn(b, phase, refusal("gate_closed", why), undefined);
   }
   const { attempt } = step;
-  if (phase.handoff.drained) return count(b, phase, attempt, plan);
-  const isRepairing = b.state.flagLeft;
-  b.to({ ...phase, step: { kind: "awaiting_control_plane", attempt, plan, told: false, isRepairing } });
-  if (isRepairing) b.do({ kind: "repair_segment", attempt });
-  else askInventory(b, phase.from);
+  if (phase.handoff.drained) return countConnections(b, phase, attempt, plan);
+  const isRepairing = b.state.needsSegmentRepair;
+  b.setPhase({
+    ...phase,
+    step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },
+  });
+  if (isRepairing) b.perform({ kind: "repair_segment", attempt });
+  else queryInventory(b, phase.from);
 }
 
 /**
  * Delays the spawn until the serving epoch is connected to its control plane. Otherwise the successor would become LIVE
  * without clusters and respond with 503 while its predecessor drains.
  */
-function awaiting(
+function handleControlPlaneWait(
   b: StepBuilder,
   phase: Replacing,
   step: StepOf<"awaiting_control_plane">,
   event: Event,
 ): void {
   if (event.kind === "segment_repaired" && event.attempt === step.attempt && step.isRepairing) {
-    tellRepair(b, event.outcome);
-    b.to({ ...phase, step: { ...step, isRepairing: false } });
-    return isOwn(phase.handoff)
-      ? fork(b, step.plan, inventoryOf(b.state, phase.from)?.last)
-      : askInventory(b, phase.from);
+    reportSegmentRepair(b, event.outcome);
+    b.setPhase({ ...phase, step: { ...step, isRepairing: false } });
+    return isRecoveryHandoff(phase.handoff)
+      ? lockAndSpawnSuccessor(b, step.plan, inventoryOf(b.state, phase.from)?.last)
+      : queryInventory(b, phase.from);
   }
   if (step.isRepairing) return;
-  if (event.kind === "timer" && event.name === "control_plane_poll") return askInventory(b, phase.from);
+  if (event.kind === "timer" && event.name === "control_plane_poll") return queryInventory(b, phase.from);
   if (event.kind === "timer" && event.name === "control_plane_deadline") {
     const seconds = b.settings.controlPlaneWaitMs / 1000;
-    return failBeforeFork(
+    return failBeforeSpawn(
       b,
       phase,
       refusal(
@@ -164,71 +174,72 @@ function awaiting(
   if (event.kind !== "inventory" || event.attempt !== phase.from.attempt) return;
   const rejected = inventoryOf(b.state, phase.from)?.rejected ?? [];
   if (rejected.length > 0 && !phase.handoff.force) {
-    const whys = new Map(inventoryOf(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]));
-    const names = rejected.map((name) => whys.get(name) === undefined ? name : `${name} (${whys.get(name)})`).join(
-      ", ",
-    );
+    const reasons = new Map(inventoryOf(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]));
+    const names = rejected.map((name) => reasons.get(name) === undefined ? name : `${name} (${reasons.get(name)})`)
+      .join(
+        ", ",
+      );
     const detail =
       `epoch ${phase.from.number} rejected the last update of ${names} and still serves the previous version, ` +
       "which a new epoch cannot fetch; if the control plane has already reverted to that version, it sends no update: " +
       "run `epochd restart --force`";
-    return failBeforeFork(b, phase, refusal("resource_rejected", detail), step.plan);
+    return failBeforeSpawn(b, phase, refusal("resource_rejected", detail), step.plan);
   }
   const away = event.inventory?.controlPlaneConnected === false;
-  if (!away || phase.handoff.force) return fork(b, step.plan, event.inventory);
+  if (!away || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, event.inventory);
   if (b.state.pending?.force === true) {
     // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
-    return failBeforeFork(b, phase, refusal("control_plane_away", detail), step.plan);
+    return failBeforeSpawn(b, phase, refusal("control_plane_away", detail), step.plan);
   }
-  if (!step.told) {
-    b.say({ kind: "control_plane_awaited", epoch: phase.from.number, boundMs: b.settings.controlPlaneWaitMs });
-    b.timer("control_plane_deadline", b.settings.controlPlaneWaitMs);
-    b.to({ ...phase, step: { ...step, told: true } });
+  if (!step.hasReportedWait) {
+    b.report({ kind: "control_plane_awaited", epoch: phase.from.number, boundMs: b.settings.controlPlaneWaitMs });
+    b.setTimer("control_plane_deadline", b.settings.controlPlaneWaitMs);
+    b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
-  b.timer("control_plane_poll", CONTROL_PLANE_POLL_MS);
+  b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
 /**
  * Handles the cross-pod steps before a spawn: acquire handoff.lock, verify that no peer has already started a
  * successor, and repair the shared memory.
  */
-function locking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
+function handleLocking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     if (!event.taken) {
       const why = event.problem ?? "another supervisor holds handoff.lock";
-      return failBeforeFork(b, phase, refusal("handoff_elsewhere", why), undefined);
+      return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", why), undefined);
     }
-    b.to({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
-    return b.do({ kind: "observe_peers", probeLock: false });
+    b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
+    return b.perform({ kind: "observe_peers", probeLock: false });
   }
   const { isRepairing, lockedAtMs } = step;
   if (isRepairing) {
     if (event.kind !== "segment_repaired" || event.attempt !== step.attempt) return;
-    if (event.outcome.kind !== "clean") tellRepair(b, event.outcome);
+    if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
     return spawnSuccessor(b, phase, step);
   }
   if (event.kind !== "peers_observed" || lockedAtMs === undefined || event.askedAtMs < lockedAtMs) return;
   // A peer may have been killed while its child was starting. The INITIALIZING flag left by that child would make ours
   // exit.
-  b.to({ ...phase, step: { ...step, isRepairing: true } });
-  b.do({ kind: "repair_segment", attempt: step.attempt });
+  b.setPhase({ ...phase, step: { ...step, isRepairing: true } });
+  b.perform({ kind: "repair_segment", attempt: step.attempt });
 }
 
 /** Whether a peer has started a successor of the serving epoch before this supervisor spawned its own. */
 function isPreempted(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
-  return (!isForked(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
+  return (!isPastPreparation(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
 }
 
 /** Abandons this handoff in favour of a peer's. The peer reads the same files, so its successor applies the change. */
-function giveWay(b: StepBuilder, phase: Replacing): void {
+function abandonForPeer(b: StepBuilder, phase: Replacing): void {
   const { from, step } = phase;
-  if (step.kind === "preflight") b.do({ kind: "cancel_preflight", attempt: step.attempt });
-  handoffFailed(b, phase, refusal("superseded", `another supervisor started epoch ${from.number + 1} first`));
-  b.next({ kind: "hand_over", epoch: from, stop: undefined });
+  if (step.kind === "preflight") b.perform({ kind: "cancel_preflight", attempt: step.attempt });
+  reportHandoffFailed(b, phase, refusal("superseded", `another supervisor started epoch ${from.number + 1} first`));
+  b.requestPhase({ kind: "hand_over", epoch: from, stop: undefined });
 }
 
-function initialising(
+function handleInitialising(
   b: StepBuilder,
   phase: Replacing,
   step: StepOf<"initialising">,
@@ -236,67 +247,74 @@ function initialising(
 ): void {
   const { child } = step;
   if (event.kind === "inventory") {
-    if (event.attempt === child.attempt && event.inventory !== undefined) waits(b, phase, step, event.inventory);
+    if (event.attempt === child.attempt && event.inventory !== undefined) {
+      onSuccessorInventory(b, phase, step, event.inventory);
+    }
     return;
   }
-  if (event.kind === "timer" && event.name === "poll") askWhatItLacks(b, phase, step);
-  const outcome = progress(b, step, event);
+  if (event.kind === "timer" && event.name === "poll") querySlowSuccessor(b, phase, step);
+  const outcome = trackChildProgress(b, step, event);
   switch (outcome.kind) {
     case "nothing":
       return;
     case "going":
-      return b.to({ ...phase, step: { ...outcome.seen, before: step.before } });
+      return b.setPhase({ ...phase, step: { ...outcome.seen, before: step.before } });
     case "live":
-      return becomeLive(b, phase, outcome.epoch, step.before);
+      return onSuccessorLive(b, phase, outcome.epoch, step.before);
     case "not_spawned":
-      return failBeforeFork(b, phase, outcome.refusal, child.plan);
+      return failBeforeSpawn(b, phase, outcome.refusal, child.plan);
     case "too_late":
-      return endSuccessor(b, phase, child, outcome.refusal, step.heard !== undefined);
+      return killSuccessor(b, phase, child, outcome.refusal, step.lastResponse !== undefined);
   }
 }
 
 /** Queries a slow successor for its xDS subscriptions, since it may be waiting for its control plane. */
-function askWhatItLacks(
+function querySlowSuccessor(
   b: StepBuilder,
   { handoff }: Replacing,
-  { child, heard, before }: StepOf<"initialising">,
+  { child, lastResponse: heard, before }: StepOf<"initialising">,
 ): void {
   const ageMs = b.nowMs - child.spawnedAtMs;
-  const isAskedFor = handoff.force && !isOwn(handoff);
+  const isAskedFor = handoff.force && !isRecoveryHandoff(handoff);
   if (heard === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) return;
-  b.do({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
+  b.perform({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
 }
 
 /**
  * Kills a successor that is about to give up on its control plane. After `initial_fetch_timeout` Envoy would become
  * LIVE without those resources and close the serving epoch's listeners.
  */
-function waits(b: StepBuilder, phase: Replacing, { child, before }: StepOf<"initialising">, seen: Inventory): void {
-  const lacks = before === undefined ? [] : soonLacking(before, seen);
+function onSuccessorInventory(
+  b: StepBuilder,
+  phase: Replacing,
+  { child, before }: StepOf<"initialising">,
+  seen: Inventory,
+): void {
+  const lacks = before === undefined ? [] : subscriptionsAboutToTimeOut(before, seen);
   if (lacks.length === 0) return;
   const detail = `epoch ${child.number} got no response from its control plane for ${
     lacks.join(", ")
   }, and would soon serve without it`;
-  endSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
+  killSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
 }
 
-function ending(b: StepBuilder, phase: Replacing, step: StepOf<"ending">, event: Event): void {
+function handleSuccessorKill(b: StepBuilder, phase: Replacing, step: StepOf<"ending">, event: Event): void {
   const { child, refusal, tookAdmin } = step;
   if (event.kind === "timer" && event.name === "kill") {
-    return endSuccessor(b, phase, child, refusal, tookAdmin);
+    return killSuccessor(b, phase, child, refusal, tookAdmin);
   }
   if (event.kind !== "identity" || event.attempt !== child.attempt || event.answer.kind !== "answered") return;
-  if (event.answer.identity.epoch === child.number) b.to({ ...phase, step: { ...step, tookAdmin: true } });
+  if (event.answer.identity.epoch === child.number) b.setPhase({ ...phase, step: { ...step, tookAdmin: true } });
 }
 
 /**
  * Makes the LIVE successor the serving epoch and starts draining its predecessor. `before` is the predecessor's
  * inventory.
  */
-export function becomeLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
+export function onSuccessorLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
   const { handoff, from } = phase;
   becomeThirdGeneration(b);
-  b.say({
+  b.report({
     kind: "handoff_live",
     handoff: handoff.id,
     from: from.number,
@@ -308,40 +326,42 @@ export function becomeLive(b: StepBuilder, phase: Replacing, epoch: Epoch, befor
   beginTrial(b, handoff, from.plan, epoch.plan);
   beginVerdict(b, handoff, from, epoch);
   beginDraining(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
-  enterLive(b, { epoch, compare: before, isWished: !isOwn(handoff) });
+  enterServingAtLive(b, { epoch, compare: before, isRequested: !isRecoveryHandoff(handoff) });
 }
 
-function childExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
+function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
     // The serving epoch has exited. A successor that has not attached yet may still start on its own
     // (--skip-hot-restart-on-no-parent).
-    if (step.kind === "initialising" && step.heard === undefined) return adoptChild(b, phase, step, exit);
+    if (step.kind === "initialising" && step.lastResponse === undefined) {
+      return continueWithoutParent(b, phase, step, exit);
+    }
     if (step.kind === "initialising") {
       // The successor has attached and would abort at its next request to its parent (Envoy 1.38.3 to 1.40.0).
       killChild(b, step.child);
       becomeThirdGeneration(b);
     }
-    if (step.kind === "preflight") b.do({ kind: "cancel_preflight", attempt: step.attempt });
+    if (step.kind === "preflight") b.perform({ kind: "cancel_preflight", attempt: step.attempt });
     const when = step.kind === "initialising" ? "while its successor started" : "before its successor was started";
-    handoffFailed(b, phase, refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`));
-    return newestDied(b, phase.from, exit, remainsOf(step));
+    reportHandoffFailed(b, phase, refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`));
+    return onServingEpochDied(b, phase.from, exit, pendingCleanup(step));
   }
   if ((step.kind === "initialising" || step.kind === "ending") && attempt === step.child.attempt) {
-    b.say(exited(b, step.child, exit, "child"));
-    reaped(b, phase, step, exit);
+    b.report(exitFact(b, step.child, exit, "child"));
+    onSuccessorReaped(b, phase, step, exit);
   }
 }
 
 /** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */
-function remainsOf(step: Replacing["step"]): Remains | undefined {
+function pendingCleanup(step: Replacing["step"]): PendingCleanup | undefined {
   if (step.kind === "ending" || step.kind === "initialising") return { attempt: step.child.attempt, child: step.child };
   const isRepairing = step.kind === "repairing" ||
     ((step.kind === "awaiting_control_plane" || step.kind === "locking") && step.isRepairing);
   return isRepairing ? { attempt: step.attempt, child: undefined } : undefined;
 }
 
-function isForked(step: Replacing["step"]): boolean {
+function isPastPreparation(step: Replacing["step"]): boolean {
   return step.kind !== "preflight" && step.kind !== "counting" && step.kind !== "awaiting_control_plane";
 }
 
@@ -349,30 +369,32 @@ function isForked(step: Replacing["step"]): boolean {
  * Runs the watchdog during a handoff. A spawned successor may have taken the admin endpoint, so the serving epoch is
  * then checked only by its process and sockets.
  */
-function watch(b: StepBuilder, phase: Replacing): void {
-  b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
+function runWatchdog(b: StepBuilder, phase: Replacing): void {
+  b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   const { from, step } = phase;
-  b.do({ kind: "ask_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
-  if (!isForked(step)) b.do({ kind: "ask_identity", attempt: from.attempt, admin: from.plan.admin });
+  b.perform({ kind: "ask_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
+  if (!isPastPreparation(step)) b.perform({ kind: "ask_identity", attempt: from.attempt, admin: from.plan.admin });
 }
 
-function judgeVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
+function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
   const { alive, detail } = vitals;
   // Every successor takes over the admin endpoint while it starts, so that does not count as losing it.
-  const health = isForked(phase.step) ? phase.health : hearVitals(b, phase.from, phase.health, vitals);
-  if (health !== phase.health) return b.to({ ...phase, health });
+  const health = isPastPreparation(phase.step) ? phase.health : healthAfterVitals(b, phase.from, phase.health, vitals);
+  if (health !== phase.health) return b.setPhase({ ...phase, health });
   if (alive) {
     // A running process clears only a problem that the process check found, not an unresponsive admin endpoint.
-    const isCured = (health.kind === "silent" && isForked(phase.step)) ||
+    const isCured = (health.kind === "silent" && isPastPreparation(phase.step)) ||
       (health.kind === "hung" && health.by === "vitals");
-    if (isCured) b.to({ ...phase, health: health.lost ?? { kind: "answering" } });
+    if (isCured) b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
     return;
   }
   if (health.kind === "hung") return;
   const lost = health.kind === "admin_lost" ? health : health.kind === "silent" ? health.lost : undefined;
   const sinceMs = health.kind === "silent" ? health.sinceMs : b.nowMs;
-  if (b.nowMs - sinceMs < b.settings.watchdogMs) return b.to({ ...phase, health: { kind: "silent", sinceMs, lost } });
+  if (b.nowMs - sinceMs < b.settings.watchdogMs) {
+    return b.setPhase({ ...phase, health: { kind: "silent", sinceMs, lost } });
+  }
   // Only report the hang, even with `on_hang: kill`: killing this epoch would also abort an attached successor.
-  b.say({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
-  b.to({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
+  b.report({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
+  b.setPhase({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
 }

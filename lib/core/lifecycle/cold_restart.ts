@@ -10,33 +10,38 @@ import type { Exit, Plan } from "../model/epoch.ts";
 import type { Connections } from "../model/event.ts";
 import type { ColdRestart, StartGoal } from "../model/envoys.ts";
 import type { Phase, Replacing, Stopping } from "../model/state.ts";
-import { REFUSED_KEPT } from "../model/state.ts";
+import { MAX_REFUSED } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { drainBoundMs } from "../envoys/termination.ts";
+import { drainTimeoutMs } from "../envoys/termination.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
-import { beginTrial, switchFailed } from "../probation/trial.ts";
+import { beginTrial, revertFailedSwitch } from "../probation/trial.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
-export function count(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
-  b.to({ ...phase, step: { kind: "counting", attempt, plan } });
-  b.do({ kind: "ask_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
+export function countConnections(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
+  b.setPhase({ ...phase, step: { kind: "counting", attempt, plan } });
+  b.perform({ kind: "ask_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
 
 /** Starts draining the serving epoch as in a shutdown. `connections` is undefined if the admin did not respond. */
-export function counted(b: StepBuilder, phase: Replacing, plan: Plan, connections: Connections | undefined): void {
+export function beginColdRestartDrain(
+  b: StepBuilder,
+  phase: Replacing,
+  plan: Plan,
+  connections: Connections | undefined,
+): void {
   const { handoff, from } = phase;
-  b.say({
+  b.report({
     kind: "drained_restart",
     handoff: handoff.id,
     epoch: from.number,
     connections: connections?.active,
-    boundMs: drainBoundMs(b, from),
+    boundMs: drainTimeoutMs(b, from),
     requests: handoff.requests,
   });
   // Keep the old binary for a rollback: its file may have been replaced, and its process will have exited by then.
   const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = from;
   const keepDigests = [...new Set([digest, ...b.state.proven.map((one) => one.binaryDigest)])];
-  b.do({ kind: "keep_binary", attempt, digest, path, keepDigests });
+  b.perform({ kind: "keep_binary", attempt, digest, path, keepDigests });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
@@ -47,21 +52,25 @@ export function counted(b: StepBuilder, phase: Replacing, plan: Plan, connection
     after: { handoff, from, plan, sinceMs: b.nowMs },
     step: { kind: "ending_child" },
   };
-  b.next({ kind: "stop", stopping });
+  b.requestPhase({ kind: "stop", stopping });
 }
 
 /** Starts epoch 0 of the new plan after the last Envoy has exited. */
 export function startAfterDrain(b: StepBuilder, drained: ColdRestart): void {
   const after: ColdRestart = { ...drained, endedAtMs: b.nowMs };
-  const goal: StartGoal = { ...alone(b, drained.plan), cause: "drained", drained: after };
-  b.next({ kind: "start_afresh", goal });
+  const goal: StartGoal = { ...epochZeroGoal(b, drained.plan), cause: "drained", drained: after };
+  b.requestPhase({ kind: "start_afresh", goal });
 }
 
 /** Reports a cold restart as both LIVE and done, since no predecessor is left to drain, and starts its probation. */
-export function tellServes(b: StepBuilder, { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart, to: number): void {
+export function reportColdRestartLive(
+  b: StepBuilder,
+  { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart,
+  to: number,
+): void {
   beginTrial(b, handoff, from.plan, plan);
   const of = { handoff: handoff.id, from: from.number, to, requests: handoff.requests };
-  b.say(
+  b.report(
     {
       kind: "handoff_live",
       ...of,
@@ -75,22 +84,22 @@ export function tellServes(b: StepBuilder, { handoff, from, plan, sinceMs, ended
 }
 
 /** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */
-export function goBack(b: StepBuilder, drained: ColdRestart, why: Refusal, exit: Exit): boolean {
+export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, why: Refusal, exit: Exit): boolean {
   const { from, plan } = drained;
-  tellFailed(b, drained, why);
+  reportColdRestartFailed(b, drained, why);
   const { bootstrapDigest, binaryDigest } = plan;
   if (plan.key === from.plan.key) return false;
   // Allow no retries: each one would close as many connections as this restart did.
   const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
-  b.set({ refused: [entry, ...b.state.refused].slice(0, REFUSED_KEPT) });
-  b.say({ kind: "newest_died", epoch: 0, exit, answer: "rollback" });
-  const goal = { ...alone(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
-  b.next({ kind: "start_afresh", goal });
+  b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
+  b.report({ kind: "newest_died", epoch: 0, exit, answer: "rollback" });
+  const goal = { ...epochZeroGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
+  b.requestPhase({ kind: "start_afresh", goal });
   return true;
 }
 
 /** Returns the cold restart that is in progress in this phase, if any. */
-export function drainedRestartOf(phase: Phase): ColdRestart | undefined {
+export function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
   switch (phase.kind) {
     case "stopping":
       return phase.after === "stand_by" ? undefined : phase.after;
@@ -98,7 +107,7 @@ export function drainedRestartOf(phase: Phase): ColdRestart | undefined {
     case "pausing":
       return phase.goal.drained;
     case "joining":
-      return phase.wish?.drained;
+      return phase.restartGoal?.drained;
     default:
       return undefined;
   }
@@ -107,21 +116,21 @@ export function drainedRestartOf(phase: Phase): ColdRestart | undefined {
 /**
  * Reports the cold restart in progress, if any, as failed because of a shutdown or a takeover by another supervisor.
  */
-export function abandon(b: StepBuilder, phase: Phase, name: "stopping" | "superseded"): void {
-  const drained = drainedRestartOf(phase);
+export function abandonColdRestart(b: StepBuilder, phase: Phase, name: "stopping" | "superseded"): void {
+  const drained = coldRestartInProgress(phase);
   if (drained === undefined) return;
   const why = name === "stopping" ? "supervisor is stopping" : "another supervisor started an epoch first";
-  tellFailed(b, drained, refusal(name, why));
+  reportColdRestartFailed(b, drained, refusal(name, why));
 }
 
 /** Turns the drain of a cold restart into a real shutdown, after which nothing is started. */
-export function becomeStop(phase: Stopping, reason: string): Stopping {
+export function convertToShutdown(phase: Stopping, reason: string): Stopping {
   const { after: _, ...rest } = phase;
   return { ...rest, times: 1, reason };
 }
 
-function tellFailed(b: StepBuilder, { handoff, from }: ColdRestart, why: Refusal): void {
-  b.say({
+function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart, why: Refusal): void {
+  b.report({
     kind: "handoff_failed",
     handoff: handoff.id,
     from: from.number,
@@ -130,9 +139,9 @@ function tellFailed(b: StepBuilder, { handoff, from }: ColdRestart, why: Refusal
     refusal: why,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  switchFailed(b, handoff.requests, why, from.plan);
+  revertFailedSwitch(b, handoff.requests, why, from.plan);
 }
 
-function alone(b: StepBuilder, plan: Plan): StartGoal {
+function epochZeroGoal(b: StepBuilder, plan: Plan): StartGoal {
   return { cause: "crash", number: 0, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
 }

@@ -8,11 +8,11 @@ import { REVIVAL_TRIES } from "../model/timing.ts";
 import type { Epoch, Plan } from "../model/epoch.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
-import { untested } from "../probation/judgement.ts";
-import { trialOf } from "../probation/trial.ts";
+import { verdictRollbackPlan } from "../probation/judgement.ts";
+import { trialRollback } from "../probation/trial.ts";
 
 /** The action after the serving epoch has died. `back` is the plan to run instead of the one that died. */
-export type DeathAnswer =
+export type RecoveryDecision =
   /** Start the same epoch number again, as the successor of the predecessor that is still draining. */
   | { readonly kind: "revive"; readonly back: Plan | undefined; readonly tries: number }
   | { readonly kind: "roll_back"; readonly back: Plan }
@@ -20,20 +20,20 @@ export type DeathAnswer =
   | { readonly kind: "crash" };
 
 /** The result of applying `on_crash`, when no Envoy is serving and there are no sockets to inherit. */
-export type CrashAnswer =
+export type CrashDecision =
   | { readonly kind: "restart" | "failover"; readonly crashesAtMs: readonly number[] }
   | { readonly kind: "exit" | "budget_used_up" };
 
 /** Chooses between restarting the dead epoch against its predecessor, rolling back, and applying `on_crash`. */
-export function afterDeath(state: State, settings: Settings, nowMs: number, epoch: Epoch): DeathAnswer {
-  const trial = trialOf(state, epoch);
-  const back = trial?.back ?? untested(state, epoch) ?? rollbackPlan(state, settings, nowMs, epoch);
+export function decideRecovery(state: State, settings: Settings, nowMs: number, epoch: Epoch): RecoveryDecision {
+  const trial = trialRollback(state, epoch);
+  const back = trial?.back ?? verdictRollbackPlan(state, epoch) ?? crashRollbackPlan(state, settings, nowMs, epoch);
   const { predecessor } = state.envoys;
   const tries = back === undefined ? predecessor?.revivals ?? 0 : 0;
   // Limit the attempts. An epoch that dies soon after every LIVE never terminates its predecessor, so it could be
   // restarted forever.
-  const isThere = predecessor !== undefined && predecessor.emptying?.isEnding !== true;
-  const mayRevive = isThere && tries < REVIVAL_TRIES && trial?.afresh !== true;
+  const hasPredecessor = predecessor !== undefined && predecessor.emptying?.isEnding !== true;
+  const mayRevive = hasPredecessor && tries < REVIVAL_TRIES && trial?.afresh !== true;
   if (mayRevive) return { kind: "revive", back, tries };
   return back === undefined ? { kind: "crash" } : { kind: "roll_back", back };
 }
@@ -41,7 +41,7 @@ export function afterDeath(state: State, settings: Settings, nowMs: number, epoc
 /**
  * Chooses between restarting at epoch 0, failing over to the pod's other slot, and exiting, within the crash budget.
  */
-export function afterCrash(state: State, settings: Settings, nowMs: number): CrashAnswer {
+export function applyCrashPolicy(state: State, settings: Settings, nowMs: number): CrashDecision {
   const { onCrash, crashWindowMs, crashBudget, slot } = settings;
   const canFailOver = slot?.failover === true;
   if (onCrash === "exit" && !canFailOver) return { kind: "exit" };
@@ -50,7 +50,7 @@ export function afterCrash(state: State, settings: Settings, nowMs: number): Cra
   return { kind: onCrash === "restart" ? "restart" : "failover", crashesAtMs: [...recent, nowMs] };
 }
 
-function rollbackPlan(
+function crashRollbackPlan(
   { proven }: State,
   { rollbackWithinMs }: Settings,
   nowMs: number,

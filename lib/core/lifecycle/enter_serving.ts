@@ -10,65 +10,65 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Health } from "../model/envoys.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { awaitListeners } from "../envoys/listener_health.ts";
-import { keepInventory } from "../envoys/inventory.ts";
-import { timeStandIn } from "../drain/stand_in.ts";
-import { admittedDigest, beginProving } from "../gate/gate.ts";
-import { catchUp } from "../triggers/triggers.ts";
-import { mayComeBack } from "../probation/judgement.ts";
+import { startInventoryPolling } from "../envoys/inventory.ts";
+import { setStandInDeadline } from "../drain/stand_in.ts";
+import { approvedDigests, beginGateProbation } from "../gate/gate.ts";
+import { recheckWatchedFiles } from "../triggers/triggers.ts";
+import { rollbackCandidate } from "../probation/judgement.ts";
 import { beginSampling } from "../probation/sampling.ts";
-import { isAbout, keepRefused } from "../probation/refused_plans.ts";
+import { isRefusalFor, saveRolledBackBootstraps } from "../probation/refused_plans.ts";
 
 /** The epoch that enters the `serving` phase, and what is already known about it. */
-export interface Arrival {
+export interface ServingEntry {
   readonly epoch: Epoch;
   readonly rejoins?: number;
   readonly health?: Health;
   readonly compare?: Inventory | undefined;
   /** True if a trigger requested this epoch. False for a recovery or rollback, which only restores an earlier plan. */
-  readonly isWished?: boolean;
+  readonly isRequested?: boolean;
 }
 
 /** Enters the `serving` phase and starts its timers. Every path into that phase must call this. */
-export function enterServing(b: StepBuilder, arrival: Arrival): void {
-  b.to({
+export function enterServing(b: StepBuilder, entry: ServingEntry): void {
+  b.setPhase({
     kind: "serving",
-    epoch: arrival.epoch,
-    health: arrival.health ?? { kind: "answering" },
-    compare: arrival.compare,
-    ...(arrival.rejoins === undefined ? {} : { rejoins: arrival.rejoins }),
+    epoch: entry.epoch,
+    health: entry.health ?? { kind: "answering" },
+    compare: entry.compare,
+    ...(entry.rejoins === undefined ? {} : { rejoins: entry.rejoins }),
   });
-  b.timer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-  keepInventory(b, arrival.epoch);
+  b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
+  startInventoryPolling(b, entry.epoch);
   beginSampling(b);
 }
 
 /**
  * Enters the `serving` phase with an epoch that just became LIVE, records its plan as good and prunes old snapshots.
  */
-export function enterLive(b: StepBuilder, arrival: Arrival): void {
-  const { plan } = arrival.epoch;
+export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
+  const { plan } = entry.epoch;
   const proven = [plan, ...b.state.proven.filter((p) => p.key !== plan.key)].slice(0, 2);
   const { refused } = b.state;
   b.set({
     proven,
-    first: undefined,
-    refused: refused.filter((one) => !isAbout(one, plan)),
-    ...(arrival.isWished ? { wishedLiveAtMs: b.nowMs } : {}),
+    firstSnapshot: undefined,
+    refused: refused.filter((one) => !isRefusalFor(one, plan)),
+    ...(entry.isRequested ? { requestedLiveAtMs: b.nowMs } : {}),
   });
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
-  if (b.state.envoys.predecessor === undefined) awaitListeners(b, arrival.epoch);
-  enterServing(b, arrival);
-  timeStandIn(b, arrival.epoch);
+  if (b.state.envoys.predecessor === undefined) awaitListeners(b, entry.epoch);
+  enterServing(b, entry);
+  setStandInDeadline(b, entry.epoch);
   // These plans may be started again by a rollback, so their files must be kept.
-  const kept = [...proven, ...[b.state.trial?.before, mayComeBack(b.state)].filter((plan) => plan !== undefined)];
-  const digests = [...kept.map((p) => p.bootstrapDigest), ...admittedDigest(b.state)];
-  b.do({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });
-  if (refused.some(({ hasServed }) => hasServed)) keepRefused(b, plan);
+  const kept = [...proven, ...[b.state.trial?.before, rollbackCandidate(b.state)].filter((plan) => plan !== undefined)];
+  const digests = [...kept.map((p) => p.bootstrapDigest), ...approvedDigests(b.state)];
+  b.perform({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });
+  if (refused.some(({ hasServed }) => hasServed)) saveRolledBackBootstraps(b, plan);
   if (b.settings.rollbackWithinMs > 0 || b.settings.binaryTrialMs > 0 || b.settings.verdict !== undefined) {
-    const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = arrival.epoch;
+    const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = entry.epoch;
     const keepDigests = [...new Set(kept.map((p) => p.binaryDigest))];
-    b.do({ kind: "keep_binary", attempt, digest, path, keepDigests });
+    b.perform({ kind: "keep_binary", attempt, digest, path, keepDigests });
   }
-  beginProving(b, arrival.epoch, arrival.isWished === true);
-  catchUp(b);
+  beginGateProbation(b, entry.epoch, entry.isRequested === true);
+  recheckWatchedFiles(b);
 }

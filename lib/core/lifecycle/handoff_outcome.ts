@@ -1,16 +1,16 @@
 import type { Refusal } from "../model/refusal.ts";
 import type { Replacing } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { keepPlace } from "../gate/gate.ts";
-import { switchFailed } from "../probation/trial.ts";
+import { holdLockAfterFailure } from "../gate/gate.ts";
+import { revertFailedSwitch } from "../probation/trial.ts";
 
 /**
  * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the
  * handoff.
  */
-export function handoffFailed(b: StepBuilder, phase: Replacing, why: Refusal): void {
+export function reportHandoffFailed(b: StepBuilder, phase: Replacing, why: Refusal): void {
   const { handoff, from } = phase;
-  b.say({
+  b.report({
     kind: "handoff_failed",
     handoff: handoff.id,
     from: from.number,
@@ -19,6 +19,6 @@ export function handoffFailed(b: StepBuilder, phase: Replacing, why: Refusal): v
     refusal: why,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  keepPlace(b, why);
-  switchFailed(b, handoff.requests, why, from.plan);
+  holdLockAfterFailure(b, why);
+  revertFailedSwitch(b, handoff.requests, why, from.plan);
 }

@@ -5,71 +5,71 @@
  * @module
  */
 
-import { type Child, type Epoch, type Exit, exitText, mayBeClean, type Plan } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit, mayBeCleanExit, type Plan } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
 import type { Initialising, Replacing } from "../model/state.ts";
 import {
-  ADOPTED_MS,
   backoffMs,
-  GIVE_WAY_MS,
   KILL_AFTER_MS,
+  LOCK_YIELD_MS,
+  PARENTLESS_LIVE_TIMEOUT_MS,
   RECOVERY_TRIES,
   REVIVAL_LOCK_MS,
   REVIVAL_TRIES,
 } from "../model/timing.ts";
-import { endChild, exited } from "../envoys/termination.ts";
-import { enterLive } from "./enter_serving.ts";
-import { goBack } from "./cold_restart.ts";
-import { watchChild } from "../envoys/initialising.ts";
-import { handoffFailed } from "./handoff_outcome.ts";
+import { exitFact, terminateEnvoy } from "../envoys/termination.ts";
+import { enterServingAtLive } from "./enter_serving.ts";
+import { rollBackColdRestart } from "./cold_restart.ts";
+import { startPollingChild } from "../envoys/initialising.ts";
+import { reportHandoffFailed } from "./handoff_outcome.ts";
 import { becomeThirdGeneration, beginDraining, killThirdGenerations, wakePredecessor } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { refuseServed } from "../probation/refused_plans.ts";
-import { endStandIn, isInTheWay } from "../drain/stand_in.ts";
-import { end, enterStopping } from "./shutdown.ts";
-import { afterCrash, afterDeath } from "./crash_policy.ts";
+import { refuseServedPlan } from "../probation/refused_plans.ts";
+import { standInHoldsSocketName, stopStandIn } from "../drain/stand_in.ts";
+import { endService, enterStopping } from "./shutdown.ts";
+import { applyCrashPolicy, decideRecovery } from "./crash_policy.ts";
 import { beginTrial } from "../probation/trial.ts";
 import { addressText } from "../../base/address.ts";
-import { keepPlace } from "../gate/gate.ts";
-import { takeoverFailed } from "../coordination/takeover.ts";
-import { beginVerdict, judgedDied, verdictDue } from "../probation/judgement.ts";
+import { holdLockAfterFailure } from "../gate/gate.ts";
+import { failTakeover } from "../coordination/takeover.ts";
+import { beginVerdict, onJudgedEpochDied, verdictDue } from "../probation/judgement.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
  * left.
  */
-export interface Remains {
+export interface PendingCleanup {
   readonly attempt: number;
   readonly child: Child | undefined;
 }
 
 /** Handles the death of the serving epoch, after which no Envoy accepts connections, as the crash policy decides. */
-export function newestDied(
+export function onServingEpochDied(
   b: StepBuilder,
   epoch: Epoch,
   exit: Exit,
-  remains?: Remains,
+  cleanup?: PendingCleanup,
 ): void {
   b.set({ retry: undefined });
-  b.say(exited(b, epoch, exit, "newest"));
-  diedEarly(b, epoch.number, exit);
-  const answer = afterDeath(b.state, b.settings, b.nowMs, epoch);
-  judgedDied(b, epoch, exit);
-  const back = answer.kind === "crash" ? undefined : answer.back;
-  if (back !== undefined) refuse(b, epoch, exit, back);
-  const tries = answer.kind === "revive" ? answer.tries : 0;
+  b.report(exitFact(b, epoch, exit, "newest"));
+  keepLockAfterEarlyCrash(b, epoch.number, exit);
+  const decision = decideRecovery(b.state, b.settings, b.nowMs, epoch);
+  onJudgedEpochDied(b, epoch, exit);
+  const back = decision.kind === "crash" ? undefined : decision.back;
+  if (back !== undefined) refuseCrashedPlan(b, epoch, exit, back);
+  const tries = decision.kind === "revive" ? decision.tries : 0;
   const goal = { plan: back ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
-  switch (answer.kind) {
+  switch (decision.kind) {
     case "revive":
-      b.say({ kind: "newest_died", epoch: epoch.number, exit, answer: back === undefined ? "revival" : "rollback" });
+      b.report({ kind: "newest_died", epoch: epoch.number, exit, answer: back === undefined ? "revival" : "rollback" });
       // The predecessor's connections survive this restart (Envoy 1.38.3 to 1.40.0).
-      return afterRemains(b, { ...goal, cause: "revival", number: epoch.number }, remains);
+      return startAfterCleanup(b, { ...goal, cause: "revival", number: epoch.number }, cleanup);
     case "roll_back":
-      b.say({ kind: "newest_died", epoch: epoch.number, exit, answer: "rollback" });
-      return afterRemains(b, { ...goal, cause: "crash", number: 0 }, remains);
+      b.report({ kind: "newest_died", epoch: epoch.number, exit, answer: "rollback" });
+      return startAfterCleanup(b, { ...goal, cause: "crash", number: 0 }, cleanup);
     case "crash":
-      return crashed(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, remains);
+      return handleCrash(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, cleanup);
   }
 }
 
@@ -77,7 +77,7 @@ export function newestDied(
  * Recovers from a successor that became LIVE and died before epochd saw it. Its parent is draining, so nothing accepts
  * connections. The evidence is a lost admin together with either a clear INITIALIZING flag or closed listeners.
  */
-export function diedUnseen(
+export function onUnseenSuccessorDied(
   b: StepBuilder,
   phase: Replacing,
   { plan, exit, sinceMs }: { readonly plan: Plan; readonly exit: Exit; readonly sinceMs: number },
@@ -89,9 +89,9 @@ export function diedUnseen(
   const { id, requests, beganAtMs } = handoff;
   const isSame = plan.key === from.plan.key;
   beginTrial(b, handoff, from.plan, plan);
-  if (!isSame) refuse(b, { number, plan }, exit, from.plan);
+  if (!isSame) refuseCrashedPlan(b, { number, plan }, exit, from.plan);
   const due = verdictDue(b.settings, handoff);
-  b.say({
+  b.report({
     kind: "handoff_live",
     handoff: id,
     from: from.number,
@@ -101,16 +101,16 @@ export function diedUnseen(
     ...due,
   });
   beginVerdict(b, handoff, from, { number, plan });
-  judgedDied(b, { number, plan }, exit);
-  b.say({ kind: "newest_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
-  keepPlace(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${exitText(exit)}`));
+  onJudgedEpochDied(b, { number, plan }, exit);
+  b.report({ kind: "newest_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
+  holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
   beginDraining(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
-  begin(b, { cause: "revival", number, plan: from.plan, gapSinceMs: sinceMs, tries: 0, peerEpoch: undefined });
+  beginStart(b, { cause: "revival", number, plan: from.plan, gapSinceMs: sinceMs, tries: 0, peerEpoch: undefined });
 }
 
-function diedEarly(b: StepBuilder, epoch: number, exit: Exit): void {
-  if (b.state.gate?.isProving) {
-    keepPlace(b, refusal("child_died", `epoch ${epoch} died soon after LIVE: ${exitText(exit)}`));
+function keepLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): void {
+  if (b.state.gate?.isOnProbation) {
+    holdLockAfterFailure(b, refusal("child_died", `epoch ${epoch} died soon after LIVE: ${formatExit(exit)}`));
   }
 }
 
@@ -118,17 +118,17 @@ function diedEarly(b: StepBuilder, epoch: number, exit: Exit): void {
  * Starts `goal` once a failed successor has been cleaned up. Two children that start together would terminate or refuse
  * each other, and the repair for one could clear the other's INITIALIZING flag.
  */
-function afterRemains(b: StepBuilder, goal: StartGoal, remains: Remains | undefined): void {
-  if (remains === undefined) return cleared(b, goal);
-  b.to({ kind: "starting", goal, step: { kind: "clearing", ...remains } });
+function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingCleanup | undefined): void {
+  if (cleanup === undefined) return resumeStart(b, goal);
+  b.setPhase({ kind: "starting", goal, step: { kind: "clearing", ...cleanup } });
 }
 
 /** Starts `goal` now that no failed successor is left. */
-export function cleared(b: StepBuilder, goal: StartGoal): void {
-  if (goal.cause !== "revival") return startOver(b, goal);
-  if (b.state.envoys.predecessor !== undefined) return begin(b, goal);
+export function resumeStart(b: StepBuilder, goal: StartGoal): void {
+  if (goal.cause !== "revival") return restartAtEpochZero(b, goal);
+  if (b.state.envoys.predecessor !== undefined) return beginStart(b, goal);
   const why = refusal("child_died", "the predecessor exited before its successor could be restarted");
-  startFailed(b, goal, why, { code: 1 });
+  onStartFailed(b, goal, why, { code: 1 });
 }
 
 /**
@@ -139,16 +139,20 @@ export function cleared(b: StepBuilder, goal: StartGoal): void {
  *
  * @returns The latest time at which the child can have become LIVE, or undefined if the exit proves nothing.
  */
-export function liveSinceMs(b: StepBuilder, { child, heard }: Initialising, exit: Exit): number | undefined {
+export function inferLiveAtMs(
+  b: StepBuilder,
+  { child, lastResponse: heard }: Initialising,
+  exit: Exit,
+): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
-  return mayBeClean(exit) && atMs >= (heard?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
+  return mayBeCleanExit(exit) && atMs >= (heard?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
 }
 
 /**
  * Handles the exit of the serving epoch before its successor was seen LIVE. The successor may already be serving with
  * an unreachable admin endpoint, or may still start on its own.
  */
-export function adoptChild(
+export function continueWithoutParent(
   b: StepBuilder,
   phase: Replacing,
   step: Initialising,
@@ -156,29 +160,32 @@ export function adoptChild(
 ): void {
   const { child } = step;
   // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
-  if (liveSinceMs(b, step, exit) !== undefined) {
+  if (inferLiveAtMs(b, step, exit) !== undefined) {
     const why = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
       addressText(child.plan.admin)
     }`;
     becomeThirdGeneration(b);
-    handoffFailed(b, phase, refusal("admin_address_differs", why));
-    b.say(exited(b, phase.from, exit, "predecessor"), { kind: "admin_lost", epoch: child.number, policy: "keep" });
+    reportHandoffFailed(b, phase, refusal("admin_address_differs", why));
+    b.report(exitFact(b, phase.from, exit, "predecessor"), { kind: "admin_lost", epoch: child.number, policy: "keep" });
     const { version, hotRestartVersion } = phase.from;
-    return enterLive(b, {
+    return enterServingAtLive(b, {
       epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion },
       // Disable recovery handoffs: a new epoch of the same plan would be just as unreachable.
       health: { kind: "admin_lost", sinceMs: b.nowMs, recoveries: RECOVERY_TRIES, unwellSinceMs: undefined },
     });
   }
-  b.timer("deadline", Math.min(ADOPTED_MS, Math.max(0, child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs)));
+  b.setTimer(
+    "deadline",
+    Math.min(PARENTLESS_LIVE_TIMEOUT_MS, Math.max(0, child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs)),
+  );
   // An older predecessor cannot be the child's parent, and received Terminate when the child started.
   becomeThirdGeneration(b);
-  handoffFailed(
+  reportHandoffFailed(
     b,
     phase,
     refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${child.number} started`),
   );
-  b.say(exited(b, phase.from, exit, "newest"), {
+  b.report(exitFact(b, phase.from, exit, "newest"), {
     kind: "newest_died",
     epoch: phase.from.number,
     exit,
@@ -192,113 +199,118 @@ export function adoptChild(
     gapSinceMs: b.nowMs,
     tries: 0,
   };
-  b.to({ kind: "starting", goal, step });
+  b.setPhase({ kind: "starting", goal, step });
 }
 
-function refuse(b: StepBuilder, { number, plan }: Pick<Epoch, "number" | "plan">, exit: Exit, back: Plan): void {
-  const why = refusal("child_died", `died soon after LIVE: ${exitText(exit)}`);
-  refuseServed(b, plan, why, `epoch ${number} died`, back);
+function refuseCrashedPlan(
+  b: StepBuilder,
+  { number, plan }: Pick<Epoch, "number" | "plan">,
+  exit: Exit,
+  back: Plan,
+): void {
+  const why = refusal("child_died", `died soon after LIVE: ${formatExit(exit)}`);
+  refuseServedPlan(b, plan, why, `epoch ${number} died`, back);
 }
 
 /** Starts the epoch that `goal` describes. A cross-pod revival acquires handoff.lock first. */
-export function begin(b: StepBuilder, goal: StartGoal): void {
+export function beginStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.plan === undefined) return;
   const attempt = b.nextAttempt();
   if (!b.settings.crossPod || b.state.envoys.predecessor === undefined || b.state.handoffLock) {
-    return spawn(b, goal, attempt);
+    return spawnEpoch(b, goal, attempt);
   }
-  b.to({ kind: "starting", goal, step: { kind: "locking", attempt, sinceMs: b.nowMs, lockedAtMs: undefined } });
-  b.do({ kind: "take_handoff_lock", attempt, waitMs: REVIVAL_LOCK_MS });
+  b.setPhase({ kind: "starting", goal, step: { kind: "locking", attempt, sinceMs: b.nowMs, lockedAtMs: undefined } });
+  b.perform({ kind: "take_handoff_lock", attempt, waitMs: REVIVAL_LOCK_MS });
 }
 
 /** Spawns the Envoy that `goal` describes and starts polling it for LIVE. */
-export function spawn(b: StepBuilder, goal: StartGoal, attempt: number): void {
+export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): void {
   const { plan, number, cause } = goal;
   const parent = b.state.envoys.predecessor;
   if (plan === undefined) return;
   // Epoch 0 recreates the shared memory segment.
-  if (number === 0) b.set({ flagLeft: false });
+  if (number === 0) b.set({ needsSegmentRepair: false });
   const child: Child = { attempt, number, plan, spawnedAtMs: b.nowMs };
   const pid = parent?.epoch.plan.binaryDigest === plan.binaryDigest ? parent.epoch.pid : undefined;
-  b.say({ kind: "start_began", epoch: number, cause });
+  b.report({ kind: "start_began", epoch: number, cause });
   wakePredecessor(b);
-  b.to({ kind: "starting", goal, step: watchChild(b, child) });
-  b.do({ kind: "spawn", attempt, epoch: number, plan, ...(pid === undefined ? {} : { sameBinaryAsPid: pid }) });
+  b.setPhase({ kind: "starting", goal, step: startPollingChild(b, child) });
+  b.perform({ kind: "spawn", attempt, epoch: number, plan, ...(pid === undefined ? {} : { sameBinaryAsPid: pid }) });
 }
 
 /**
  * Retries, rolls back or exits after a start failed. The child must have been reaped and the shared memory repaired.
  */
-export function startFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exit: Exit): void {
+export function onStartFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exit: Exit): void {
   const { drained } = goal;
-  if (drained !== undefined && goBack(b, drained, why, exit)) return;
-  if (goal.cause !== "first" && goal.takeover !== undefined) return takeoverFailed(b, goal.takeover, why);
+  if (drained !== undefined && rollBackColdRestart(b, drained, why, exit)) return;
+  if (goal.cause !== "first" && goal.takeover !== undefined) return failTakeover(b, goal.takeover, why);
   const tries = goal.tries + 1;
   if (goal.cause === "revival" && b.state.envoys.predecessor !== undefined && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
-    b.say({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
-    return pause(b, { ...goal, tries }, waitMs);
+    b.report({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
+    return waitForBackoff(b, { ...goal, tries }, waitMs);
   }
   if (goal.cause === "join" && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
-    b.say({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
-    return pause(b, { ...goal, tries }, waitMs);
+    b.report({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
+    return waitForBackoff(b, { ...goal, tries }, waitMs);
   }
   if (goal.cause === "first" || goal.cause === "join") {
-    return end(b, why.name === "live_timeout" ? 4 : 1, `${why.name}: ${why.detail}`);
+    return endService(b, why.name === "live_timeout" ? 4 : 1, `${why.name}: ${why.detail}`);
   }
   // Restart with a plan that has been LIVE before, if there is one.
   const { proven } = b.state;
   const plan = proven.find(({ key }) => key === goal.plan?.key) ?? proven[0] ?? goal.plan;
-  crashed(b, { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined }, goal.number, exit);
+  handleCrash(b, { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined }, goal.number, exit);
 }
 
 /** Applies `on_crash` when no Envoy is serving and there are no sockets to inherit. */
-function crashed(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, remains?: Remains): void {
-  const answer = afterCrash(b.state, b.settings, b.nowMs);
-  b.say({ kind: "newest_died", epoch, exit, answer: answer.kind });
-  if (answer.kind !== "restart" && answer.kind !== "failover") {
+function handleCrash(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, cleanup?: PendingCleanup): void {
+  const decision = applyCrashPolicy(b.state, b.settings, b.nowMs);
+  b.report({ kind: "newest_died", epoch, exit, answer: decision.kind });
+  if (decision.kind !== "restart" && decision.kind !== "failover") {
     return enterStopping(b, {
       kind: "stopping",
       exitCode: 1,
-      reason: `epoch ${epoch} died: ${exitText(exit)}`,
+      reason: `epoch ${epoch} died: ${formatExit(exit)}`,
       times: 0,
-      child: remains?.child,
+      child: cleanup?.child,
       newest: undefined,
       step: { kind: "ending_child" },
     });
   }
-  b.set({ crashesAtMs: answer.crashesAtMs });
-  afterRemains(b, answer.kind === "failover" ? { ...goal, givesWay: true } : goal, remains);
+  b.set({ crashesAtMs: decision.crashesAtMs });
+  startAfterCleanup(b, decision.kind === "failover" ? { ...goal, defersToOtherSlot: true } : goal, cleanup);
 }
 
 /** Terminates the older epochs and then starts epoch 0, whose hot restart socket names could collide with theirs. */
-function startOver(b: StepBuilder, goal: StartGoal): void {
+function restartAtEpochZero(b: StepBuilder, goal: StartGoal): void {
   const used = b.state.crashesAtMs.length;
   // The predecessor's listeners are closed, and no successor is left to terminate it.
   const { predecessor, thirdGenerations } = b.state.envoys;
-  if (predecessor !== undefined) endChild(b, predecessor.epoch, "predecessor", "SIGTERM", KILL_AFTER_MS);
+  if (predecessor !== undefined) terminateEnvoy(b, predecessor.epoch, "predecessor", "SIGTERM", KILL_AFTER_MS);
   else killThirdGenerations(b);
-  if (used <= 1 && predecessor === undefined && thirdGenerations.length === 0) return beginAfresh(b, goal);
+  if (used <= 1 && predecessor === undefined && thirdGenerations.length === 0) return beginEpochZero(b, goal);
   const waitMs = backoffMs(Math.max(0, used - 1));
-  b.say({ kind: "restart_paused", waitMs, used, budget: b.settings.crashBudget });
-  pause(b, goal, waitMs);
+  b.report({ kind: "restart_paused", waitMs, used, budget: b.settings.crashBudget });
+  waitForBackoff(b, goal, waitMs);
 }
 
 /** Starts epoch 0. In cross-pod mode it first checks whether a peer has started an Envoy in the meantime. */
-export function beginAfresh(b: StepBuilder, goal: StartGoal): void {
-  if (isInTheWay(b.state, 0)) {
-    endStandIn(b);
-    return pause(b, goal, backoffMs(0));
+export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
+  if (standInHoldsSocketName(b.state, 0)) {
+    stopStandIn(b);
+    return waitForBackoff(b, goal, backoffMs(0));
   }
-  if (goal.givesWay) {
-    b.next({ kind: "stand_by", mayStartAtMs: b.nowMs + GIVE_WAY_MS, gapSinceMs: goal.gapSinceMs });
-  } else if (b.settings.crossPod) b.next({ kind: "join", tries: 0, wish: goal });
-  else begin(b, goal);
+  if (goal.defersToOtherSlot) {
+    b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs + LOCK_YIELD_MS, gapSinceMs: goal.gapSinceMs });
+  } else if (b.settings.crossPod) b.requestPhase({ kind: "join", tries: 0, wish: goal });
+  else beginStart(b, goal);
 }
 
 /** Restarts a serving epoch that died while a peer's epoch was draining, or because that epoch exited too early. */
-export function rejoin(
+export function rejoinAfterCrash(
   b: StepBuilder,
   epoch: Epoch,
   exit: Exit,
@@ -306,16 +318,16 @@ export function rejoin(
   tries: number,
 ): void {
   b.set({ retry: undefined });
-  b.say(exited(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "revival" });
+  b.report(exitFact(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "revival" });
   const { number, plan } = epoch;
   const shared = { plan, gapSinceMs: b.nowMs, tries };
   const goal: StartGoal = peerEpoch === undefined
     ? { ...shared, cause: "crash", number: 0, peerEpoch }
     : { ...shared, cause: "join", number, peerEpoch };
-  b.next({ kind: "join", tries, wish: goal });
+  b.requestPhase({ kind: "join", tries, wish: goal });
 }
 
-function pause(b: StepBuilder, goal: StartGoal, waitMs: number): void {
-  b.to({ kind: "pausing", goal });
-  b.timer("backoff", waitMs);
+function waitForBackoff(b: StepBuilder, goal: StartGoal, waitMs: number): void {
+  b.setPhase({ kind: "pausing", goal });
+  b.setTimer("backoff", waitMs);
 }

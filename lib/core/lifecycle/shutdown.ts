@@ -5,7 +5,7 @@
  * @module
  */
 
-import { checkAttempt } from "../model/peer_phases.ts";
+import { standbyPreflightAttempt } from "../model/peer_phases.ts";
 import type { Epoch, Exit } from "../model/epoch.ts";
 import type { Connections, Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -17,57 +17,62 @@ import {
   CONNECTIONS_POLL_MS,
   KILL_AFTER_MS,
   QUIET_POLLS,
-  SLOT_ANSWER_MS,
-  STANDBY_LOOK_MS,
+  SLOT_TAKEOVER_WAIT_MS,
+  STANDBY_POLL_MS,
   VERIFY_LOCK_MS,
 } from "../model/timing.ts";
-import { handOverPredecessor, killThirdGenerations } from "../drain/draining.ts";
-import { drainBoundMs, endChild, exited, killChild } from "../envoys/termination.ts";
-import { NOTHING, toEnd } from "../envoys/running.ts";
-import { hasPeerSuccessor, leaves, observePeers, successorBoundMs } from "../coordination/coordination.ts";
-import { abandon, becomeStop, startAfterDrain } from "./cold_restart.ts";
-import { handoffFailed } from "./handoff_outcome.ts";
-import { beginEndingOrphans, endingOrphans, hurry, mayLeaveOrphans } from "../drain/orphans.ts";
+import { killThirdGenerations, releasePredecessor } from "../drain/draining.ts";
+import { drainTimeoutMs, exitFact, killChild, terminateEnvoy } from "../envoys/termination.ts";
+import { envoysToStop, NO_ENVOYS } from "../envoys/running.ts";
+import {
+  hasPeerSuccessor,
+  isAwaitingTakeover,
+  observePeers,
+  successorWaitTimeoutMs,
+} from "../coordination/coordination.ts";
+import { abandonColdRestart, convertToShutdown, startAfterDrain } from "./cold_restart.ts";
+import { reportHandoffFailed } from "./handoff_outcome.ts";
+import { beginEndingOrphans, escalateOrphanStop, handleEndingOrphans, mayLeaveOrphans } from "../drain/orphans.ts";
 import { refusal } from "../model/refusal.ts";
 import { dropPending } from "../triggers/triggers.ts";
 
 /** Ends the service with an exit code. Call it only when no Envoy is running. */
-export function end(b: StepBuilder, exitCode: ExitCode, reason: string): void {
+export function endService(b: StepBuilder, exitCode: ExitCode, reason: string): void {
   dropPending(b, refusal("stopping", `supervisor is exiting: ${reason}`));
-  b.say({ kind: "ended", exitCode, reason });
-  b.to({ kind: "ended", exitCode, reason });
+  b.report({ kind: "ended", exitCode, reason });
+  b.setPhase({ kind: "ended", exitCode, reason });
 }
 
 /** Handles SIGTERM or SIGINT. The first starts a graceful shutdown, and each further one skips a wait. */
-export function stopAsked(b: StepBuilder, source: string): void {
+export function onStopRequested(b: StepBuilder, source: string): void {
   const { phase } = b.state;
   if (phase.kind === "ended") return;
-  abandon(b, phase, "stopping");
+  abandonColdRestart(b, phase, "stopping");
   if (phase.kind === "stopping" && phase.after !== undefined) {
-    b.say({ kind: "stop_asked", source, times: 1 });
-    b.to(becomeStop(phase, `stopped by ${source}`));
+    b.report({ kind: "stop_asked", source, times: 1 });
+    b.setPhase(convertToShutdown(phase, `stopped by ${source}`));
     return dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
-  if (phase.kind === "stopping") return askedAgain(b, phase, source);
+  if (phase.kind === "stopping") return onRepeatedStop(b, phase, source);
   if (phase.kind === "handing_over") {
     // The peer's successor terminates this epoch, so repeated signals change nothing. kubelet limits the wait.
     const times = (phase.stop?.times ?? 0) + 1;
-    b.say({ kind: "stop_asked", source, times });
-    return b.to({ ...phase, stop: { reason: `stopped by ${source}`, times } });
+    b.report({ kind: "stop_asked", source, times });
+    return b.setPhase({ ...phase, stop: { reason: `stopped by ${source}`, times } });
   }
-  b.say({ kind: "stop_asked", source, times: 1 });
-  if (phase.kind === "replacing") handoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
+  b.report({ kind: "stop_asked", source, times: 1 });
+  if (phase.kind === "replacing") reportHandoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
   const isPreparing = (phase.kind === "replacing" && phase.step.kind === "preflight") ||
     (phase.kind === "joining" && phase.step.kind === "preflight") ||
-    (phase.kind === "standing_by" && checkAttempt(phase.check) !== undefined) ||
+    (phase.kind === "standing_by" && standbyPreflightAttempt(phase.check) !== undefined) ||
     (phase.kind === "starting" && (phase.step.kind === "preflight" || phase.step.kind === "diagnosing"));
-  if (isPreparing) b.do({ kind: "cancel_preflight", attempt: b.state.attempts });
+  if (isPreparing) b.perform({ kind: "cancel_preflight", attempt: b.state.attempts });
   enterStopping(b, {
     kind: "stopping",
     exitCode: 0,
     reason: `stopped by ${source}`,
     times: 1,
-    ...toEnd(phase),
+    ...envoysToStop(phase),
     step: { kind: "ending_child" },
   });
 }
@@ -78,129 +83,134 @@ export function enterStopping(b: StepBuilder, stopping: Stopping): void {
     dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   b.set({ debouncing: undefined, retry: undefined });
-  b.to(stopping);
+  b.setPhase(stopping);
   if (stopping.child !== undefined) killChild(b, stopping.child);
-  else childIsGone(b, stopping);
+  else continueAfterChildExit(b, stopping);
 }
 
-function childIsGone(b: StepBuilder, phase: Stopping): void {
+function continueAfterChildExit(b: StepBuilder, phase: Stopping): void {
   const isDrained = phase.times > 1 || phase.exitCode !== 0;
-  if (isDrained) return terminate(b, phase);
-  const last = next(b, phase)?.epoch;
-  if (!b.settings.crossPod || last === undefined) return drain(b, phase);
-  b.to({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, told: false } });
+  if (isDrained) return terminateNextEnvoy(b, phase);
+  const last = nextToTerminate(b, phase)?.epoch;
+  if (!b.settings.crossPod || last === undefined) return beginShutdownDrain(b, phase);
+  b.setPhase({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, hasReportedWait: false } });
   observePeers(b, last);
 }
 
 /** Returns the Envoy to terminate next, which is the one without a running successor. */
-function next(b: StepBuilder, phase: Stopping): { readonly epoch: Epoch; readonly role: Role } | undefined {
+function nextToTerminate(b: StepBuilder, phase: Stopping): { readonly epoch: Epoch; readonly role: Role } | undefined {
   if (phase.newest !== undefined) return { epoch: phase.newest, role: "newest" };
   const { predecessor } = b.state.envoys;
   return predecessor && { epoch: predecessor.epoch, role: "predecessor" };
 }
 
-function askedAgain(b: StepBuilder, phase: Stopping, source: string): void {
+function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
   const times = phase.times + 1;
-  b.say({ kind: "stop_asked", source, times });
+  b.report({ kind: "stop_asked", source, times });
   const again = { ...phase, times };
-  b.to(again);
+  b.setPhase(again);
   switch (phase.step.kind) {
     case "pre_drain":
     case "draining": {
       const connections = phase.step.kind === "draining" ? phase.step.last?.active : undefined;
-      const epoch = next(b, phase)?.epoch.number;
-      if (epoch !== undefined) b.say({ kind: "drain_ended", epoch, connections, why: "asked_twice" });
-      return terminate(b, again);
+      const epoch = nextToTerminate(b, phase)?.epoch.number;
+      if (epoch !== undefined) b.report({ kind: "drain_ended", epoch, connections, why: "asked_twice" });
+      return terminateNextEnvoy(b, again);
     }
     case "awaiting_predecessor":
     case "awaiting_successor":
-      return terminate(b, again);
+      return terminateNextEnvoy(b, again);
     case "verifying":
       return;
     case "ending_child":
       if (phase.child !== undefined) killChild(b, phase.child);
       return;
     case "terminating":
-      return kill(b, phase);
+      return killNextEnvoy(b, phase);
     case "ending_orphans":
-      return hurry(b, again, phase.step);
+      return escalateOrphanStop(b, again, phase.step);
   }
 }
 
-function kill(b: StepBuilder, phase: Stopping): void {
-  const last = next(b, phase);
+function killNextEnvoy(b: StepBuilder, phase: Stopping): void {
+  const last = nextToTerminate(b, phase);
   if (last === undefined) return killThirdGenerations(b);
-  endChild(b, last.epoch, last.role, "SIGKILL", KILL_AFTER_MS);
+  terminateEnvoy(b, last.epoch, last.role, "SIGKILL", KILL_AFTER_MS);
 }
 
-function drain(b: StepBuilder, phase: Stopping): void {
+function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { newest } = phase;
   const { predecessor } = b.state.envoys;
   if (newest === undefined) {
-    if (predecessor === undefined) return finish(b, phase);
+    if (predecessor === undefined) return finishShutdown(b, phase);
     // The dead successor took the predecessor's admin endpoint, so its connections cannot be counted. Give it the full
     // drain time.
-    b.to({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
-    b.timer("drain", b.settings.drainTimeMs);
+    b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
+    b.setTimer("drain", b.settings.drainTimeMs);
     const epoch = predecessor.epoch.number;
-    return b.say({ kind: "drain_began", epoch, boundMs: b.settings.drainTimeMs, form: "without_admin" });
+    return b.report({ kind: "drain_began", epoch, boundMs: b.settings.drainTimeMs, form: "without_admin" });
   }
   const { attempt, number: epoch, plan: { admin } } = newest;
   if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
-    b.to({ ...phase, step: { kind: "pre_drain" } });
-    b.do({ kind: "drain", attempt, admin, form: "fail_health" });
-    b.timer("pre_drain", b.settings.preDrainDelayMs);
-    return b.say({ kind: "drain_began", epoch, boundMs: b.settings.preDrainDelayMs, form: "fail_health" });
+    b.setPhase({ ...phase, step: { kind: "pre_drain" } });
+    b.perform({ kind: "drain", attempt, admin, form: "fail_health" });
+    b.setTimer("pre_drain", b.settings.preDrainDelayMs);
+    return b.report({ kind: "drain_began", epoch, boundMs: b.settings.preDrainDelayMs, form: "fail_health" });
   }
-  if (b.settings.onStop === "end" && phase.after === undefined) return terminate(b, phase);
-  b.to({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
-  b.do({ kind: "drain", attempt, admin, form: "listeners" });
-  const boundMs = drainBoundMs(b, newest);
-  b.timer("drain", boundMs);
-  b.timer("connections", CONNECTIONS_POLL_MS);
-  b.say({ kind: "drain_began", epoch, boundMs, form: "listeners" });
+  if (b.settings.onStop === "end" && phase.after === undefined) return terminateNextEnvoy(b, phase);
+  b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
+  b.perform({ kind: "drain", attempt, admin, form: "listeners" });
+  const boundMs = drainTimeoutMs(b, newest);
+  b.setTimer("drain", boundMs);
+  b.setTimer("connections", CONNECTIONS_POLL_MS);
+  b.report({ kind: "drain_began", epoch, boundMs, form: "listeners" });
 }
 
-function terminate(b: StepBuilder, phase: Stopping): void {
-  const last = next(b, phase);
-  if (last === undefined) return finish(b, phase);
+function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
+  const last = nextToTerminate(b, phase);
+  if (last === undefined) return finishShutdown(b, phase);
   if (b.settings.crossPod && phase.step.kind !== "verifying") {
-    return verify(b, phase, last.epoch);
+    return beginFinalPeerCheck(b, phase, last.epoch);
   }
-  b.to({ ...phase, step: { kind: "terminating" } });
-  endChild(b, last.epoch, last.role, "SIGTERM", KILL_AFTER_MS);
+  b.setPhase({ ...phase, step: { kind: "terminating" } });
+  terminateEnvoy(b, last.epoch, last.role, "SIGTERM", KILL_AFTER_MS);
 }
 
-function finish(b: StepBuilder, phase: Stopping): void {
+function finishShutdown(b: StepBuilder, phase: Stopping): void {
   if (b.state.envoys.thirdGenerations.length === 0) {
     if (phase.after === "stand_by") {
       // This slot starts Envoy again if the other slot's Envoy fails to start.
-      return b.next({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
+      return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
     }
     if (phase.after !== undefined) return startAfterDrain(b, phase.after);
     if (mayLeaveOrphans(b.settings, phase)) return beginEndingOrphans(b, phase);
-    return end(b, phase.exitCode, phase.reason);
+    return endService(b, phase.exitCode, phase.reason);
   }
-  b.to({ ...phase, ...NOTHING, step: { kind: "terminating" } });
+  b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "terminating" } });
   killThirdGenerations(b);
 }
 
 /** Completes a shutdown that was only waiting for third generations to be reaped. */
-export function lastLeft(b: StepBuilder): void {
+export function onThirdGenerationExited(b: StepBuilder): void {
   const { phase } = b.state;
-  const isAlone = phase.kind === "stopping" && phase.child === undefined && next(b, phase) === undefined;
-  if (isAlone && b.state.envoys.thirdGenerations.length === 0) finish(b, phase);
+  const isAlone = phase.kind === "stopping" && phase.child === undefined && nextToTerminate(b, phase) === undefined;
+  if (isAlone && b.state.envoys.thirdGenerations.length === 0) finishShutdown(b, phase);
 }
 
-function drained(b: StepBuilder, phase: Stopping, why: "quiet" | "time_over", last: Connections | undefined): void {
-  const epoch = next(b, phase)?.epoch.number;
-  if (epoch === undefined) return finish(b, phase);
-  b.say({ kind: "drain_ended", epoch, connections: last?.active, why });
+function finishShutdownDrain(
+  b: StepBuilder,
+  phase: Stopping,
+  why: "quiet" | "time_over",
+  last: Connections | undefined,
+): void {
+  const epoch = nextToTerminate(b, phase)?.epoch.number;
+  if (epoch === undefined) return finishShutdown(b, phase);
+  b.report({ kind: "drain_ended", epoch, connections: last?.active, why });
   // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
   if (phase.newest !== undefined && !isLastToDrain(b.state.envoys)) {
-    return b.to({ ...phase, step: { kind: "awaiting_predecessor" } });
+    return b.setPhase({ ...phase, step: { kind: "awaiting_predecessor" } });
   }
-  terminate(b, phase);
+  terminateNextEnvoy(b, phase);
 }
 
 function isLastToDrain({ peerEpoch, predecessor }: Envoys): boolean {
@@ -208,105 +218,108 @@ function isLastToDrain({ peerEpoch, predecessor }: Envoys): boolean {
 }
 
 /** Continues a shutdown that was waiting for the predecessor to exit. */
-export function predecessorGone(b: StepBuilder, phase: Stopping): void {
-  if (phase.newest !== undefined) return phase.step.kind === "awaiting_predecessor" ? terminate(b, phase) : undefined;
-  if (phase.child === undefined) finish(b, phase);
+export function onPredecessorExited(b: StepBuilder, phase: Stopping): void {
+  if (phase.newest !== undefined) {
+    return phase.step.kind === "awaiting_predecessor" ? terminateNextEnvoy(b, phase) : undefined;
+  }
+  if (phase.child === undefined) finishShutdown(b, phase);
 }
 
 /** Handles an event during a shutdown. */
-export function stopping(b: StepBuilder, phase: Stopping, event: Event): void {
+export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): void {
   if (phase.step.kind === "ending_orphans") {
-    if (endingOrphans(b, phase, phase.step, event)) finish(b, phase);
+    if (handleEndingOrphans(b, phase, phase.step, event)) finishShutdown(b, phase);
     return;
   }
   switch (event.kind) {
     case "child_exited":
-      return childExited(b, phase, event.attempt, event.exit);
+      return onChildExited(b, phase, event.attempt, event.exit);
     case "peers_observed":
-      return peersObserved(b, phase, event.askedAtMs, event.observation);
+      return onPeersObserved(b, phase, event.askedAtMs, event.observation);
     case "handoff_lock":
-      if (phase.step.kind !== "verifying" || event.attempt !== next(b, phase)?.epoch.attempt) return;
-      b.to({ ...phase, step: { kind: "verifying", lockedAtMs: b.nowMs } });
-      return look(b, phase);
+      if (phase.step.kind !== "verifying" || event.attempt !== nextToTerminate(b, phase)?.epoch.attempt) return;
+      b.setPhase({ ...phase, step: { kind: "verifying", lockedAtMs: b.nowMs } });
+      return pollPeers(b, phase);
     case "segment_repaired":
-      return b.to({ ...phase, isRepairing: false });
+      return b.setPhase({ ...phase, isRepairing: false });
     case "connections":
-      if (event.attempt === phase.newest?.attempt) counted(b, phase, event.connections);
+      if (event.attempt === phase.newest?.attempt) onConnectionCount(b, phase, event.connections);
       return;
     case "drain_answered":
       if (event.attempt === phase.newest?.attempt && !event.ok) {
-        b.say({ kind: "drain_unanswered", epoch: phase.newest.number, detail: event.detail });
+        b.report({ kind: "drain_unanswered", epoch: phase.newest.number, detail: event.detail });
       }
       return;
     case "timer":
-      return timer(b, phase, event.name);
+      return onTimer(b, phase, event.name);
     default:
       return;
   }
 }
 
-function timer(b: StepBuilder, phase: Stopping, name: string): void {
+function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   const { step } = phase;
-  if (name === "observe_peers") return look(b, phase);
-  if (name === "pre_drain" && step.kind === "pre_drain") return drain(b, phase);
-  if (name === "drain" && step.kind === "draining") return drained(b, phase, "time_over", step.last);
+  if (name === "observe_peers") return pollPeers(b, phase);
+  if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
+  if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
-    return b.do({ kind: "ask_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
+    return b.perform({ kind: "ask_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
   }
   if (name !== "kill") return;
   if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);
-  else if (step.kind === "terminating") kill(b, phase);
+  else if (step.kind === "terminating") killNextEnvoy(b, phase);
 }
 
 /**
  * Checks for a peer's successor during a cross-pod shutdown. Hands over to one that has attached, and waits for one
  * that is about to start.
  */
-function peersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen: PeerObservation): void {
+function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
-  const last = next(b, phase)?.epoch;
+  const last = nextToTerminate(b, phase)?.epoch;
   if (last === undefined || child !== undefined || step.kind === "terminating") return;
   if (hasPeerSuccessor(b.state, last, seen)) {
-    const isDeaf = newest === undefined || step.kind !== "awaiting_successor";
-    abandon(b, phase, "superseded");
+    const hasClosedListeners = newest === undefined || step.kind !== "awaiting_successor";
+    abandonColdRestart(b, phase, "superseded");
     const stop = phase.after === undefined ? { reason, times } : undefined;
     // Without a serving epoch, the peer's Envoy is the successor of our draining predecessor.
-    const drained = newest === undefined ? handOverPredecessor(b) : undefined;
-    return b.next({ kind: "hand_over", epoch: last, drained, stop, isDeaf });
+    const drained = newest === undefined ? releasePredecessor(b) : undefined;
+    return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, isDeaf: hasClosedListeners });
   }
   if (step.kind === "verifying") {
-    if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminate(b, phase);
+    if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);
     return;
   }
-  if (step.kind === "awaiting_predecessor" && isLastToDrain(b.state.envoys)) return terminate(b, phase);
+  if (step.kind === "awaiting_predecessor" && isLastToDrain(b.state.envoys)) return terminateNextEnvoy(b, phase);
   if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
-  const boundMs = successorBoundMs(b);
+  const boundMs = successorWaitTimeoutMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
   // The pod's other slot reads in owner.json that this one is stopping, and takes over unless it is stopping too.
-  const mayCome = b.settings.slot?.failover === true && leaves({ phase }) && waitedMs < SLOT_ANSWER_MS;
-  if (seen.handoffUnderWay !== true && mayCome) return b.timer("observe_peers", STANDBY_LOOK_MS);
-  if (seen.handoffUnderWay !== true || waitedMs >= boundMs) return drain(b, phase);
-  if (step.told) return;
-  b.say({ kind: "successor_awaited", epoch: last.number, boundMs });
-  b.to({ ...phase, step: { ...step, told: true } });
+  const mayCome = b.settings.slot?.failover === true && isAwaitingTakeover({ phase }) &&
+    waitedMs < SLOT_TAKEOVER_WAIT_MS;
+  if (seen.handoffUnderWay !== true && mayCome) return b.setTimer("observe_peers", STANDBY_POLL_MS);
+  if (seen.handoffUnderWay !== true || waitedMs >= boundMs) return beginShutdownDrain(b, phase);
+  if (step.hasReportedWait) return;
+  b.report({ kind: "successor_awaited", epoch: last.number, boundMs });
+  b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
 }
 
 /**
  * Checks for a peer's successor one last time under handoff.lock, so that none can attach between the check and
  * SIGTERM. A peer that holds the lock has had its chance to attach, so the wait for the lock is short.
  */
-function verify(b: StepBuilder, phase: Stopping, { attempt }: Epoch): void {
-  b.to({ ...phase, step: { kind: "verifying", lockedAtMs: undefined } });
-  b.do({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
+function beginFinalPeerCheck(b: StepBuilder, phase: Stopping, { attempt }: Epoch): void {
+  b.setPhase({ ...phase, step: { kind: "verifying", lockedAtMs: undefined } });
+  b.perform({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
 }
 
-function look(b: StepBuilder, phase: Stopping): void {
-  const last = next(b, phase)?.epoch;
+function pollPeers(b: StepBuilder, phase: Stopping): void {
+  const last = nextToTerminate(b, phase)?.epoch;
   if (b.settings.crossPod && last !== undefined) observePeers(b, last);
 }
 
 /** Continues as an ordinary shutdown after the peer's successor that it waited for has disappeared. */
-export function resumeStop(
+export function resumeShutdown(
   b: StepBuilder,
   stop: Pick<Stopping, "reason" | "times" | "newest">,
 ): void {
@@ -317,32 +330,32 @@ export function resumeStop(
  * Ends the drain early after several polls with no active and no new connections. Clients that reconnect for every
  * request show up only in the total.
  */
-function counted(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
+function onConnectionCount(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
   const { step } = phase;
   if (step.kind !== "draining") return;
   const isSteady = step.last === undefined || step.last.total === connections?.total;
   // A failed poll does not count as idle. The drain timeout limits the wait.
   const quietPolls = connections?.active === 0 && isSteady ? step.quietPolls + 1 : 0;
-  if (quietPolls >= QUIET_POLLS) return drained(b, phase, "quiet", connections);
-  b.timer("connections", CONNECTIONS_POLL_MS);
-  b.to({ ...phase, step: { kind: "draining", last: connections, quietPolls } });
+  if (quietPolls >= QUIET_POLLS) return finishShutdownDrain(b, phase, "quiet", connections);
+  b.setTimer("connections", CONNECTIONS_POLL_MS);
+  b.setPhase({ ...phase, step: { kind: "draining", last: connections, quietPolls } });
 }
 
-function childExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exit): void {
+function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exit): void {
   if (attempt === phase.child?.attempt) {
-    b.say(exited(b, phase.child, exit, "child"));
+    b.report(exitFact(b, phase.child, exit, "child"));
     // Clear the INITIALIZING flag that the child may have left, or a peer's Envoy on this base id could not start.
-    b.do({ kind: "repair_segment", attempt });
+    b.perform({ kind: "repair_segment", attempt });
     const rest = { ...phase, child: undefined, isRepairing: true };
-    b.to(rest);
-    return childIsGone(b, rest);
+    b.setPhase(rest);
+    return continueAfterChildExit(b, rest);
   }
   if (attempt !== phase.newest?.attempt) return;
-  b.say(exited(b, phase.newest, exit, "newest"));
+  b.report(exitFact(b, phase.newest, exit, "newest"));
   const rest = { ...phase, newest: undefined };
-  b.to(rest);
+  b.setPhase(rest);
   // Wait for the child that is being killed: it may still be attached to the predecessor.
   if (phase.child !== undefined) return;
   // The predecessor has no successor left, so epochd must terminate it and can do so safely.
-  terminate(b, rest);
+  terminateNextEnvoy(b, rest);
 }

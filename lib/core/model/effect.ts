@@ -6,9 +6,9 @@
 
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
-import type { Published, Question } from "./peer_observation.ts";
+import type { PeerQuery, Published } from "./peer_observation.ts";
 import type { RefusedBootstrap } from "./refusal.ts";
-import type { TrafficQuestion } from "./traffic.ts";
+import type { TrafficQuery } from "./traffic.ts";
 
 /** Signals sent to Envoy. SIGUSR1 reopens its access logs. SIGTERM makes it exit within a second, without draining. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";
@@ -71,7 +71,7 @@ export type Effect =
     readonly isDeaf: boolean;
   }
   /** Query an epoch's request and error counters. */
-  | ({ readonly kind: "ask_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuestion)
+  | ({ readonly kind: "ask_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
   | { readonly kind: "ask_connections"; readonly attempt: number; readonly admin: AdminAddress }
   /** Check an epoch's process and sockets. This works without its admin endpoint. */
   | {
@@ -115,7 +115,7 @@ export type Effect =
   /** Set or withdraw the request that the pod's other slot stop its Envoy. */
   | { readonly kind: "ask_for_end"; readonly isAsked: boolean }
   /** Read the peers' heartbeat, owner.json, hot restart sockets and admin endpoint. */
-  | ({ readonly kind: "observe_peers" } & Question)
+  | ({ readonly kind: "observe_peers" } & PeerQuery)
   /** Write the heartbeat file and owner.json for peers. */
   | ({ readonly kind: "publish" } & Published)
   /** Signal an Envoy whose supervisor has died. With `unlessLive`, only if it is still initialising. */

@@ -27,7 +27,7 @@ export interface Handoff {
 }
 
 /** Whether epochd started this handoff itself, to restore a plan that has already served. */
-export function isOwn({ source }: Pick<Handoff, "source">): boolean {
+export function isRecoveryHandoff({ source }: Pick<Handoff, "source">): boolean {
   return source === "recovery" || source === "verdict";
 }
 
@@ -39,7 +39,7 @@ export interface Predecessor {
   /** How many times its successor has been restarted. */
   readonly revivals: number;
   /** The time from its successor's LIVE until it is overdue: the parent shutdown time plus a margin. */
-  readonly boundMs: number;
+  readonly overdueAfterMs: number;
   /** The last check of its connections, if it is to be terminated as soon as it is empty. */
   readonly emptying?: Emptying;
 }
@@ -56,7 +56,7 @@ export interface Emptying {
   /** Why no stand-in could be started, without which it cannot be terminated early. */
   readonly problem?: string;
   /** Set by `epochd drain --finish`: terminate it even if it has connections. */
-  readonly isAsked?: true;
+  readonly isFinishRequested?: true;
   /** Set once epochd has sent it SIGTERM. */
   readonly isEnding?: true;
 }
@@ -94,14 +94,14 @@ export interface AdminLost {
 export interface PeerEpoch {
   readonly epoch: number;
   readonly sinceMs: number;
-  readonly boundMs: number;
+  readonly overdueAfterMs: number;
   /**
    * Its pid, if its supervisor has died. This supervisor then reports Ready immediately and kills the epoch if it
    * hangs.
    */
   readonly orphanPid?: number;
   /** Set by `epochd drain --finish`: the peer should terminate it as soon as our stand-in is ready. */
-  readonly isAsked?: true;
+  readonly isFinishRequested?: true;
   /** The slot takeover that replaced this epoch. The takeover is done when the epoch exits. */
   readonly takeover?: Takeover;
 }
@@ -137,11 +137,11 @@ export interface StartGoal {
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
   readonly tries: number;
-  readonly drained?: ColdRestart | undefined;
+  readonly drained?: ColdRestart;
   /** The slot takeover that this start belongs to. */
-  readonly takeover?: Takeover | undefined;
+  readonly takeover?: Takeover;
   /** Set if the pod's other slot may start its Envoy instead. */
-  readonly givesWay?: true;
+  readonly defersToOtherSlot?: true;
 }
 
 /** A handoff from the pod's other slot to this one. */
@@ -150,9 +150,9 @@ export interface Takeover {
   /** The number of the epoch that was serving in the other slot. */
   readonly from: number;
   /** True if the other slot is stopping, so that there is nothing to fall back to. */
-  readonly leaves: boolean;
+  readonly isPeerStopping: boolean;
   /** The recent traffic of the other slot's epoch, as the baseline for the verdict. */
-  readonly traffic?: Traffic | undefined;
+  readonly traffic?: Traffic;
 }
 
 /** The process that responds to an Envoy in place of a predecessor that died or was terminated early. */

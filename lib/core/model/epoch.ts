@@ -48,12 +48,12 @@ export interface Exit {
 }
 
 /** Whether an exit may have been a clean one: exit code 0, or an unknown status. */
-export function mayBeClean({ code, signal }: Exit): boolean {
+export function mayBeCleanExit({ code, signal }: Exit): boolean {
   return (code === 0 && signal === undefined) || code === "unknown";
 }
 
 /** Formats an exit status, for example `exit code 1` or `killed by SIGSEGV`, followed by its cause if known. */
-export function exitText({ code, signal, why }: Exit): string {
+export function formatExit({ code, signal, why }: Exit): string {
   const known = signal === undefined ? `exit code ${code}` : `killed by ${signal}`;
   const how = code === "unknown" ? "exit status unknown" : known;
   return why === undefined ? how : `${how}: ${why}`;

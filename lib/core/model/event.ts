@@ -5,10 +5,10 @@
  */
 
 import type { Exit, Identity, Plan } from "./epoch.ts";
-import type { GateAnswer, GateRecord } from "./gate.ts";
+import type { GateRecord, GateResponse } from "./gate.ts";
 import type { Refusal, RefusedBootstrap } from "./refusal.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
-import type { TrafficAnswer } from "./traffic.ts";
+import type { TrafficCounters } from "./traffic.ts";
 
 /**
  * What requested a new epoch.
@@ -57,7 +57,7 @@ export interface Trigger {
 }
 
 /** A file that epochd can watch for changes. */
-export type Subject = "bootstrap" | "binary";
+export type WatchedFile = "bootstrap" | "binary";
 
 /** The current content of a watched file: its digest, or why it cannot be used. */
 export type Content =
@@ -65,11 +65,11 @@ export type Content =
   | { readonly kind: "unusable"; readonly problem: string };
 
 /** The result of requesting /server_info on a new connection. */
-export type IdentityAnswer =
+export type IdentityResult =
   | { readonly kind: "answered"; readonly identity: Identity }
   | {
     readonly kind: "silent";
-    readonly why: SilenceWhy;
+    readonly why: AdminFailure;
     readonly detail: string;
     /** Set if Envoy is blocked on writing to its output pipe, which keeps its admin endpoint from responding. */
     readonly stalled?: string;
@@ -83,7 +83,7 @@ export type IdentityAnswer =
  * - `garbage`: the response could not be parsed.
  * - `unasked`: epochd could not send the request (too many open files), which implies nothing about Envoy.
  */
-export type SilenceWhy = "refused" | "timeout" | "garbage" | "unasked";
+export type AdminFailure = "refused" | "timeout" | "garbage" | "unasked";
 
 /** An Envoy's loaded resources and control plane connection, from /stats. */
 export interface Inventory {
@@ -123,7 +123,7 @@ export interface Connections {
 }
 
 /** The listeners and connections that a draining Envoy still has. */
-export interface Held {
+export interface RemainingConnections {
   /** True if it still has a listening TCP socket or a UDP listener. */
   readonly listens: boolean;
   /** The number of accepted sockets that are still open, according to the kernel. */
@@ -179,16 +179,16 @@ export type TimerName = typeof TIMER_NAMES[number];
 export type WatchMode = "events" | "polling" | "mount";
 
 /** An event without its timestamp. */
-export type Happening =
+export type EventData =
   | { readonly kind: "start" }
   | { readonly kind: "trigger"; readonly trigger: Trigger }
   /** A watched file changed. `jitter` is used for the trigger that may result; see {@link Trigger}. */
-  | { readonly kind: "content"; readonly subject: Subject; readonly content: Content; readonly jitter: number }
+  | { readonly kind: "content"; readonly subject: WatchedFile; readonly content: Content; readonly jitter: number }
   /** A file changed that the bootstrap references and that Envoy does not reload by itself. */
   | { readonly kind: "named_file_changed"; readonly path: string; readonly jitter: number }
-  | { readonly kind: "watch"; readonly subject: Subject; readonly mode: WatchMode; readonly why: string }
+  | { readonly kind: "watch"; readonly subject: WatchedFile; readonly mode: WatchMode; readonly why: string }
   /** The file is no longer watched, or its path has changed. */
-  | { readonly kind: "unwatched"; readonly subject: Subject }
+  | { readonly kind: "unwatched"; readonly subject: WatchedFile }
   /** The slot file names the slot that should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
   /**
@@ -197,11 +197,11 @@ export type Happening =
   | {
     readonly kind: "refused_found";
     readonly refused: readonly RefusedBootstrap[];
-    readonly first?: string | undefined;
+    readonly first?: string;
   }
   /** The saved gate state. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
-  | { readonly kind: "gate_answered"; readonly answer: GateAnswer }
+  | { readonly kind: "gate_answered"; readonly answer: GateResponse }
   | { readonly kind: "gate_left"; readonly problem: string | undefined }
   /** An operator asked to release this node's fleet lock. */
   | { readonly kind: "release_place" }
@@ -216,7 +216,7 @@ export type Happening =
     readonly attempt: number;
     readonly plan: Plan;
     readonly cached: boolean;
-    readonly known?: KnownBy | undefined;
+    readonly known?: ValidationShortcut;
   }
   | {
     readonly kind: "preflight_refused";
@@ -234,7 +234,7 @@ export type Happening =
   | { readonly kind: "spawned"; readonly attempt: number; readonly pid: number }
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }
   | { readonly kind: "child_exited"; readonly attempt: number; readonly exit: Exit }
-  | { readonly kind: "identity"; readonly attempt: number; readonly askedAtMs: number; readonly answer: IdentityAnswer }
+  | { readonly kind: "identity"; readonly attempt: number; readonly askedAtMs: number; readonly answer: IdentityResult }
   /** `inventory` is undefined if the admin request failed. */
   | {
     readonly kind: "inventory";
@@ -248,10 +248,10 @@ export type Happening =
     readonly kind: "traffic";
     readonly attempt: number;
     readonly askedAtMs: number;
-    readonly traffic: TrafficAnswer | undefined;
+    readonly traffic: TrafficCounters | undefined;
   }
   /** A predecessor's remaining connections, or undefined if they cannot be determined. */
-  | { readonly kind: "held"; readonly attempt: number; readonly held: Held | undefined }
+  | { readonly kind: "held"; readonly attempt: number; readonly held: RemainingConnections | undefined }
   | ({ readonly kind: "vitals"; readonly attempt: number } & Vitals)
   | { readonly kind: "drain_answered"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
@@ -290,10 +290,10 @@ export type RepairOutcome =
   | { readonly kind: "failed"; readonly detail: string };
 
 /** An input of the core. `atMs` is in milliseconds on a monotonic clock. */
-export type Event = Happening & { readonly atMs: number };
+export type Event = EventData & { readonly atMs: number };
 
 /**
  * Why a preflight could skip validation: the plan was LIVE before, a peer runs it, or the same content has been
  * checked.
  */
-export type KnownBy = "live_before" | "runs_elsewhere" | "checked_before";
+export type ValidationShortcut = "live_before" | "runs_elsewhere" | "checked_before";

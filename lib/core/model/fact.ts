@@ -6,7 +6,7 @@
  */
 
 import type { Exit } from "./epoch.ts";
-import type { KnownBy, Subject, TriggerSource, WatchMode } from "./event.ts";
+import type { TriggerSource, ValidationShortcut, WatchedFile, WatchMode } from "./event.ts";
 import type { PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 
@@ -46,13 +46,13 @@ export type Fact =
     readonly requests: readonly string[];
     readonly refusal: Refusal;
   }
-  | { readonly kind: "content_changed"; readonly subject: Subject; readonly digest: string }
-  | { readonly kind: "content_unusable"; readonly subject: Subject; readonly problem: string }
-  | { readonly kind: "content_back"; readonly subject: Subject; readonly digest: string }
+  | { readonly kind: "content_changed"; readonly subject: WatchedFile; readonly digest: string }
+  | { readonly kind: "content_unusable"; readonly subject: WatchedFile; readonly problem: string }
+  | { readonly kind: "content_back"; readonly subject: WatchedFile; readonly digest: string }
   | { readonly kind: "named_file_changed"; readonly path: string }
   | {
     readonly kind: "watch_changed";
-    readonly subject: Subject;
+    readonly subject: WatchedFile;
     readonly mode: WatchMode;
     readonly why: string;
   }
@@ -71,7 +71,7 @@ export type Fact =
     readonly kind: "preflight_passed";
     readonly cached: boolean;
     /** Why validation was skipped, if `cached` is true. */
-    readonly known?: KnownBy;
+    readonly known?: ValidationShortcut;
     readonly tookMs: number;
     readonly bootstrapDigest: string;
     readonly binaryDigest: string;

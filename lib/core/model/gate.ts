@@ -5,12 +5,12 @@
  */
 
 /** The gate's response to a node that wants to start a handoff. */
-export type GateAnswer =
+export type GateResponse =
   /**
    * Approved. `digest` limits the approval to one bootstrap, and `mark` identifies the approval. `isAgain` approves a
    * bootstrap that this node has rolled back before.
    */
-  | { readonly kind: "open"; readonly digest?: string | undefined; readonly mark?: string; readonly isAgain?: true }
+  | { readonly kind: "open"; readonly digest?: string; readonly mark?: string; readonly isAgain?: true }
   /** Not approved: another node holds the lock, or the rollout has not reached this node. */
   | { readonly kind: "closed"; readonly why: string }
   | { readonly kind: "away"; readonly problem: string };
@@ -20,29 +20,29 @@ export interface GateRecord {
   /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
   readonly place?: { readonly keptFor?: string } | undefined;
   /** The snapshot file name of the last approved bootstrap that passed probation. */
-  readonly admitted?: string | undefined;
+  readonly admitted?: string;
   /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
 }
 
 /** The queued triggers' request for the gate's approval. */
-export interface AtGate {
+export interface ApprovalRequest {
   readonly sinceMs: number;
   /** The number of requests that were not approved. */
   readonly tries: number;
   /** The gate's reason for not approving, or the error from contacting it. */
   readonly why: string | undefined;
   /** When the gate became unreachable. */
-  readonly awaySinceMs: number | undefined;
-  readonly isOpen: boolean;
+  readonly unreachableSinceMs: number | undefined;
+  readonly isApproved: boolean;
   /** When the handoff will proceed without approval. */
-  readonly goesAtMs?: number;
+  readonly proceedsAtMs?: number;
   /** Set once the gate has been reported as unreachable for longer than `gate_wait`. */
   readonly isOverdue?: true;
 }
 
 /** This node's fleet lock. It is recorded from the first request on, because a response that grants it may be lost. */
-export interface Place {
+export interface FleetLockState {
   readonly sinceMs: number;
   readonly isCertain: boolean;
   /** A request for the lock got no response, so the server may have granted it. */
@@ -50,25 +50,25 @@ export interface Place {
   /** Read from gate.json: another supervisor took the lock, and this one has not used it. */
   readonly isInherited?: boolean;
   /** The failure for which the lock is kept, so that no other node applies the change. */
-  readonly keptFor?: string | undefined;
+  readonly keptFor?: string;
   /** Set when an operator has asked to release the lock. */
   readonly isReleased?: true;
   /** The number of failed attempts to release the lock. */
-  readonly leaves: number;
+  readonly failedReleases: number;
 }
 
 /** A service's state regarding its fleet's gate. */
-export interface Gate {
-  readonly trigger: AtGate | undefined;
-  readonly place: Place | undefined;
+export interface GateState {
+  readonly request: ApprovalRequest | undefined;
+  readonly lock: FleetLockState | undefined;
   /** The request in progress; there is at most one. `backoff` lasts until the `gate` timer fires. */
-  readonly talk: "none" | "asking" | "leaving" | "resting";
+  readonly activity: "none" | "asking" | "leaving" | "backoff";
   /** The bootstrap digest of the last approval, and (`mark`) that approval's id. */
   readonly digest: string | undefined;
-  readonly mark?: string | undefined;
-  readonly isByDigest?: true | undefined;
+  readonly mark?: string;
+  readonly isByDigest?: true;
   /** True while the serving epoch is on probation, during which other nodes must wait. */
-  readonly isProving: boolean;
+  readonly isOnProbation: boolean;
   /** The snapshot file name of the last bootstrap that passed probation. */
-  readonly admitted: string | undefined;
+  readonly approved: string | undefined;
 }

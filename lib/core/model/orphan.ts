@@ -2,7 +2,7 @@
  * The most recently spawned Envoy on a base id, while it is not LIVE. Until then no supervisor may spawn another or
  * clear INITIALIZING.
  */
-export interface Unfinished {
+export interface StartingEnvoy {
   readonly epoch: number;
   readonly pid: number;
   readonly ageMs: number;
@@ -18,7 +18,7 @@ export interface Orphan {
 
 /** The Envoys found in the launch records, which exist if Envoys may outlive their supervisors. */
 export interface Launches {
-  readonly unfinished?: Unfinished;
+  readonly unfinished?: StartingEnvoy;
   /**
    * The orphans, newest first. Empty if a running supervisor has any Envoy on this base id, since it then handles them.
    */

@@ -15,13 +15,13 @@ export type PodSlot = "a" | "b";
 export interface OwnerSlot {
   readonly name: PodSlot;
   /** The value of the slot file that has already been acted on, so that it causes no further takeover. */
-  readonly settled?: PodSlot | undefined;
+  readonly settled?: PodSlot;
   /** The file name of the bootstrap snapshot that the slot runs. */
   readonly bootstrap: string;
   /** True if the slot is stopping, so that the other slot may take over. */
-  readonly leaves?: boolean | undefined;
+  readonly leaves?: boolean;
   /** Its Envoy's traffic in the last `verdict_window`, as the baseline for the other slot's verdict. */
-  readonly traffic?: Traffic | undefined;
+  readonly traffic?: Traffic;
 }
 
 /** The content of owner.json, in which the serving supervisor describes itself to its peers. */
@@ -45,22 +45,22 @@ export interface Owner {
   readonly instance: string;
   readonly pod: string;
   /** The draining epoch for which a stand-in is ready. The supervisor that started it may terminate it early. */
-  readonly standsInFor?: number | undefined;
+  readonly standsInFor?: number;
   /** True if the epoch in `standsInFor` should be terminated now, even if it has connections. */
-  readonly endsNow?: boolean | undefined;
+  readonly endsNow?: boolean;
   /**
    * True once this epoch has been LIVE for its parent shutdown time plus a margin. An earlier epoch that is still
    * running then is hung.
    */
-  readonly isPredecessorOverdue?: boolean | undefined;
+  readonly isPredecessorOverdue?: boolean;
   /** The pods that this one has taken over from, newest first. If one of them restarts, it does not take over again. */
-  readonly succeeds?: readonly string[] | undefined;
+  readonly succeeds?: readonly string[];
   readonly version: string;
   readonly envoyVersion: string;
   /** The `proof` fingerprint of the serving plan. */
-  readonly proof?: string | undefined;
+  readonly proof?: string;
   /** Absent where the pod has no slots. */
-  readonly slot?: OwnerSlot | undefined;
+  readonly slot?: OwnerSlot;
 }
 
 /** The fields of owner.json that the core provides. The adapter adds the supervisor's identity and settings. */
@@ -70,12 +70,12 @@ export type Published = Pick<
 >;
 
 /** The heartbeat file `epoch`. Its age is by the wall clock, and is negative if its timestamp is in the future. */
-export type HeartbeatSeen =
+export type HeartbeatStatus =
   | { readonly kind: "none" }
   | { readonly kind: "beat"; readonly epoch: number; readonly ageMs: number };
 
 /** What a peer observation should check in addition to files and sockets. */
-export interface Question {
+export interface PeerQuery {
   /** An admin address to query in addition to the one in owner.json. If absent, no admin endpoint is queried. */
   readonly admin?: AdminAddress;
   /** Query the admin address in owner.json even if `admin` is absent. */
@@ -88,22 +88,22 @@ export interface Question {
 
 /** The result of one poll of the peers' files, sockets and admin endpoint. */
 export interface PeerObservation {
-  readonly heartbeat: HeartbeatSeen;
+  readonly heartbeat: HeartbeatStatus;
   readonly owner?: Owner;
   /** True if this supervisor wrote owner.json. */
-  readonly mine: boolean;
+  readonly isOwnRecord: boolean;
   /** Set if the owner has taken over from an earlier container of this pod. */
   readonly hasSucceededUs?: true;
   /** True if owner.json was written since the machine booted. Absent without owner.json. */
   readonly sameBoot?: boolean;
   /** The socket indexes (epoch modulo 3) whose hot restart parent socket is bound. Each proves a running Envoy. */
-  readonly slots: readonly number[];
+  readonly socketIndexes: readonly number[];
   /** The /server_info response, if an admin endpoint responded. */
   readonly identity?: Pick<Identity, "epoch" | "state" | "hotRestartVersion" | "concurrency">;
   /** True if another supervisor holds handoff.lock, which means that it is starting an Envoy. */
   readonly handoffUnderWay?: boolean;
   /** True if the other slot asks this one to stop its Envoy, for a takeover by cold restart. */
-  readonly isToEnd?: boolean;
+  readonly isStopRequested?: boolean;
   /** Absent if Envoys exit with their supervisor. */
   readonly launches?: Launches;
   /** Set if the state directory is in use by a running Envoy with a different base id. */

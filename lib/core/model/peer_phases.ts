@@ -15,11 +15,11 @@ export interface Joining {
   readonly attempt: number;
   readonly sinceMs: number;
   readonly tries: number;
-  readonly told: boolean;
+  readonly hasReportedWait: boolean;
   /** The socket index of the newest Envoy, while waiting for a peer's handoff to finish. */
-  readonly newestSlot: number | undefined;
+  readonly newestSocketIndex: number | undefined;
   /** The epoch to start if no Envoy is running, or only the peer's epoch that this supervisor joined before. */
-  readonly wish: StartGoal | undefined;
+  readonly restartGoal: StartGoal | undefined;
   /** The peer's concurrency, as adopted before the preflight. */
   readonly adopted: number | undefined;
   /** The takeover in progress, if this slot was asked to serve. */
@@ -39,7 +39,7 @@ export interface Joining {
       readonly admin: AdminAddress;
       readonly epoch: number;
       readonly sinceMs: number;
-      readonly told: boolean;
+      readonly hasReportedWait: boolean;
     }
     | { readonly kind: "repairing"; readonly goal: StartGoal }
     /**
@@ -67,17 +67,17 @@ export interface HandingOver {
   /** True if the current successor is LIVE. */
   readonly successorLive: boolean;
   /** True if our epoch's listeners are closed or closing, because a successor was LIVE or a drain had begun. */
-  readonly isDeaf: boolean;
+  readonly hasClosedListeners: boolean;
   /** When our epoch was first seen without a listening socket for traffic. */
   readonly closedSinceMs: number | undefined;
   readonly vanishedSinceMs: number | undefined;
   /** True if our epoch still responded at the admin address in the last poll. */
-  readonly own: boolean;
+  readonly stillHasAdmin: boolean;
   /** The last check of our epoch's connections, if it is to be terminated as soon as it is empty. */
   readonly emptying: Emptying | undefined;
   /** When to send SIGKILL, if the epoch has been told to terminate and is still running. */
   readonly killAtMs: number | undefined;
-  readonly mending: "locking" | "repairing" | undefined;
+  readonly repairStep: "locking" | "repairing" | undefined;
 }
 
 /** The phase after our epoch has exited and a peer's epoch serves. */
@@ -96,29 +96,34 @@ export interface Superseded {
 }
 
 /** The requests for which slot of the pod should serve. */
-export interface SlotWish {
+export interface DesiredSlot {
   /** The slot that the slot file names. */
   readonly named: PodSlot | undefined;
   /**
    * True if the slot file's value has not been acted on. Undefined if it predates this standby, in which case
    * owner.json decides.
    */
-  readonly isOpen: boolean | undefined;
+  readonly isPending: boolean | undefined;
   /** The slot file's value that has been acted on. It is published in owner.json while this slot serves. */
   readonly settled: PodSlot | undefined;
   /** A takeover requested through the API. It is queued until this slot is on standby. */
-  readonly asked: AskedTakeover | undefined;
+  readonly requested: TakeoverRequest | undefined;
 }
 
 /** A takeover requested through the API. With `drained`, the other slot stops its Envoy first. */
-export interface AskedTakeover {
+export interface TakeoverRequest {
   readonly requests: readonly string[];
   readonly force: boolean;
   readonly drained?: boolean;
 }
 
 /** The initial value, in which no slot has been requested. */
-export const NO_WISH: SlotWish = { named: undefined, isOpen: undefined, settled: undefined, asked: undefined };
+export const NO_DESIRED_SLOT: DesiredSlot = {
+  named: undefined,
+  isPending: undefined,
+  settled: undefined,
+  requested: undefined,
+};
 
 /** The phase of a slot without an Envoy, while the pod's other slot is serving or about to. */
 export interface StandingBy {
@@ -150,9 +155,9 @@ export interface DrainedTakeover {
 }
 
 /** The circumstances in which a slot returns to standby. */
-export interface Aside {
+export interface StandbyEntry {
   readonly mayStartAtMs: number;
-  readonly gapSinceMs?: number | undefined;
+  readonly gapSinceMs?: number;
   /** Why its takeover failed, if that is the reason. */
   readonly refusal?: Refusal;
   readonly misses?: number;
@@ -174,6 +179,6 @@ export interface Recheck {
 }
 
 /** Returns the attempt id of the standby's running preflight, if any. */
-export function checkAttempt(check: StandbyCheck): number | undefined {
+export function standbyPreflightAttempt(check: StandbyCheck): number | undefined {
   return check.kind === "running" ? check.attempt : check.kind === "unable" ? check.recheck?.attempt : undefined;
 }

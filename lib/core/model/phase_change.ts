@@ -1,5 +1,5 @@
 import type { Epoch, Exit } from "./epoch.ts";
-import type { Aside, HandingOver } from "./peer_phases.ts";
+import type { HandingOver, StandbyEntry } from "./peer_phases.ts";
 import type { Predecessor, StartGoal } from "./envoys.ts";
 import type { Stopping } from "./state.ts";
 
@@ -18,10 +18,10 @@ export type PhaseChange =
     readonly kind: "hand_over";
     readonly epoch: Epoch;
     readonly stop: HandingOver["stop"];
-    readonly drained?: Predecessor | undefined;
+    readonly drained?: Predecessor;
     readonly isDeaf?: boolean;
   }
   /** Put this slot on standby and leave serving to the other one. */
-  | ({ readonly kind: "stand_by" } & Aside)
+  | ({ readonly kind: "stand_by" } & StandbyEntry)
   /** The serving epoch exited cleanly, probably terminated by a peer's successor that has not been seen yet. */
   | { readonly kind: "supersede"; readonly epoch: Epoch; readonly exit: Exit };

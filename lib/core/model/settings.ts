@@ -1,7 +1,7 @@
 // Owns: the settings that decisions depend on, in the core's own units. Must not: parse, or know files and flags.
 
 import type { PodSlot } from "./peer_observation.ts";
-import type { VerdictTerms } from "./traffic.ts";
+import type { VerdictSettings } from "./traffic.ts";
 
 /** Times in milliseconds; ranges and defaults are those of lib/config/fields/service_schema.ts. */
 export interface Settings {
@@ -39,7 +39,7 @@ export interface Settings {
   /** 0: off. Another executable, pushed or put in its slot, is rolled back when its epoch dies this soon, whatever `rollback` says. */
   readonly binaryTrialMs: number;
   /** Absent: an epoch that lives is good. */
-  readonly verdict?: VerdictTerms;
+  readonly verdict?: VerdictSettings;
   /** Tries of a plan that passed preflight and failed to run, beyond the first. */
   readonly retryLimit: number;
   readonly retryBackoffMs: number;

@@ -5,17 +5,17 @@
  */
 
 import {
+  type DesiredSlot,
   type HandingOver,
   type Joining,
-  NO_WISH,
-  type SlotWish,
+  NO_DESIRED_SLOT,
   type StandingBy,
   type Superseded,
 } from "./peer_phases.ts";
 import type { ColdRestart, Envoys, Handoff, Health, StartGoal } from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
-import type { Gate } from "./gate.ts";
-import type { Connections, Content, Inventory, Subject, TriggerSource, WatchMode } from "./event.ts";
+import type { GateState } from "./gate.ts";
+import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
 import type { Orphan } from "./orphan.ts";
 import type { Refusal } from "./refusal.ts";
@@ -36,9 +36,9 @@ export interface Pending {
   readonly sinceMs: number;
   readonly notBeforeMs: number;
   /** The wait reason that was last reported, so that each is reported once. */
-  readonly told: WaitReason | undefined;
+  readonly waitReason: WaitReason | undefined;
   /** When that wait ends, if it is known. */
-  readonly untilMs?: number | undefined;
+  readonly untilMs?: number;
 }
 
 /** A child between its spawn and LIVE. */
@@ -49,7 +49,7 @@ export interface Initialising {
    * The child's last /server_info response. The first one shows that it has attached to its parent and taken the admin
    * endpoint.
    */
-  readonly heard: { readonly identity: Identity; readonly askedAtMs: number } | undefined;
+  readonly lastResponse: { readonly identity: Identity; readonly askedAtMs: number } | undefined;
   /**
    * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
    * LIVE.
@@ -80,7 +80,7 @@ export interface AwaitingControlPlane {
   readonly kind: "awaiting_control_plane";
   readonly attempt: number;
   readonly plan: Plan;
-  readonly told: boolean;
+  readonly hasReportedWait: boolean;
   /** True while a failed shared memory repair is repeated. No child may start until it finishes. */
   readonly isRepairing: boolean;
 }
@@ -130,7 +130,7 @@ export type ReplaceStep =
 export type StopStep =
   | { readonly kind: "ending_child" }
   /** Cross-pod only: wait for a successor that a peer may be starting. */
-  | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly told: boolean }
+  | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly hasReportedWait: boolean }
   | { readonly kind: "pre_drain" }
   | { readonly kind: "draining"; readonly last: Connections | undefined; readonly quietPolls: number }
   | { readonly kind: "awaiting_predecessor" }
@@ -168,7 +168,7 @@ export interface Serving {
   readonly epoch: Epoch;
   readonly health: Health;
   /** How many times this epoch has been restarted as the successor of a peer's epoch. */
-  readonly rejoins?: number | undefined;
+  readonly rejoins?: number;
   /** The predecessor's inventory, kept until it has been compared with this epoch's. */
   readonly compare: Inventory | undefined;
 }
@@ -242,12 +242,12 @@ export interface State {
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
   readonly pending: Pending | undefined;
-  readonly seen: Readonly<Partial<Record<Subject, Content>>>;
+  readonly seen: Readonly<Partial<Record<WatchedFile, Content>>>;
   readonly seenChangedAtMs: number;
   /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
   readonly filesChangedAtMs: number;
-  readonly watch: Readonly<Partial<Record<Subject, WatchMode>>>;
-  readonly debouncing: { readonly jitter: number; readonly subject: Subject | "files" } | undefined;
+  readonly watch: Readonly<Partial<Record<WatchedFile, WatchMode>>>;
+  readonly debouncing: { readonly jitter: number; readonly subject: WatchedFile | "files" } | undefined;
   /** The result of a background check that refused the watched content. It is cleared when the content changes. */
   readonly earlyRefusal:
     | { readonly refusal: Refusal; readonly bootstrapDigest: string; readonly binaryDigest: string }
@@ -255,7 +255,7 @@ export interface State {
   /** Refused changes, newest first, at most `MAX_REFUSED`. */
   readonly refused: readonly Refused[];
   /** When a requested epoch last became LIVE. Earlier refusals are obsolete. */
-  readonly wishedLiveAtMs: number;
+  readonly requestedLiveAtMs: number;
   /** The handoff that the `retry` timer will start again. */
   readonly retry:
     | { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean }
@@ -275,7 +275,7 @@ export interface State {
    * True if the last shared memory repair failed. INITIALIZING may then still be set, which would make the next child
    * exit.
    */
-  readonly flagLeft: boolean;
+  readonly needsSegmentRepair: boolean;
   /** True while this supervisor holds handoff.lock. */
   readonly handoffLock: boolean;
   readonly publishProblem: string | undefined;
@@ -284,13 +284,13 @@ export interface State {
   /** The last known inventory of the serving epoch. */
   readonly inventory: KnownInventory | undefined;
   /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
-  readonly intake: Intake | undefined;
-  readonly lateAnswers: number;
-  readonly slotWish: SlotWish;
+  readonly listenerHealth: ListenerHealth | undefined;
+  readonly staleEvents: number;
+  readonly desiredSlot: DesiredSlot;
   /** The file name of a snapshot that the first start uses instead of the configured bootstrap. */
-  readonly first: string | undefined;
+  readonly firstSnapshot: string | undefined;
   /** Undefined if the fleet has no gate. */
-  readonly gate: Gate | undefined;
+  readonly gate: GateState | undefined;
 }
 
 /** The last inventory of the epoch identified by `attempt`. */
@@ -307,7 +307,7 @@ export interface KnownInventory {
 }
 
 /** Whether the epoch identified by `attempt` accepts connections. */
-export interface Intake {
+export interface ListenerHealth {
   readonly attempt: number;
   /**
    * With xDS listeners: `unasked` until the first query after LIVE, and `awaited` until the control plane sends one.
@@ -321,7 +321,7 @@ export interface Intake {
 }
 
 /** The number of refused changes that are remembered. */
-export const REFUSED_KEPT = 16;
+export const MAX_REFUSED = 16;
 
 /** The state before the `start` event. */
 export const initialState: State = {
@@ -334,14 +334,14 @@ export const initialState: State = {
   retry: undefined,
   markerProblem: undefined,
   inventory: undefined,
-  intake: undefined,
+  listenerHealth: undefined,
   seen: {},
   seenChangedAtMs: 0,
   filesChangedAtMs: 0,
   watch: {},
   earlyRefusal: undefined,
   refused: [],
-  wishedLiveAtMs: 0,
+  requestedLiveAtMs: 0,
   proven: [],
   trial: undefined,
   switched: undefined,
@@ -349,12 +349,12 @@ export const initialState: State = {
   verdict: undefined,
   crashesAtMs: [],
   envoys: { predecessor: undefined, thirdGenerations: [], peerEpoch: undefined, standIn: undefined },
-  flagLeft: false,
+  needsSegmentRepair: false,
   handoffLock: false,
   publishProblem: undefined,
   reopenWanted: false,
-  lateAnswers: 0,
-  slotWish: NO_WISH,
-  first: undefined,
+  staleEvents: 0,
+  desiredSlot: NO_DESIRED_SLOT,
+  firstSnapshot: undefined,
   gate: undefined,
 };

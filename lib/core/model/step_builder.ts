@@ -3,7 +3,7 @@ import type { TimerName } from "./event.ts";
 import type { Fact } from "./fact.ts";
 import type { Settings } from "./settings.ts";
 import type { PhaseChange } from "./phase_change.ts";
-import { timersOf } from "./timers.ts";
+import { allowedTimers } from "./timers.ts";
 import type { Envoys } from "./envoys.ts";
 import type { Phase, State } from "./state.ts";
 
@@ -23,7 +23,7 @@ export class StepBuilder {
   constructor(public state: State, readonly nowMs: number, readonly settings: Settings) {}
 
   /** Replaces the current phase, or updates its step. */
-  to(phase: Phase): void {
+  setPhase(phase: Phase): void {
     this.set({ phase });
   }
 
@@ -31,7 +31,7 @@ export class StepBuilder {
    * Requests a phase change that takes effect after the event handler returns. The handler must not use the phase
    * afterwards.
    */
-  next(change: PhaseChange): void {
+  requestPhase(change: PhaseChange): void {
     this.#changes.push(change);
   }
 
@@ -42,9 +42,9 @@ export class StepBuilder {
 
   /** Updates the state, and cancels every timer that the new state does not allow. */
   set(patch: Partial<State>): void {
-    const before = timersOf(this.state);
+    const before = allowedTimers(this.state);
     this.state = { ...this.state, ...patch };
-    const kept = timersOf(this.state);
+    const kept = allowedTimers(this.state);
     for (const name of before) if (!kept.includes(name)) this.stopTimer(name);
   }
 
@@ -52,15 +52,15 @@ export class StepBuilder {
     this.set({ envoys: { ...this.state.envoys, ...patch } });
   }
 
-  do(...effects: Effect[]): void {
+  perform(...effects: Effect[]): void {
     this.effects.push(...effects);
   }
 
-  say(...facts: Fact[]): void {
+  report(...facts: Fact[]): void {
     this.facts.push(...facts);
   }
 
-  timer(name: TimerName, afterMs: number): void {
+  setTimer(name: TimerName, afterMs: number): void {
     this.effects.push({ kind: "set_timer", name, afterMs });
   }
 

@@ -11,47 +11,47 @@ import type { Joining } from "./peer_phases.ts";
 import type { Phase, ReplaceStep, StartStep, State, StopStep } from "./state.ts";
 
 /** Returns the timers that may run in this state. */
-export function timersOf(state: State): readonly TimerName[] {
+export function allowedTimers(state: State): readonly TimerName[] {
   const { phase, envoys } = state;
-  return [...ofDemand(state), ...ofDraining(envoys), ...ofPhase(phase, envoys)];
+  return [...triggerTimers(state), ...drainTimers(envoys), ...phaseTimers(phase, envoys)];
 }
 
-function ofDemand({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
+function triggerTimers({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
   return [
-    ...when(debouncing !== undefined, "debounce", "debounce_max"),
-    ...when(pending !== undefined, "jitter", "min_gap"),
-    ...when(retry !== undefined, "retry"),
-    ...when(trial !== undefined, "trial"),
-    ...when(gate?.talk === "resting", "gate"),
-    ...when(gate?.isProving === true, "proving"),
+    ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
+    ...timersIf(pending !== undefined, "jitter", "min_gap"),
+    ...timersIf(retry !== undefined, "retry"),
+    ...timersIf(trial !== undefined, "trial"),
+    ...timersIf(gate?.activity === "backoff", "gate"),
+    ...timersIf(gate?.isOnProbation === true, "proving"),
   ];
 }
 
-function ofDraining({ predecessor, thirdGenerations, standIn }: Envoys): readonly TimerName[] {
+function drainTimers({ predecessor, thirdGenerations, standIn }: Envoys): readonly TimerName[] {
   return [
-    ...when(predecessor !== undefined, "predecessor", "held"),
-    ...when(thirdGenerations.length > 0, "third_generation"),
-    ...when(standIn !== undefined && standIn.step.kind !== "ending", "stand_in"),
+    ...timersIf(predecessor !== undefined, "predecessor", "held"),
+    ...timersIf(thirdGenerations.length > 0, "third_generation"),
+    ...timersIf(standIn !== undefined && standIn.step.kind !== "ending", "stand_in"),
   ];
 }
 
-function ofPhase(phase: Phase, { predecessor, thirdGenerations }: Envoys): readonly TimerName[] {
+function phaseTimers(phase: Phase, { predecessor, thirdGenerations }: Envoys): readonly TimerName[] {
   switch (phase.kind) {
     case "idle":
     case "ended":
       return [];
     case "starting":
-      return ofStart(phase.step);
+      return startTimers(phase.step);
     case "pausing":
-      return ["backoff", ...when(predecessor !== undefined || thirdGenerations.length > 0, "kill")];
+      return ["backoff", ...timersIf(predecessor !== undefined || thirdGenerations.length > 0, "kill")];
     case "serving":
       return ["watchdog", "observe_peers", "recovery", "inventory", "traffic"];
     case "replacing":
-      return ["watchdog", "observe_peers", "traffic", ...ofReplace(phase.step)];
+      return ["watchdog", "observe_peers", "traffic", ...handoffTimers(phase.step)];
     case "stopping":
-      return ["observe_peers", ...ofStop(phase.step)];
+      return ["observe_peers", ...stopTimers(phase.step)];
     case "joining":
-      return ofJoin(phase.step);
+      return joinTimers(phase.step);
     case "handing_over":
     case "superseded":
     case "standing_by":
@@ -59,14 +59,14 @@ function ofPhase(phase: Phase, { predecessor, thirdGenerations }: Envoys): reado
   }
 }
 
-function ofStart(step: StartStep): readonly TimerName[] {
+function startTimers(step: StartStep): readonly TimerName[] {
   switch (step.kind) {
     case "initialising":
-      return ofChild(step);
+      return childTimers(step);
     case "ending":
       return ["kill"];
     case "clearing":
-      return when(step.child !== undefined, "kill");
+      return timersIf(step.child !== undefined, "kill");
     case "locking":
     case "preflight":
     case "repairing":
@@ -75,12 +75,12 @@ function ofStart(step: StartStep): readonly TimerName[] {
   }
 }
 
-function ofReplace(step: ReplaceStep): readonly TimerName[] {
+function handoffTimers(step: ReplaceStep): readonly TimerName[] {
   switch (step.kind) {
     case "awaiting_control_plane":
       return ["control_plane_poll", "control_plane_deadline"];
     case "initialising":
-      return ofChild(step);
+      return childTimers(step);
     case "ending":
       return ["kill"];
     case "checking_admin":
@@ -94,11 +94,11 @@ function ofReplace(step: ReplaceStep): readonly TimerName[] {
 }
 
 /** After its deadline a child is no longer polled. Only the response to one last request is awaited. */
-function ofChild({ deadlineAtMs }: Extract<StartStep, { kind: "initialising" }>): readonly TimerName[] {
+function childTimers({ deadlineAtMs }: Extract<StartStep, { kind: "initialising" }>): readonly TimerName[] {
   return deadlineAtMs === undefined ? ["poll", "deadline"] : ["deadline"];
 }
 
-function ofStop(step: StopStep): readonly TimerName[] {
+function stopTimers(step: StopStep): readonly TimerName[] {
   switch (step.kind) {
     case "pre_drain":
       return ["pre_drain"];
@@ -108,7 +108,7 @@ function ofStop(step: StopStep): readonly TimerName[] {
     case "terminating":
       return ["kill"];
     case "ending_orphans":
-      return step.stage === "draining" ? ["drain"] : when(step.newest !== undefined, "kill");
+      return step.stage === "draining" ? ["drain"] : timersIf(step.newest !== undefined, "kill");
     case "awaiting_successor":
     case "awaiting_predecessor":
     case "verifying":
@@ -116,7 +116,7 @@ function ofStop(step: StopStep): readonly TimerName[] {
   }
 }
 
-function ofJoin({ kind }: Joining["step"]): readonly TimerName[] {
+function joinTimers({ kind }: Joining["step"]): readonly TimerName[] {
   switch (kind) {
     case "looking":
     case "deciding":
@@ -132,6 +132,6 @@ function ofJoin({ kind }: Joining["step"]): readonly TimerName[] {
   }
 }
 
-function when(isSo: boolean, ...names: TimerName[]): readonly TimerName[] {
-  return isSo ? names : [];
+function timersIf(condition: boolean, ...names: TimerName[]): readonly TimerName[] {
+  return condition ? names : [];
 }

@@ -35,7 +35,7 @@ export const CONTROL_PLANE_POLL_MS = 500;
  * Poll interval of the serving epoch's xDS resources. With 1,000 listeners a poll blocks its main thread for about 10
  * ms (Envoy 1.40.0).
  */
-export const INVENTORY_MS = 2_000;
+export const INVENTORY_POLL_MS = 2_000;
 
 /** Poll interval of the connection count during a shutdown drain. */
 export const CONNECTIONS_POLL_MS = 250;
@@ -43,22 +43,22 @@ export const CONNECTIONS_POLL_MS = 250;
 export const QUIET_POLLS = 4;
 
 /** Initial interval of checking whether a predecessor is empty. Most are empty soon after their successor is LIVE. */
-export const HELD_POLL_FIRST_MS = 250;
+export const EMPTY_POLL_FIRST_MS = 250;
 /**
  * Longest interval of checking whether a predecessor is empty. Each check costs its successor's main thread some time.
  */
-export const HELD_POLL_MS = 800;
+export const EMPTY_POLL_MAX_MS = 800;
 /**
  * How long a predecessor must be empty before it is terminated. Envoy buffers gRPC access logs for this long and drops
  * them at exit.
  */
-export const SETTLED_MS = 1_000;
+export const EMPTY_FOR_MS = 1_000;
 
 /**
  * LIVE timeout of a child whose parent has died. It either starts as fast as a first epoch, or waits for the parent and
  * aborts.
  */
-export const ADOPTED_MS = 3_000;
+export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
 /** Attempts to restart a dead successor while its predecessor is draining. */
 export const REVIVAL_TRIES = 3;
@@ -66,11 +66,11 @@ export const REVIVAL_TRIES = 3;
 export const RECOVERY_TRIES = 5;
 
 /** Initial backoff between requests to the fleet's gate. It doubles after each attempt. */
-export const GATE_REST_FIRST_MS = 500;
+export const GATE_BACKOFF_FIRST_MS = 500;
 /** Upper limit of the gate backoff. At this interval a thousand waiting nodes send about 70 requests a second. */
-export const GATE_REST_MAX_MS = 15_000;
+export const GATE_BACKOFF_MAX_MS = 15_000;
 /** How long an epoch must be LIVE before the next node may follow. This catches a crash on the first requests. */
-export const PROVING_MS = 5_000;
+export const GATE_PROBATION_MS = 5_000;
 
 /** Interval between attempts of a change that could not be written to the state directory. */
 export const DISK_RETRY_MS = 10_000;
@@ -88,13 +88,13 @@ export function backoffMs(tries: number): number {
 /** Interval of the heartbeat file for peers. It matches that of the Go supervisor that uses the same protocol. */
 export const HEARTBEAT_MS = 1_000;
 /** Interval of polling for a peer's successor. One poll reads /proc/net/unix and two small files. */
-export const LOOK_MS = 500;
+export const PEER_POLL_MS = 500;
 /** Interval of polling for peers while a decision waits for the result. */
-export const LOOK_FAST_MS = 200;
+export const PEER_POLL_FAST_MS = 200;
 /** How long a start keeps polling when it finds hot restart sockets but cannot tell which epoch owns them. */
-export const SEEK_MS = 5_000;
+export const PREDECESSOR_SEARCH_MS = 5_000;
 /** Interval at which a standby slot polls the serving slot. On average half of it is added to a failover. */
-export const STANDBY_LOOK_MS = 100;
+export const STANDBY_POLL_MS = 100;
 /** Initial backoff before a standby slot repeats a failed preflight. It doubles after each failure. */
 export const RECHECK_FIRST_MS = 5_000;
 /** Upper limit of the standby's preflight backoff. Each preflight runs a full Envoy validation. */
@@ -102,23 +102,23 @@ export const RECHECK_MAX_MS = 60_000;
 /** Head start of the slot that should serve in a new pod, where the containers start one after another. */
 export const SLOT_PRECEDENCE_MS = 2_000;
 /** How long a stopping slot waits for the other slot to begin a takeover. This covers a few standby polls. */
-export const SLOT_ANSWER_MS = 500;
+export const SLOT_TAKEOVER_WAIT_MS = 500;
 /**
  * How long a joining supervisor leaves handoff.lock free for a peer whose serving epoch has died. The peer tries every
  * 20 ms.
  */
-export const GIVE_WAY_MS = 500;
+export const LOCK_YIELD_MS = 500;
 /** How long a revival waits for handoff.lock before it checks whether a peer has started a successor instead. */
 export const REVIVAL_LOCK_MS = 1_000;
 /** How long a peer observation may be reused. An Envoy takes longer than this to start or exit. */
-export const SEEN_MS = 50;
+export const OBSERVATION_MAX_AGE_MS = 50;
 /** How long a peer may take to restart a successor that disappeared before LIVE. Traffic is still served meanwhile. */
-export const VANISHED_MS = 5_000;
+export const VANISHED_SUCCESSOR_WAIT_MS = 5_000;
 /**
  * How long a peer may take to restart a successor that disappeared after LIVE. Connections are refused meanwhile, so
  * this is only two polls.
  */
-export const VANISHED_LIVE_MS = 500;
+export const VANISHED_LIVE_SUCCESSOR_WAIT_MS = 500;
 /**
  * Attempts to start a stand-in. With `backoffMs` they fit into the ten seconds for which an Envoy retries a missing
  * parent (1.38.3 to 1.40.0).
@@ -128,18 +128,18 @@ export const STAND_IN_TRIES = 5;
  * Tolerance for a predecessor's exit time. LIVE is detected up to one poll late, so the exit can seem this much too
  * early.
  */
-export const EARLY_MS: number = POLL_SLOW_MS + 50;
+export const EXIT_TIME_TOLERANCE_MS: number = POLL_SLOW_MS + 50;
 /** How long to expect a repeated Terminate message. Envoy resends it every second (1.38.3 to 1.40.0). */
-export const LATE_WORD_MS = 2_500;
+export const LATE_TERMINATE_MS = 2_500;
 /**
  * Time within which a successor that has closed its parent's listeners shows up as LIVE, by its admin endpoint or
  * heartbeat.
  */
-export const CLOSED_MS = 1_500;
+export const CLOSED_LISTENERS_WAIT_MS = 1_500;
 /** Timeout for acquiring handoff.lock for the last peer check of a shutdown. */
 export const VERIFY_LOCK_MS = 1_000;
 /** How long after a handover a peer that writes a heartbeat but no owner.json counts as Ready. */
-export const READY_BY_BEAT_MS = 3_000;
+export const READY_BY_HEARTBEAT_MS = 3_000;
 /** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
 export const READY_HANDOVER_MS = 30_000;
 

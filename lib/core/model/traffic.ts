@@ -26,7 +26,7 @@ export interface SlowRequests extends Share {
 /** An Envoy's traffic counters, either since its start or for one period. */
 export interface Traffic extends Readonly<Record<Signal, Share>> {
   /** Absent if it was not queried, or is not comparable with another epoch's. */
-  readonly slowRequests?: SlowRequests | undefined;
+  readonly slowRequests?: SlowRequests;
   /** The number of listeners that failed to be created since the start. */
   readonly failedListeners: number;
 }
@@ -38,7 +38,7 @@ export interface JudgedTraffic extends Traffic {
 }
 
 /** The optional, more expensive parts of a traffic query. */
-export interface TrafficQuestion {
+export interface TrafficQuery {
   /** Also return the stats flush counter, which shows when the parent's counters were last merged. */
   readonly withFlush?: true;
   /** Also count the requests that took at least this long. */
@@ -46,13 +46,13 @@ export interface TrafficQuestion {
 }
 
 /** An Envoy's traffic counters at one moment. */
-export interface TrafficAnswer extends Traffic {
+export interface TrafficCounters extends Traffic {
   /** A counter that increases only at each stats flush. Absent if it was not requested. */
   readonly flush?: number;
 }
 
 /** A traffic query's result and its time. */
-export interface Sample extends TrafficAnswer {
+export interface Sample extends TrafficCounters {
   readonly atMs: number;
   /** True if no parent is draining, so that the counters are this Envoy's alone. */
   readonly isAlone: boolean;
@@ -71,7 +71,7 @@ export interface Verdict {
 }
 
 /** The settings for verdicts. */
-export interface VerdictTerms {
+export interface VerdictSettings {
   /** The length of the window from LIVE. The baseline is an equally long period before the handoff. */
   readonly windowMs: number;
   readonly minRequests: number;

@@ -14,20 +14,20 @@ import type { Event } from "../model/event.ts";
 import { PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
-import { takeoverFailed } from "../coordination/takeover.ts";
+import { failTakeover } from "../coordination/takeover.ts";
 
 /** Starts a takeover by cold restart with a preflight. The other slot is not asked to stop until that has passed. */
 export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
   const attempt = b.nextAttempt();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
-  b.to({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
+  b.setPhase({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
   const force = takeover.handoff.force ? { force: true } as const : {};
   // A cold restart does not need the peer's settings or hot restart version.
-  b.do({ kind: "adopt" }, { kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...force });
+  b.perform({ kind: "adopt" }, { kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...force });
 }
 
 /** Handles the preflight result of a takeover by cold restart. */
-export function drainedTakeoverChecked(
+export function onDrainedTakeoverPreflight(
   b: StepBuilder,
   phase: StandingBy,
   { takeover, sinceMs }: DrainedTakeover,
@@ -35,20 +35,20 @@ export function drainedTakeoverChecked(
 ): void {
   const tookMs = b.nowMs - sinceMs;
   if (event.kind === "preflight_refused") {
-    b.say({ kind: "preflight_refused", refusal: event.refusal, tookMs });
+    b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs });
     b.set({ refusals: b.state.refusals + 1 });
-    return takeoverFailed(b, takeover, event.refusal);
+    return failTakeover(b, takeover, event.refusal);
   }
   const { plan, cached } = event;
   const { bootstrapDigest, binaryDigest } = plan;
   const { handoff: { id, requests }, from } = takeover;
   const { preDrainDelayMs, drainTimeMs } = b.settings;
   const boundMs = preDrainDelayMs + drainTimeMs;
-  b.say(
+  b.report(
     { kind: "preflight_passed", cached, tookMs, bootstrapDigest, binaryDigest },
     { kind: "drained_restart", handoff: id, epoch: from, connections: undefined, boundMs, requests },
   );
-  b.to({
+  b.setPhase({
     ...phase,
     check: { kind: "able", seenAtMs: b.state.seenChangedAtMs },
     drained: { takeover, plan, sinceMs: b.nowMs },
@@ -59,20 +59,20 @@ export function drainedTakeoverChecked(
  * Starts Envoy once the other slot's has exited. Fails the takeover if that takes longer than the other slot's drain
  * plus that of its predecessor.
  */
-export function awaitEnd(
+export function awaitOtherSlotExit(
   b: StepBuilder,
   phase: StandingBy,
   { takeover, plan, sinceMs }: DrainedTakeover & { readonly plan: Plan },
   seen: PeerObservation,
 ): void {
-  if (seen.slots.length === 0) {
+  if (seen.socketIndexes.length === 0) {
     const gapSinceMs = b.nowMs;
     const wish = { cause: "drained", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
-    return beginJoining(b, 0, { wish, takeover, gapSinceMs });
+    return beginJoining(b, 0, { restartGoal: wish, takeover, gapSinceMs });
   }
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
   const boundMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
-  if (b.nowMs - sinceMs < boundMs) return b.to({ ...phase, isServed: true });
+  if (b.nowMs - sinceMs < boundMs) return b.setPhase({ ...phase, isServed: true });
   const why = `the other slot did not stop epoch ${takeover.from} within ${boundMs / 1000} s`;
-  takeoverFailed(b, takeover, refusal("handoff_elsewhere", why));
+  failTakeover(b, takeover, refusal("handoff_elsewhere", why));
 }

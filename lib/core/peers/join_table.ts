@@ -8,28 +8,28 @@
 import type { PeerObservation } from "../model/peer_observation.ts";
 
 /** The age at which a heartbeat is stale. Ten missed heartbeats mean that the supervisor is dead or hung. */
-export const BEAT_TOO_OLD_MS = 10_000;
+export const HEARTBEAT_STALE_MS = 10_000;
 /** How far in the future a heartbeat may be. A later one was written before the clock was set back. */
-export const BEAT_AHEAD_MS = 2_000;
+export const HEARTBEAT_MAX_SKEW_MS = 2_000;
 
 /**
  * `fresh`: its supervisor is alive. `unfit`: stale, from the future or from an earlier boot, so its epoch is only a
  * hint.
  */
-export type Beat = "none" | "fresh" | "unfit";
+export type HeartbeatState = "none" | "fresh" | "unfit";
 /** The number of hot restart parent sockets. Each proves a running Envoy, whatever the files say. */
-export type Sockets = "none" | "one" | "several";
+export type SocketCount = "none" | "one" | "several";
 /**
  * The admin response. `fits`: from a serving epoch that has a parent socket. `odd`: from another epoch, or one still
  * starting.
  */
-export type Answer = "silent" | "fits" | "odd";
+export type AdminState = "silent" | "fits" | "odd";
 
 /**
  * `fresh_start` starts epoch 0. `join_by_*` starts a successor now, trusting that source for the epoch number.
  * `wait_then_by_*` keeps polling, and trusts that source at the timeout.
  */
-export type Verdict =
+export type JoinDecision =
   | "fresh_start"
   | "join_by_admin"
   | "join_by_beat"
@@ -44,7 +44,9 @@ export type Verdict =
  * Epoch 0 is never started while a parent socket exists. Both chains would serve the same ports, and Envoy does not
  * prevent it.
  */
-export const TABLE: Readonly<Record<Sockets, Readonly<Record<Answer, Readonly<Record<Beat, Verdict>>>>>> = {
+export const JOIN_TABLE: Readonly<
+  Record<SocketCount, Readonly<Record<AdminState, Readonly<Record<HeartbeatState, JoinDecision>>>>>
+> = {
   none: {
     silent: { none: "fresh_start", fresh: "fresh_start", unfit: "fresh_start" },
     fits: { none: "fresh_start", fresh: "fresh_start", unfit: "fresh_start" },
@@ -68,16 +70,18 @@ export const TABLE: Readonly<Record<Sockets, Readonly<Record<Answer, Readonly<Re
 /**
  * Returns the socket index (epoch modulo 3) of the newest Envoy: the one that follows another and is followed by none.
  */
-export function newestSlot(slots: readonly number[]): number | undefined {
-  if (slots.length <= 1) return slots[0];
-  return slots.find((slot) => slots.includes((slot + 2) % 3) && !slots.includes((slot + 1) % 3)) ?? slots.at(-1);
+export function newestSocketIndex(socketIndexes: readonly number[]): number | undefined {
+  if (socketIndexes.length <= 1) return socketIndexes[0];
+  return socketIndexes.find((socketIndex) =>
+    socketIndexes.includes((socketIndex + 2) % 3) && !socketIndexes.includes((socketIndex + 1) % 3)
+  ) ?? socketIndexes.at(-1);
 }
 
 /** Reduces an observation to the three inputs of the decision table. */
-export function classify(
+export function classifyObservation(
   seen: PeerObservation,
-): { readonly sockets: Sockets; readonly answer: Answer; readonly beat: Beat } {
-  const { heartbeat, identity, slots, sameBoot } = seen;
+): { readonly sockets: SocketCount; readonly answer: AdminState; readonly beat: HeartbeatState } {
+  const { heartbeat, identity, socketIndexes: slots, sameBoot } = seen;
   // A DRAINING Envoy can still be joined, since its listeners are open.
   const serves = identity?.state === "LIVE" || identity?.state === "DRAINING";
   const fits = serves && slots.includes(identity.epoch % 3);
@@ -86,32 +90,32 @@ export function classify(
     answer: identity === undefined ? "silent" : fits ? "fits" : "odd",
     beat: heartbeat.kind === "none"
       ? "none"
-      : heartbeat.ageMs <= BEAT_TOO_OLD_MS && heartbeat.ageMs >= -BEAT_AHEAD_MS && sameBoot !== false
+      : heartbeat.ageMs <= HEARTBEAT_STALE_MS && heartbeat.ageMs >= -HEARTBEAT_MAX_SKEW_MS && sameBoot !== false
       ? "fresh"
       : "unfit",
   };
 }
 
 /** Looks up an observation in the decision table. */
-export function verdict(seen: PeerObservation): Verdict {
-  const { sockets, answer, beat } = classify(seen);
-  return TABLE[sockets][answer][beat];
+export function decideJoin(seen: PeerObservation): JoinDecision {
+  const { sockets, answer, beat } = classifyObservation(seen);
+  return JOIN_TABLE[sockets][answer][beat];
 }
 
 /** Returns the number of the epoch to succeed under this decision, or undefined for a fresh start. */
-export function epochToJoin(seen: PeerObservation, how: Verdict): number | undefined {
-  const slot = newestSlot(seen.slots);
-  if (how === "fresh_start" || slot === undefined) return undefined;
-  const byAdmin = how === "join_by_admin" || how === "wait_then_by_admin" ? seen.identity?.epoch : undefined;
+export function epochToJoin(seen: PeerObservation, decision: JoinDecision): number | undefined {
+  const socketIndex = newestSocketIndex(seen.socketIndexes);
+  if (decision === "fresh_start" || socketIndex === undefined) return undefined;
+  const byAdmin = decision === "join_by_admin" || decision === "wait_then_by_admin" ? seen.identity?.epoch : undefined;
   const named = byAdmin ?? (seen.heartbeat.kind === "beat" ? seen.heartbeat.epoch : seen.owner?.epoch);
-  return named === undefined ? slot : nearest(named, slot);
+  return named === undefined ? socketIndex : nearestEpochWithIndex(named, socketIndex);
 }
 
 /**
  * Returns the epoch number closest to `named` that has this socket index. The reported epoch may be one off from the
  * newest, and Envoy finds its parent by the socket index alone.
  */
-function nearest(named: number, slot: number): number {
-  const ahead = (slot - named % 3 + 3) % 3;
+function nearestEpochWithIndex(named: number, socketIndex: number): number {
+  const ahead = (socketIndex - named % 3 + 3) % 3;
   return ahead === 2 && named > 0 ? named - 1 : named + ahead;
 }

@@ -14,188 +14,203 @@ import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import {
   CONTROL_PLANE_POLL_MS,
-  GIVE_WAY_MS,
-  LOOK_FAST_MS,
-  LOOK_MS,
+  LOCK_YIELD_MS,
+  OBSERVATION_MAX_AGE_MS,
+  PEER_POLL_FAST_MS,
+  PEER_POLL_MS,
   PREDECESSOR_MARGIN_MS,
-  SEEK_MS,
-  SEEN_MS,
+  PREDECESSOR_SEARCH_MS,
 } from "../model/timing.ts";
-import { begin } from "../lifecycle/recovery.ts";
-import { abandon } from "../lifecycle/cold_restart.ts";
-import { awaitUnfinished } from "../drain/orphans.ts";
-import { classify, epochToJoin, newestSlot, type Verdict, verdict } from "./join_table.ts";
-import { tellRepair } from "../envoys/segment.ts";
-import { standBy } from "../drain/stand_in.ts";
-import { beginFirst } from "../lifecycle/starting.ts";
-import { end } from "../lifecycle/shutdown.ts";
-import { takeoverFailed } from "../coordination/takeover.ts";
+import { beginStart } from "../lifecycle/recovery.ts";
+import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
+import { awaitStartingEnvoy } from "../drain/orphans.ts";
+import { classifyObservation, decideJoin, epochToJoin, type JoinDecision, newestSocketIndex } from "./join_table.ts";
+import { reportSegmentRepair } from "../envoys/segment.ts";
+import { startStandInForOrphan } from "../drain/stand_in.ts";
+import { beginFirstStart } from "../lifecycle/starting.ts";
+import { endService } from "../lifecycle/shutdown.ts";
+import { failTakeover } from "../coordination/takeover.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
 /** What a join is for: restarting a dead epoch, a slot takeover, or neither. */
-export type Aim = Partial<Pick<Joining, "wish" | "takeover" | "gapSinceMs">>;
+export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "gapSinceMs">>;
 
 /**
  * Enters the `joining` phase and requests handoff.lock. A slot succeeds a running Envoy only if `takeover` is given.
  */
-export function beginJoining(b: StepBuilder, tries: number, { wish, takeover, gapSinceMs }: Aim = {}): void {
+export function beginJoining(
+  b: StepBuilder,
+  tries: number,
+  { restartGoal: wish, takeover, gapSinceMs }: JoinPurpose = {},
+): void {
   const attempt = b.nextAttempt();
-  b.to({
+  b.setPhase({
     kind: "joining",
     attempt,
     sinceMs: b.nowMs,
     tries,
-    told: false,
-    newestSlot: undefined,
-    wish,
+    hasReportedWait: false,
+    newestSocketIndex: undefined,
+    restartGoal: wish,
     takeover,
     gapSinceMs,
     adopted: undefined,
     step: { kind: "locking" },
   });
-  b.do({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
+  b.perform({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
   const { slot, verdict, rollbackWithinMs } = b.settings;
-  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.do({ kind: "ask_refused" });
+  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.perform({ kind: "ask_refused" });
 }
 
 /** Handles an event while this supervisor looks for a peer's epoch. */
-export function joining(b: StepBuilder, phase: Joining, event: Event): void {
+export function handleJoining(b: StepBuilder, phase: Joining, event: Event): void {
   const { step, attempt } = phase;
   if (event.kind === "timer") {
     if (step.kind === "looking" && event.name === "observe_peers") {
-      b.do({ kind: "observe_peers", askOwner: true, probeLock: false });
+      b.perform({ kind: "observe_peers", askOwner: true, probeLock: false });
     }
-    if (step.kind === "deciding" && event.name === "observe_peers") lookAgain(b, step.plan);
+    if (step.kind === "deciding" && event.name === "observe_peers") observeAgain(b, step.plan);
     if (step.kind === "standing_back" && event.name === "observe_peers") {
-      b.do({ kind: "observe_peers", probeLock: false });
+      b.perform({ kind: "observe_peers", probeLock: false });
     }
     if (step.kind === "giving_way" && event.name === "observe_peers") {
       beginJoining(b, phase.tries, { takeover: phase.takeover });
     }
-    if (step.kind === "awaiting_control_plane" && event.name === "control_plane_poll") ask(b, attempt, step);
+    if (step.kind === "awaiting_control_plane" && event.name === "control_plane_poll") {
+      queryPeerControlPlane(b, attempt, step);
+    }
     return;
   }
   if (!("attempt" in event)) {
     if (event.kind !== "peers_observed" || event.askedAtMs < phase.sinceMs) return;
     if (step.kind === "standing_back") {
-      if (isSucceeded(event.observation)) return b.timer("observe_peers", LOOK_MS);
+      if (isReplacedByLivePod(event.observation)) return b.setTimer("observe_peers", PEER_POLL_MS);
       return beginJoining(b, phase.tries, { takeover: phase.takeover });
     }
     if (step.kind !== "looking" && step.kind !== "deciding") return;
-    const orphan = awaitUnfinished(b, phase, event.observation);
+    const orphan = awaitStartingEnvoy(b, phase, event.observation);
     if (orphan === "waiting") return;
-    if (orphan !== "none") return giveUp(b, phase, 4, orphan);
+    if (orphan !== "none") return failJoin(b, phase, 4, orphan);
     const { awaited: _, ...now } = phase;
     // Clearing `awaited` stops any stand-in that was started for the orphan.
-    if (phase.awaited !== undefined) b.to(now);
-    return step.kind === "looking" ? looked(b, now, event.observation) : decide(b, now, step, event.observation);
+    if (phase.awaited !== undefined) b.setPhase(now);
+    return step.kind === "looking"
+      ? onFirstObservation(b, now, event.observation)
+      : joinOrWait(b, now, step, event.observation);
   }
   if (event.attempt !== attempt) return;
-  if (step.kind === "locking" && event.kind === "handoff_lock") return locked(b, phase, event.taken, event.problem);
+  if (step.kind === "locking" && event.kind === "handoff_lock") {
+    return onLockResult(b, phase, event.taken, event.problem);
+  }
   if (step.kind === "preflight" && event.kind === "preflight_refused") {
     const { refusal: why } = event;
-    b.say({ kind: "preflight_refused", refusal: why, tookMs: b.nowMs - step.beganAtMs });
-    return giveUp(b, phase, 3, `${why.name}: ${why.detail}`, why);
+    b.report({ kind: "preflight_refused", refusal: why, tookMs: b.nowMs - step.beganAtMs });
+    return failJoin(b, phase, 3, `${why.name}: ${why.detail}`, why);
   }
   if (step.kind === "preflight" && event.kind === "preflight_passed") {
     const { plan, cached, known } = event;
     const { bootstrapDigest, binaryDigest } = plan;
     const tookMs = b.nowMs - step.beganAtMs;
     const how = known === undefined ? {} : { known };
-    b.say({ kind: "preflight_passed", cached, ...how, tookMs, bootstrapDigest, binaryDigest });
+    b.report({ kind: "preflight_passed", cached, ...how, tookMs, bootstrapDigest, binaryDigest });
     const now: Joining = { ...phase, sinceMs: b.nowMs };
     const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
-    b.to({ ...now, step: next });
+    b.setPhase({ ...now, step: next });
     // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
-    const isFresh = tookMs < SEEN_MS && verdict(step.seen) === "join_by_admin";
-    return isFresh ? decide(b, now, next, step.seen) : lookAgain(b, plan);
+    const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen) === "join_by_admin";
+    return isFresh ? joinOrWait(b, now, next, step.seen) : observeAgain(b, plan);
   }
   if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
-    return heard(b, phase, step, event.inventory?.controlPlaneConnected !== false);
+    return onControlPlaneStatus(b, phase, step, event.inventory?.controlPlaneConnected !== false);
   }
   if (step.kind === "repairing" && event.kind === "segment_repaired") {
-    if (event.outcome.kind !== "clean") tellRepair(b, event.outcome);
-    return begin(b, step.goal);
+    if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
+    return beginStart(b, step.goal);
   }
 }
 
 /** Fails the join. A slot that was taking over returns to standby; any other supervisor exits. */
-function giveUp(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason: string, why?: Refusal): void {
-  if (takeover === undefined) return end(b, exitCode, reason);
+function failJoin(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason: string, why?: Refusal): void {
+  if (takeover === undefined) return endService(b, exitCode, reason);
   b.set({ refusals: b.state.refusals + 1 });
-  takeoverFailed(b, takeover, why ?? refusal("handoff_elsewhere", reason));
+  failTakeover(b, takeover, why ?? refusal("handoff_elsewhere", reason));
 }
 
-function lookAgain(b: StepBuilder, { admin }: Plan): void {
-  b.do({ kind: "observe_peers", admin, askOwner: true, probeLock: false });
+function observeAgain(b: StepBuilder, { admin }: Plan): void {
+  b.perform({ kind: "observe_peers", admin, askOwner: true, probeLock: false });
 }
 
-function locked(b: StepBuilder, phase: Joining, taken: boolean, problem: string | undefined): void {
-  if (problem !== undefined) return giveUp(b, phase, 3, problem);
+function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: string | undefined): void {
+  if (problem !== undefined) return failJoin(b, phase, 3, problem);
   const waitedMs = b.nowMs - phase.sinceMs;
   if (!taken) {
     if (waitedMs >= 2 * b.settings.liveTimeoutMs) {
-      return giveUp(b, phase, 4, `another supervisor has held handoff.lock for ${Math.round(waitedMs / 1000)} s`);
+      return failJoin(b, phase, 4, `another supervisor has held handoff.lock for ${Math.round(waitedMs / 1000)} s`);
     }
-    b.say({ kind: "handoff_lock_awaited", waitedMs });
-    return b.do({ kind: "take_handoff_lock", attempt: phase.attempt, waitMs: b.settings.liveTimeoutMs });
+    b.report({ kind: "handoff_lock_awaited", waitedMs });
+    return b.perform({ kind: "take_handoff_lock", attempt: phase.attempt, waitMs: b.settings.liveTimeoutMs });
   }
-  b.to({ ...phase, sinceMs: b.nowMs, step: { kind: "looking" } });
-  b.do({ kind: "observe_peers", askOwner: true, probeLock: false });
+  b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "looking" } });
+  b.perform({ kind: "observe_peers", askOwner: true, probeLock: false });
 }
 
 /**
  * Handles the first observation under the lock. Starts normally if no Envoy is running, and otherwise prepares to join
  * it.
  */
-function looked(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
-  const { wish, tries, takeover } = phase;
+function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
+  const { restartGoal: wish, tries, takeover } = phase;
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
     const todo = "a different base id needs its own state directory, or a rollout that deletes the old pod first";
-    return end(
+    return endService(
       b,
       3,
       `the state directory belongs to base id ${baseId}, on which an Envoy of ${pod} is running: ${todo}`,
     );
   }
   // Slots are exempt, because they take over from each other repeatedly on request.
-  if (b.settings.slot === undefined && isSucceeded(seen)) {
-    b.say({ kind: "successor_left_alone", epoch: seen.owner?.epoch ?? 0, pod: seen.owner?.pod ?? "unknown" });
-    b.to({ ...phase, step: { kind: "standing_back" } });
-    return b.timer("observe_peers", LOOK_MS);
+  if (b.settings.slot === undefined && isReplacedByLivePod(seen)) {
+    b.report({ kind: "successor_left_alone", epoch: seen.owner?.epoch ?? 0, pod: seen.owner?.pod ?? "unknown" });
+    b.setPhase({ ...phase, step: { kind: "standing_back" } });
+    return b.setTimer("observe_peers", PEER_POLL_MS);
   }
-  if (verdict(seen) === "fresh_start") {
-    if (wish === undefined) return beginAlone(b, phase, seen);
+  if (decideJoin(seen) === "fresh_start") {
+    if (wish === undefined) return startWithoutPeer(b, phase, seen);
     // The peer's epoch that we had joined has exited too, so start at epoch 0.
-    return begin(b, wish.peerEpoch === undefined ? wish : { ...wish, cause: "crash", number: 0, peerEpoch: undefined });
+    return beginStart(
+      b,
+      wish.peerEpoch === undefined ? wish : { ...wish, cause: "crash", number: 0, peerEpoch: undefined },
+    );
   }
   const peerEpoch = wish?.peerEpoch;
-  if (wish !== undefined && peerEpoch !== undefined && isAlone(seen, peerEpoch.epoch)) return repair(b, phase, wish);
-  abandon(b, phase, "superseded");
+  if (wish !== undefined && peerEpoch !== undefined && isOnlyRunningEpoch(seen, peerEpoch.epoch)) {
+    return repairThenStart(b, phase, wish);
+  }
+  abandonColdRestart(b, phase, "superseded");
   // The other slot started Envoy first.
   if (b.settings.slot !== undefined && takeover === undefined) {
-    return b.next({ kind: "stand_by", mayStartAtMs: b.nowMs });
+    return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
-  preflight(b, { ...phase, wish: undefined, tries }, seen);
+  adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined, tries }, seen);
 }
 
 /**
  * Whether a pod that took over from this one is still serving. This container must not succeed it: that would restore
  * the old bootstrap and stall the rollout.
  */
-function isSucceeded(seen: PeerObservation): boolean {
-  return seen.hasSucceededUs === true && seen.slots.length > 0 && classify(seen).beat === "fresh";
+function isReplacedByLivePod(seen: PeerObservation): boolean {
+  return seen.hasSucceededUs === true && seen.socketIndexes.length > 0 && classifyObservation(seen).beat === "fresh";
 }
 
 /** Starts epoch 0 and drops any settings adopted from a peer. A slot uses the bootstrap that served last. */
-function beginAlone(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
-  b.do({ kind: "adopt" });
-  beginFirst(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
+function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
+  b.perform({ kind: "adopt" });
+  beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
 }
 
-function isAlone({ slots }: PeerObservation, epoch: number): boolean {
+function isOnlyRunningEpoch({ socketIndexes: slots }: PeerObservation, epoch: number): boolean {
   return slots.length === 1 && slots[0] === epoch % 3;
 }
 
@@ -205,28 +220,32 @@ function isAlone({ slots }: PeerObservation, epoch: number): boolean {
  * Concurrency must be equal in all epochs. The child's parent shutdown time decides when the parent exits (measured: a
  * parent with 3 s under a child with 9 s exited after 9.2 s), so it is limited to the peer's grace period.
  */
-function preflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
+function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { identity } = seen;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const concurrency = identity?.concurrency ?? owner?.concurrency;
   if (concurrency !== undefined) {
     const graceMs = owner?.gracePeriodMs ?? 0;
-    const bearsMs = graceMs > 0 ? Math.max(1_000, wholeSeconds(graceMs - PREDECESSOR_MARGIN_MS / 2)) : Infinity;
-    const parentShutdownTimeMs = Math.min(b.settings.parentShutdownTimeMs, bearsMs);
+    const limitMs = graceMs > 0 ? Math.max(1_000, floorToSeconds(graceMs - PREDECESSOR_MARGIN_MS / 2)) : Infinity;
+    const parentShutdownTimeMs = Math.min(b.settings.parentShutdownTimeMs, limitMs);
     const pod = owner?.pod ?? "unknown";
-    b.say({ kind: "settings_adopted", concurrency, parentShutdownTimeMs, pod });
-    b.do({ kind: "adopt", concurrency, parentShutdownTimeMs });
+    b.report({ kind: "settings_adopted", concurrency, parentShutdownTimeMs, pod });
+    b.perform({ kind: "adopt", concurrency, parentShutdownTimeMs });
   }
   const { attempt } = phase;
-  b.to({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
+  b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};
   // Trust the plan in owner.json only if the admin endpoint confirms that this epoch is serving.
-  const proven = verdict(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
+  const proven = decideJoin(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
   // A requested takeover uses the current bootstrap, as a restart does. A takeover from a stopping slot keeps that
   // slot's bootstrap.
-  const snapshot = takeover === undefined ? b.state.first : takeover.leaves ? seen.owner?.slot?.bootstrap : undefined;
-  b.do({
+  const snapshot = takeover === undefined
+    ? b.state.firstSnapshot
+    : takeover.isPeerStopping
+    ? seen.owner?.slot?.bootstrap
+    : undefined;
+  b.perform({
     kind: "preflight",
     attempt,
     depth: "full",
@@ -239,12 +258,12 @@ function preflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void 
   });
 }
 
-function wholeSeconds(ms: number): number {
+function floorToSeconds(ms: number): number {
   return Math.floor(ms / 1_000) * 1_000;
 }
 
-function decide(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
-  const how = verdict(seen);
+function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
+  const how = decideJoin(seen);
   const { tries } = phase;
   const { plan } = step;
   const goal: StartGoal = {
@@ -256,57 +275,75 @@ function decide(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: 
     tries,
     takeover: phase.takeover,
   };
-  if (how === "fresh_start") return beginAlone(b, phase, seen);
-  if (phase.newestSlot !== undefined && !seen.slots.includes(phase.newestSlot)) {
-    b.to({ ...phase, step: { kind: "giving_way" } });
-    return b.timer("observe_peers", GIVE_WAY_MS);
+  if (how === "fresh_start") return startWithoutPeer(b, phase, seen);
+  if (phase.newestSocketIndex !== undefined && !seen.socketIndexes.includes(phase.newestSocketIndex)) {
+    b.setPhase({ ...phase, step: { kind: "giving_way" } });
+    return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
-  const boundMs = seekMs(b, seen);
+  const boundMs = searchTimeoutMs(b, seen);
   const mayWait = how.startsWith("wait") && b.nowMs - phase.sinceMs < boundMs;
   if (mayWait) {
-    if (!phase.told) b.say({ kind: "predecessor_sought", slots: seen.slots, boundMs, why: how });
-    b.to({ ...phase, told: true, newestSlot: seen.slots.length > 1 ? newestSlot(seen.slots) : undefined });
-    return b.timer("observe_peers", LOOK_FAST_MS);
+    if (!phase.hasReportedWait) b.report({ kind: "predecessor_sought", slots: seen.socketIndexes, boundMs, why: how });
+    b.setPhase({
+      ...phase,
+      hasReportedWait: true,
+      newestSocketIndex: seen.socketIndexes.length > 1 ? newestSocketIndex(seen.socketIndexes) : undefined,
+    });
+    return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   }
-  const isNews = seen.identity?.concurrency !== undefined && seen.identity.concurrency !== phase.adopted;
+  const hasNewConcurrency = seen.identity?.concurrency !== undefined && seen.identity.concurrency !== phase.adopted;
   // Repeat the preflight with the peer's concurrency. Without owner.json, its admin address was unknown until the
   // bootstrap was read.
-  if (isNews) return preflight(b, phase, seen);
+  if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
   const epoch = epochToJoin(seen, how) ?? 0;
-  if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && proofOf(how) === "admin") {
+  if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && evidenceFor(how) === "admin") {
     const admin = seen.sameBoot === true && seen.owner !== undefined ? seen.owner.admin : plan.admin;
-    const asking = { kind: "awaiting_control_plane", plan, admin, epoch, sinceMs: b.nowMs, told: false } as const;
-    b.to({ ...phase, step: asking });
-    return ask(b, phase.attempt, asking);
+    const asking = {
+      kind: "awaiting_control_plane",
+      plan,
+      admin,
+      epoch,
+      sinceMs: b.nowMs,
+      hasReportedWait: false,
+    } as const;
+    b.setPhase({ ...phase, step: asking });
+    return queryPeerControlPlane(b, phase.attempt, asking);
   }
   const orphan = seen.launches?.orphans.find((one) => one.epoch % 3 === epoch % 3);
-  if (orphan !== undefined && !standBy(b, epoch, seen)) return b.timer("observe_peers", LOOK_FAST_MS);
+  if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {
+    return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
+  }
   const pod = seen.owner === undefined ? {} : { pod: seen.owner.pod };
-  b.say({ kind: "predecessor_found", epoch, by: proofOf(how), ...pod });
+  b.report({ kind: "predecessor_found", epoch, by: evidenceFor(how), ...pod });
   const orphaned = orphan === undefined ? {} : { orphanPid: orphan.pid };
-  const peerEpoch: PeerEpoch = { epoch, sinceMs: b.nowMs, boundMs: boundOf(b, seen), ...orphaned };
-  repair(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
+  const peerEpoch: PeerEpoch = { epoch, sinceMs: b.nowMs, overdueAfterMs: peerEpochOverdueMs(b, seen), ...orphaned };
+  repairThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
 }
 
-function ask(
+function queryPeerControlPlane(
   b: StepBuilder,
   attempt: number,
   { admin, plan: { controlPlaneClusters } }: StepOf<"awaiting_control_plane">,
 ): void {
   const clusters = controlPlaneClusters === undefined ? {} : { controlPlaneClusters };
-  b.do({ kind: "ask_inventory", attempt, admin, ...clusters });
+  b.perform({ kind: "ask_inventory", attempt, admin, ...clusters });
 }
 
 /**
  * Waits until the peer's epoch is connected to its control plane. Otherwise the successor would become LIVE without
  * clusters.
  */
-function heard(b: StepBuilder, phase: Joining, step: StepOf<"awaiting_control_plane">, isThere: boolean): void {
+function onControlPlaneStatus(
+  b: StepBuilder,
+  phase: Joining,
+  step: StepOf<"awaiting_control_plane">,
+  isThere: boolean,
+): void {
   if (isThere) {
     const { plan } = step;
     // The last observation may be out of date after the wait.
-    b.to({ ...phase, sinceMs: b.nowMs, step: { kind: "deciding", plan, controlPlane: "there" } });
-    return lookAgain(b, plan);
+    b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "deciding", plan, controlPlane: "there" } });
+    return observeAgain(b, plan);
   }
   const boundMs = b.settings.controlPlaneWaitMs;
   if (b.nowMs - step.sinceMs >= boundMs) {
@@ -315,41 +352,41 @@ function heard(b: StepBuilder, phase: Joining, step: StepOf<"awaiting_control_pl
       "control_plane_away",
       `${who} has been disconnected from its control plane for ${boundMs / 1000} s`,
     );
-    return giveUp(b, phase, 4, `${why.name}: ${why.detail}`, why);
+    return failJoin(b, phase, 4, `${why.name}: ${why.detail}`, why);
   }
-  if (!step.told) {
-    b.say({ kind: "control_plane_awaited", epoch: step.epoch, boundMs });
-    b.to({ ...phase, step: { ...step, told: true } });
+  if (!step.hasReportedWait) {
+    b.report({ kind: "control_plane_awaited", epoch: step.epoch, boundMs });
+    b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
-  b.timer("control_plane_poll", CONTROL_PLANE_POLL_MS);
+  b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
-function seekMs(b: StepBuilder, { slots, owner, identity }: PeerObservation): number {
+function searchTimeoutMs(b: StepBuilder, { socketIndexes: slots, owner, identity }: PeerObservation): number {
   if (slots.length > 1) {
     return (owner?.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) + PREDECESSOR_MARGIN_MS;
   }
   // An Envoy that is still starting belongs to a supervisor that does not use handoff.lock.
   const starts = identity?.state === "INITIALIZING" || identity?.state === "PRE_INITIALIZING";
-  return starts ? b.settings.liveTimeoutMs : SEEK_MS;
+  return starts ? b.settings.liveTimeoutMs : PREDECESSOR_SEARCH_MS;
 }
 
 /**
  * Clears an INITIALIZING flag that a killed peer's child may have left, which would make our child exit. This is safe
  * because we hold the lock and the only running Envoy is serving.
  */
-function repair(b: StepBuilder, phase: Joining, goal: StartGoal): void {
-  b.to({ ...phase, step: { kind: "repairing", goal } });
-  b.do({ kind: "repair_segment", attempt: phase.attempt });
+function repairThenStart(b: StepBuilder, phase: Joining, goal: StartGoal): void {
+  b.setPhase({ ...phase, step: { kind: "repairing", goal } });
+  b.perform({ kind: "repair_segment", attempt: phase.attempt });
 }
 
 /** Returns how long after our LIVE the peer's epoch counts as overdue. Our parent shutdown time applies. */
-function boundOf(b: StepBuilder, seen: PeerObservation): number {
+function peerEpochOverdueMs(b: StepBuilder, seen: PeerObservation): number {
   const grace = seen.owner?.gracePeriodMs ?? 0;
   const ownMs = b.settings.parentShutdownTimeMs;
   return (grace > 0 ? Math.min(ownMs, grace) : ownMs) + PREDECESSOR_MARGIN_MS;
 }
 
-function proofOf(how: Verdict): "admin" | "beat" | "sockets" {
+function evidenceFor(how: JoinDecision): "admin" | "beat" | "sockets" {
   if (how === "join_by_admin" || how === "wait_then_by_admin") return "admin";
   return how === "join_by_beat" || how === "wait_then_by_beat" ? "beat" : "sockets";
 }

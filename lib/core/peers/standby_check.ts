@@ -5,7 +5,7 @@
  */
 
 import { RECHECK_FIRST_MS, RECHECK_MAX_MS } from "../model/timing.ts";
-import { checkAttempt, type StandbyCheck, type StandingBy } from "../model/peer_phases.ts";
+import { type StandbyCheck, standbyPreflightAttempt, type StandingBy } from "../model/peer_phases.ts";
 import type { Refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -15,46 +15,50 @@ import type { StepBuilder } from "../model/step_builder.ts";
  * certificate can be fixed without a change of content.
  */
 export function isCheckDue(b: StepBuilder, check: StandbyCheck): boolean {
-  if (checkAttempt(check) !== undefined) return false;
+  if (standbyPreflightAttempt(check) !== undefined) return false;
   if (check.kind === "due" || check.seenAtMs !== b.state.seenChangedAtMs) return true;
   return check.kind === "unable" && check.recheck !== undefined && b.nowMs >= check.recheck.atMs;
 }
 
 /** Whether a passed or running preflight did not compare against this hot restart version of the serving Envoy. */
-export function lacksVersion({ check, hotRestartVersion }: StandingBy, version: string | undefined): boolean {
-  return version !== hotRestartVersion && (check.kind === "able" || checkAttempt(check) !== undefined);
+export function needsVersionCheck({ check, hotRestartVersion }: StandingBy, version: string | undefined): boolean {
+  return version !== hotRestartVersion && (check.kind === "able" || standbyPreflightAttempt(check) !== undefined);
 }
 
 /** Starts a standby preflight, cancelling any that is running. */
-export function beginCheck(b: StepBuilder, phase: StandingBy): void {
-  cancelCheck(b, phase);
+export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
+  cancelStandbyCheck(b, phase);
   const { check: last, hotRestartVersion } = phase;
   const seenAtMs = b.state.seenChangedAtMs;
   const attempt = b.nextAttempt();
   const check: StandbyCheck = last.kind === "unable" && last.recheck !== undefined && last.seenAtMs === seenAtMs
     ? { ...last, recheck: { ...last.recheck, attempt } }
     : { kind: "running", attempt, seenAtMs };
-  b.to({ ...phase, check });
-  const fits = hotRestartVersion === undefined ? {} : { hotRestartVersion };
-  b.do({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...fits });
+  b.setPhase({ ...phase, check });
+  b.perform({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, hotRestartVersion });
 }
 
 /** Records the result of a standby preflight. A repeated refusal is reported only once. */
-export function finishCheck(b: StepBuilder, phase: StandingBy, slot: PodSlot, refusal: Refusal | undefined): void {
+export function finishStandbyCheck(
+  b: StepBuilder,
+  phase: StandingBy,
+  slot: PodSlot,
+  refusal: Refusal | undefined,
+): void {
   if (phase.check.kind === "due") return;
   const { seenAtMs } = phase.check;
   if (refusal === undefined) {
-    b.say({ kind: "standby_checked", slot });
-    return b.to({ ...phase, check: { kind: "able", seenAtMs } });
+    b.report({ kind: "standby_checked", slot });
+    return b.setPhase({ ...phase, check: { kind: "able", seenAtMs } });
   }
   const last = phase.check.kind === "unable" ? phase.check : undefined;
-  if (last?.refusal.name !== refusal.name) b.say({ kind: "standby_checked", slot, refusal });
+  if (last?.refusal.name !== refusal.name) b.report({ kind: "standby_checked", slot, refusal });
   const pauseMs = last?.recheck === undefined ? RECHECK_FIRST_MS : Math.min(2 * last.recheck.pauseMs, RECHECK_MAX_MS);
-  b.to({ ...phase, check: { kind: "unable", seenAtMs, refusal, recheck: { pauseMs, atMs: b.nowMs + pauseMs } } });
+  b.setPhase({ ...phase, check: { kind: "unable", seenAtMs, refusal, recheck: { pauseMs, atMs: b.nowMs + pauseMs } } });
 }
 
 /** Cancels the standby preflight, if one is running. */
-export function cancelCheck(b: StepBuilder, { check }: StandingBy): void {
-  const attempt = checkAttempt(check);
-  if (attempt !== undefined) b.do({ kind: "cancel_preflight", attempt });
+export function cancelStandbyCheck(b: StepBuilder, { check }: StandingBy): void {
+  const attempt = standbyPreflightAttempt(check);
+  if (attempt !== undefined) b.perform({ kind: "cancel_preflight", attempt });
 }

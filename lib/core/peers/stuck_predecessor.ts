@@ -17,12 +17,12 @@ import type { StepBuilder } from "../model/step_builder.ts";
 export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
   const { epoch: { attempt, number }, emptying, sinceMs, successorLive } = phase;
   // At each stats flush the successor's main thread waits for its parent without a timeout (Envoy 1.38.3 to 1.40.0).
-  if (successorLive && seen.identity === undefined) b.do({ kind: "signal", attempt, signal: "SIGCONT" });
+  if (successorLive && seen.identity === undefined) b.perform({ kind: "signal", attempt, signal: "SIGCONT" });
   const killAtMs = phase.killAtMs ??
     (isOverdue(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
   if (killAtMs === undefined || b.nowMs < killAtMs) return killAtMs;
-  b.say({ kind: "predecessor_overdue", epoch: number, boundMs: Math.round(killAtMs - sinceMs) });
-  b.do({ kind: "signal", attempt, signal: "SIGKILL" });
+  b.report({ kind: "predecessor_overdue", epoch: number, boundMs: Math.round(killAtMs - sinceMs) });
+  b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
   return b.nowMs + PREDECESSOR_MARGIN_MS;
 }
 

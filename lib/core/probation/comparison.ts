@@ -13,15 +13,15 @@ import {
   SIGNALS,
   type Traffic,
   type Verdict,
-  type VerdictTerms,
+  type VerdictSettings,
 } from "../model/traffic.ts";
 
 /**
  * Significance threshold in standard errors. Two windows of equal quality differ by this much once in a thousand times.
  */
-const CERTAIN = 3;
+const SIGNIFICANCE = 3;
 
-const WORDS: Readonly<Record<Signal, string>> = {
+const SIGNAL_DESCRIPTIONS: Readonly<Record<Signal, string>> = {
   requests: "requests failed (5xx, or no route)",
   upstreamRequests: "answers of upstreams were 5xx",
   handshakes: "TLS handshakes failed",
@@ -35,11 +35,13 @@ type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why:
  * Compares error ratios, so that the load may change freely. The worst signal decides. Without `before` the verdict is
  * never bad.
  */
-export function compare(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictTerms): Verdict {
+export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictSettings): Verdict {
   const findings = [
-    ...listeners(before, after),
-    ...SIGNALS.map((signal) => look(WORDS[signal], before?.[signal] ?? NOTHING, after[signal], terms)),
-    ...slowness(before?.slowRequests, after, terms),
+    ...checkFailedListeners(before, after),
+    ...SIGNALS.map((signal) =>
+      compareSignal(SIGNAL_DESCRIPTIONS[signal], before?.[signal] ?? NOTHING, after[signal], terms)
+    ),
+    ...checkSlowRequests(before?.slowRequests, after, terms),
   ];
   const speaks = (kind: Finding["kind"]) => findings.find((one) => one.kind === kind);
   const bad = speaks("bad");
@@ -52,7 +54,7 @@ export function compare(before: Traffic | undefined, after: JudgedTraffic, terms
 }
 
 /** Checks for listeners that failed to be created. This counts only if the predecessor had no such failure. */
-function listeners(before: Traffic | undefined, { failedListeners: failed }: Traffic): readonly Finding[] {
+function checkFailedListeners(before: Traffic | undefined, { failedListeners: failed }: Traffic): readonly Finding[] {
   if (failed === 0 || before === undefined || before.failedListeners > 0) return [];
   return [{
     kind: "bad",
@@ -64,51 +66,51 @@ function listeners(before: Traffic | undefined, { failedListeners: failed }: Tra
  * Checks for an increase in slow requests. It counts only if both halves of the window show it, because upstream
  * connections are new after a handoff and an upstream may pause briefly. It never makes a verdict good.
  */
-function slowness(
+function checkSlowRequests(
   before: Traffic["slowRequests"],
   { slowRequests: after, halves }: JudgedTraffic,
-  terms: VerdictTerms,
+  terms: VerdictSettings,
 ): readonly Finding[] {
   if (!before?.all || after?.boundMs !== before.boundMs) return [];
   const isSlower = ({ slowRequests }: Traffic) => isWorse(before, slowRequests ?? NOTHING, terms);
   if (!halves.every(isSlower)) return [];
-  return [look(`requests took ${formatDuration(after.boundMs)} or longer`, before, after, terms)];
+  return [compareSignal(`requests took ${formatDuration(after.boundMs)} or longer`, before, after, terms)];
 }
 
-function look(words: string, before: Share, after: Share, terms: VerdictTerms): Finding {
-  const why = `${told(after)} ${words}, before ${told(before)}`;
+function compareSignal(words: string, before: Share, after: Share, terms: VerdictSettings): Finding {
+  const why = `${formatShare(after)} ${words}, before ${formatShare(before)}`;
   if (!isEnough(after, terms)) return { kind: "few", why };
   if (!isWorse(before, after, terms)) return { kind: "good", why };
-  return { kind: before.all > 0 && isCertain(before, after) ? "bad" : "unsure", why };
+  return { kind: before.all > 0 && isSignificant(before, after) ? "bad" : "unsure", why };
 }
 
-function isWorse(before: Share, after: Share, { maxErrorRatio }: VerdictTerms): boolean {
-  return ratioOf(after) - ratioOf(before) > maxErrorRatio;
+function isWorse(before: Share, after: Share, { maxErrorRatio }: VerdictSettings): boolean {
+  return errorRatio(after) - errorRatio(before) > maxErrorRatio;
 }
 
-function isEnough({ all }: Share, { minRequests }: VerdictTerms): boolean {
+function isEnough({ all }: Share, { minRequests }: VerdictSettings): boolean {
   return all > 0 && all >= minRequests;
 }
 
 /** Whether at least one signal has enough samples for a verdict. */
-export function tells(traffic: Traffic, terms: VerdictTerms): boolean {
+export function hasEnoughTraffic(traffic: Traffic, terms: VerdictSettings): boolean {
   return SIGNALS.some((signal) => isEnough(traffic[signal], terms));
 }
 
 /** Whether the error ratio rose significantly, by the Agresti-Caffo interval, which also holds for small samples. */
-function isCertain(before: Share, after: Share): boolean {
+function isSignificant(before: Share, after: Share): boolean {
   const [p, q] = [before, after].map(({ all, bad }) => ({ share: (bad + 1) / (all + 2), of: all + 2 })) as [One, One];
   const error = Math.sqrt(p.share * (1 - p.share) / p.of + q.share * (1 - q.share) / q.of);
-  return q.share - p.share > CERTAIN * error;
+  return q.share - p.share > SIGNIFICANCE * error;
 }
 
 type One = { readonly share: number; readonly of: number };
 
-function told(share: Share): string {
-  return `${share.bad} of ${share.all} (${Number((ratioOf(share) * 100).toFixed(1))} %)`;
+function formatShare(share: Share): string {
+  return `${share.bad} of ${share.all} (${Number((errorRatio(share) * 100).toFixed(1))} %)`;
 }
 
-function ratioOf({ all, bad }: Share): number {
+function errorRatio({ all, bad }: Share): number {
   return all === 0 ? 0 : bad / all;
 }
 
@@ -116,9 +118,9 @@ function ratioOf({ all, bad }: Share): number {
  * Returns the baseline for a verdict: the whole previous window, or its end for signals that were significantly worse
  * there. An upstream that started failing just before the handoff is not the new epoch's fault.
  */
-export function hardestOf(whole: Traffic, end: Traffic): Traffic {
+export function chooseBaseline(whole: Traffic, end: Traffic): Traffic {
   const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>
-    isCertain(whole[signal] ?? NOTHING, end[signal] ?? NOTHING)
+    isSignificant(whole[signal] ?? NOTHING, end[signal] ?? NOTHING)
   );
   return { ...whole, ...Object.fromEntries(harder.map((signal) => [signal, end[signal]])) };
 }

@@ -6,27 +6,27 @@
  */
 
 import { backoffMs, PREDECESSOR_MARGIN_MS, RECOVERY_TRIES } from "../model/timing.ts";
-import { type Epoch, type Exit, exitText, type Plan } from "../model/epoch.ts";
-import { type Handoff, isOwn } from "../model/envoys.ts";
+import { type Epoch, type Exit, formatExit, type Plan } from "../model/epoch.ts";
+import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
 import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { keepPlace, notJudged } from "../gate/gate.ts";
-import { forgetRefused } from "../gate/taken_back.ts";
-import { keepRefused, refuseServed } from "./refused_plans.ts";
-import { catchUp } from "../triggers/triggers.ts";
+import { extendGateProbation, holdLockAfterFailure } from "../gate/gate.ts";
+import { forgetRollback } from "../gate/rolled_back.ts";
+import { refuseServedPlan, saveRolledBackBootstraps } from "./refused_plans.ts";
+import { recheckWatchedFiles } from "../triggers/triggers.ts";
 import { newestEpoch } from "../envoys/running.ts";
-import { compare } from "./comparison.ts";
-import { isHidden, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
-import type { Judgement, Traffic, Verdict, VerdictTerms } from "../model/traffic.ts";
+import { compareTraffic } from "./comparison.ts";
+import { isHiddenByParent, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
+import type { Judgement, Traffic, Verdict, VerdictSettings } from "../model/traffic.ts";
 
 /** The fields of an epoch that a verdict refers to. */
 export type Judged = Pick<Epoch, "number" | "plan">;
 
 /** Returns the `verdictInMs` field for a `handoff_live` fact, if a verdict will follow. */
 export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
-  return verdict === undefined || isOwn(handoff) ? {} : { verdictInMs: verdict.windowMs };
+  return verdict === undefined || isRecoveryHandoff(handoff) ? {} : { verdictInMs: verdict.windowMs };
 }
 
 /**
@@ -41,13 +41,13 @@ export function beginVerdict(
   traffic?: Traffic,
 ): void {
   const { settings: { verdict: terms }, state: { verdict: last } } = b;
-  if (isOwn(handoff)) return last && goOn(b, last, to);
+  if (isRecoveryHandoff(handoff)) return last && onRecoveryLive(b, last, to);
   if (last?.step.kind === "window") {
-    speak(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
+    reportVerdict(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
   }
   if (terms === undefined) return b.set({ verdict: undefined });
   // An epoch without a passing verdict is neither a baseline nor a rollback target.
-  const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasStood(last);
+  const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasPassed(last);
   const good = handoff.drained ? undefined : isOpen ? last.back ?? from?.plan : from?.plan;
   b.set({
     verdict: {
@@ -63,7 +63,7 @@ export function beginVerdict(
 }
 
 /** Updates the verdict when a recovery or rollback epoch becomes LIVE. */
-function goOn(b: StepBuilder, last: Judgement, { number }: Judged): void {
+function onRecoveryLive(b: StepBuilder, last: Judgement, { number }: Judged): void {
   const { step } = last;
   if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
   if (step.kind !== "going_back") return;
@@ -73,7 +73,7 @@ function goOn(b: StepBuilder, last: Judgement, { number }: Judged): void {
   b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, ...review } } });
 }
 
-function hasStood({ step }: Judgement): boolean {
+function hasPassed({ step }: Judgement): boolean {
   return step.kind === "over" && step.verdict.outcome !== "bad";
 }
 
@@ -81,70 +81,70 @@ function hasStood({ step }: Judgement): boolean {
  * Issues the verdict once its window is over. The window is extended while a parent's counters hide the epoch's own
  * traffic.
  */
-export function judge(b: StepBuilder): void {
+export function issueVerdictIfDue(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
-  if (terms !== undefined && verdict?.step.kind === "over") return review(b, terms, verdict, verdict.step);
+  if (terms !== undefined && verdict?.step.kind === "over") return reviewRollback(b, terms, verdict, verdict.step);
   if (terms === undefined || verdict?.step.kind !== "window" || b.nowMs < verdict.step.untilMs) return;
   const sinceMs = verdict.step.untilMs - terms.windowMs;
-  const spoken = compare(verdict.before, trafficSince(b.state, sinceMs), terms);
-  if (spoken.outcome === "none" && isHidden(b, sinceMs, terms)) {
+  const spoken = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
+  if (spoken.outcome === "none" && isHiddenByParent(b, sinceMs, terms)) {
     return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlow(verdict.before) } });
   }
-  speak(b, verdict, spoken, drainLeftMs(b));
+  reportVerdict(b, verdict, spoken, drainLeftMs(b));
   const { back, plan, epoch } = verdict;
   if (spoken.outcome !== "bad" || back === undefined) return;
   const step = { kind: "going_back", verdict: spoken, atMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
   b.set({ verdict: { ...verdict, step } });
-  refuseServed(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
+  refuseServedPlan(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
 }
 
 /** Withdraws a bad verdict if the epoch after the rollback fails just as often, which points to an upstream problem. */
-function review(
+function reviewRollback(
   b: StepBuilder,
-  terms: VerdictTerms,
+  terms: VerdictSettings,
   verdict: Judgement,
   step: Extract<Judgement["step"], { kind: "over" }>,
 ): void {
   const { reviewAtMs, ...over } = step;
   if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return;
   const sinceMs = reviewAtMs - terms.windowMs;
-  const { outcome, why } = compare(verdict.before, trafficSince(b.state, sinceMs), terms);
-  if (outcome === "none" && isHidden(b, sinceMs, terms)) return;
+  const { outcome, why } = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
+  if (outcome === "none" && isHiddenByParent(b, sinceMs, terms)) return;
   b.set({ verdict: { ...verdict, step: over } });
   const { epoch, handoff, plan } = verdict;
   const serving = newestEpoch(b.state);
   if (outcome !== "bad" || serving === undefined) return;
-  b.say({ kind: "verdict_withdrawn", epoch, handoff, why });
-  forgetRefused(b, plan.bootstrapDigest);
-  keepRefused(b, serving.plan);
-  catchUp(b);
+  b.report({ kind: "verdict_withdrawn", epoch, handoff, why });
+  forgetRollback(b, plan.bootstrapDigest);
+  saveRolledBackBootstraps(b, serving.plan);
+  recheckWatchedFiles(b);
 }
 
 /** Issues a bad verdict for an epoch that died during its window. The crash policy decides what follows. */
-export function judgedDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
+export function onJudgedEpochDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
   const { verdict } = b.state;
   if (verdict?.plan.key !== plan.key) return;
   if (verdict.step.kind === "window") {
-    speak(b, verdict, { outcome: "bad", why: `epoch ${number} died: ${exitText(exit)}` });
-  } else if (verdict.step.kind === "going_back") over(b, verdict, verdict.step.verdict, verdict.step.atMs);
+    reportVerdict(b, verdict, { outcome: "bad", why: `epoch ${number} died: ${formatExit(exit)}` });
+  } else if (verdict.step.kind === "going_back") closeVerdict(b, verdict, verdict.step.verdict, verdict.step.atMs);
 }
 
 /** Closes an open verdict as inconclusive if its epoch stopped serving or verdicts were disabled. */
-export function settleVerdict(b: StepBuilder): void {
+export function closeObsoleteVerdict(b: StepBuilder): void {
   const { settings, state: { phase, verdict } } = b;
   if (verdict === undefined || verdict.step.kind === "over") return;
   const isServing = phase.kind === "serving" || phase.kind === "replacing";
   if (isServing && settings.verdict !== undefined) return;
-  if (verdict.step.kind === "going_back") return over(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  if (verdict.step.kind === "going_back") return closeVerdict(b, verdict, verdict.step.verdict, verdict.step.atMs);
   const why = isServing ? "verdict_window is 0s by now" : `epoch ${verdict.epoch} serves no more`;
-  speak(b, verdict, { outcome: "none", why });
+  reportVerdict(b, verdict, { outcome: "none", why });
 }
 
 /** Reports a verdict. `waitMs` is the delay until the rollback, if the verdict is bad. */
-function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
+function reportVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
   const { epoch, handoff, requests, back } = verdict;
   const goesBack = spoken.outcome === "bad" && back !== undefined;
-  b.say({
+  b.report({
     kind: "epoch_judged",
     epoch,
     handoff,
@@ -152,9 +152,9 @@ function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0):
     ...spoken,
     ...(goesBack ? { backInMs: waitMs } : {}),
   });
-  over(b, verdict, spoken, b.nowMs);
-  if (spoken.outcome === "bad") keepPlace(b, refusal("verdict_bad", spoken.why));
-  if (spoken.outcome === "none") notJudged(b);
+  closeVerdict(b, verdict, spoken, b.nowMs);
+  if (spoken.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", spoken.why));
+  if (spoken.outcome === "none") extendGateProbation(b);
 }
 
 /**
@@ -163,32 +163,32 @@ function speak(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0):
 function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
   const { predecessor } = state.envoys;
   if (predecessor === undefined || settings.verdict?.interruptDrain === true) return 0;
-  return Math.max(0, predecessor.drainsSinceMs + predecessor.boundMs - PREDECESSOR_MARGIN_MS - nowMs);
+  return Math.max(0, predecessor.drainsSinceMs + predecessor.overdueAfterMs - PREDECESSOR_MARGIN_MS - nowMs);
 }
 
-function over(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs: number): void {
+function closeVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs: number): void {
   b.set({ verdict: { ...verdict, step: { kind: "over", verdict: spoken, atMs } } });
 }
 
 /** Returns the rollback that a bad verdict requires, or undefined if there is none or its attempts are used up. */
-export function wayBack({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
+export function pendingRollback({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
   if (verdict?.step.kind !== "going_back" || verdict.back === undefined) return undefined;
   const { tries, notBeforeMs } = verdict.step;
   return tries < RECOVERY_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
 }
 
 /** Returns the plan that the open verdict may still roll back to. */
-export function mayComeBack({ verdict }: State): Plan | undefined {
+export function rollbackCandidate({ verdict }: State): Plan | undefined {
   return verdict?.step.kind === "over" ? undefined : verdict?.back;
 }
 
 /** Returns the plan to roll back to if this epoch dies before it has a passing verdict. */
-export function untested(state: State, { plan }: Judged): Plan | undefined {
-  return state.verdict?.plan.key === plan.key ? mayComeBack(state) : undefined;
+export function verdictRollbackPlan(state: State, { plan }: Judged): Plan | undefined {
+  return state.verdict?.plan.key === plan.key ? rollbackCandidate(state) : undefined;
 }
 
 /** Counts a rollback attempt and sets the backoff for the next one. */
-export function countWayBack(b: StepBuilder): void {
+export function countRollbackAttempt(b: StepBuilder): void {
   const { verdict } = b.state;
   if (verdict?.step.kind !== "going_back") return;
   const { tries } = verdict.step;

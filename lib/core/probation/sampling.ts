@@ -8,9 +8,9 @@ import type { Epoch } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { hardestOf, tells } from "./comparison.ts";
+import { chooseBaseline, hasEnoughTraffic } from "./comparison.ts";
 import { countedBetween } from "./counting.ts";
-import type { JudgedTraffic, Sample, Traffic, VerdictTerms } from "../model/traffic.ts";
+import type { JudgedTraffic, Sample, Traffic, VerdictSettings } from "../model/traffic.ts";
 
 /**
  * The sampling interval as a multiple of the response time, so that sampling takes about 1 % of Envoy's main thread.
@@ -27,16 +27,16 @@ const LONGEST_PACE_MS = 10_000;
 
 /** Schedules an immediate traffic sample, if verdicts are enabled. */
 export function beginSampling(b: StepBuilder): void {
-  if (b.settings.verdict !== undefined) b.timer("traffic", 0);
+  if (b.settings.verdict !== undefined) b.setTimer("traffic", 0);
 }
 
 /** Queries the serving epoch's traffic counters. */
-export function askTraffic(b: StepBuilder): void {
-  const epoch = sampled(b);
+export function queryTraffic(b: StepBuilder): void {
+  const epoch = sampledEpoch(b);
   if (epoch === undefined) return;
   const { attempt, plan: { admin } } = epoch;
   const { slowRequestMs = 0 } = b.settings.verdict ?? {};
-  b.do({
+  b.perform({
     kind: "ask_traffic",
     attempt,
     admin,
@@ -46,17 +46,17 @@ export function askTraffic(b: StepBuilder): void {
 }
 
 /** Stores a traffic sample, if the query succeeded, and schedules the next one. */
-export function trafficSeen(
+export function onTrafficSample(
   b: StepBuilder,
   { attempt, askedAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
 ): void {
   const { verdict: terms } = b.settings;
-  const epoch = sampled(b);
+  const epoch = sampledEpoch(b);
   if (terms === undefined || epoch?.attempt !== attempt) return;
   const isKept = traffic !== undefined && askedAtMs >= epoch.liveAtMs;
-  if (isKept) keep(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasParent(b.state) }, terms.windowMs);
+  if (isKept) storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasParent(b.state) }, terms.windowMs);
   const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - askedAtMs), terms.windowMs / LEAST_SAMPLES) : 0;
-  b.timer("traffic", Math.round(Math.min(Math.max(paceMs(b.state, terms.windowMs), costMs), dueInMs(b))));
+  b.setTimer("traffic", Math.round(Math.min(Math.max(sampleIntervalMs(b.state, terms.windowMs), costMs), dueInMs(b))));
 }
 
 /** Returns this epoch's traffic in the last window, as the baseline for its successor. */
@@ -66,7 +66,7 @@ export function trafficBefore(
 ): Traffic | undefined {
   if (verdict === undefined || traffic?.attempt !== attempt) return undefined;
   const end = traffic.all.filter(({ atMs }) => atMs >= nowMs - verdict.windowMs / 3);
-  const before = hardestOf(countedBetween(traffic.all), countedBetween(end));
+  const before = chooseBaseline(countedBetween(traffic.all), countedBetween(end));
   return nowMs - liveAtMs < verdict.windowMs ? withoutSlow(before) : before;
 }
 
@@ -88,10 +88,12 @@ export function trafficSince(state: State, sinceMs: number): JudgedTraffic {
 }
 
 /** Whether there is too little traffic for a verdict only because samples were skipped while a parent was draining. */
-export function isHidden({ state, nowMs }: StepBuilder, sinceMs: number, terms: VerdictTerms): boolean {
+export function isHiddenByParent({ state, nowMs }: StepBuilder, sinceMs: number, terms: VerdictSettings): boolean {
   const samples = samplesSince(state, sinceMs);
   const last = samples.at(-1);
-  if (tells(countedBetween(samples), terms) || (last !== undefined && !tells(last, terms))) return false;
+  if (hasEnoughTraffic(countedBetween(samples), terms) || (last !== undefined && !hasEnoughTraffic(last, terms))) {
+    return false;
+  }
   const firstAlone = samples[samples.findLastIndex(({ isAlone }) => !isAlone) + 1] ?? last;
   return hasParent(state) || (firstAlone !== undefined && nowMs < firstAlone.atMs + terms.windowMs);
 }
@@ -101,12 +103,12 @@ function samplesSince({ traffic }: State, sinceMs: number): readonly Sample[] {
 }
 
 /** Returns the serving epoch, if verdicts are enabled. */
-function sampled({ state: { phase }, settings }: StepBuilder): Epoch | undefined {
+function sampledEpoch({ state: { phase }, settings }: StepBuilder): Epoch | undefined {
   if (settings.verdict === undefined) return undefined;
   return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
 }
 
-function keep(b: StepBuilder, attempt: number, sample: Sample, windowMs: number): void {
+function storeSample(b: StepBuilder, attempt: number, sample: Sample, windowMs: number): void {
   const { traffic } = b.state;
   const before = traffic?.attempt === attempt ? traffic.all : [];
   // Keep one sample from before the window, as the starting point for the first interval.
@@ -118,7 +120,7 @@ function hasParent({ envoys: { predecessor, peerEpoch } }: State): boolean {
   return predecessor !== undefined || peerEpoch !== undefined;
 }
 
-function paceMs(state: State, windowMs: number): number {
+function sampleIntervalMs(state: State, windowMs: number): number {
   if (hasParent(state)) return Math.max(BETWEEN_FLUSHES_MS, windowMs / 120);
   return Math.min(LONGEST_PACE_MS, Math.max(BETWEEN_FLUSHES_MS, windowMs / 6));
 }

@@ -15,20 +15,20 @@ import type { Settings } from "../model/settings.ts";
 import type { Pending, State } from "../model/state.ts";
 
 /** Whether the queued triggers may start a new binary that needs probation. */
-export function isTrial({ binaryTrialMs }: Settings, { sources }: Pending): boolean {
+export function needsBinaryTrial({ binaryTrialMs }: Settings, { sources }: Pending): boolean {
   return binaryTrialMs > 0 && (sources.includes("push") || sources.includes("binary"));
 }
 
 /** Records that a push or rollback has changed the binary store's links and requests a new epoch. */
-export function switchAsked(b: StepBuilder, { source, requests: [request] }: Trigger): void {
+export function recordBinarySwitch(b: StepBuilder, { source, requests: [request] }: Trigger): void {
   const isSwitch = source === "push" || source === "rollback";
   if (isSwitch && request !== undefined) b.set({ switched: { kind: "asked", request } });
 }
 
 /** Reverts the links if one of these failed requests changed them. `serving` is the plan that keeps serving. */
-export function switchFailed(b: StepBuilder, requests: readonly string[], why: Refusal, serving?: Plan): void {
+export function revertFailedSwitch(b: StepBuilder, requests: readonly string[], why: Refusal, serving?: Plan): void {
   const { switched } = b.state;
-  if (switched?.kind === "asked" && requests.includes(switched.request)) undo(b, why.detail, serving);
+  if (switched?.kind === "asked" && requests.includes(switched.request)) revertLinks(b, why.detail, serving);
 }
 
 /**
@@ -37,21 +37,21 @@ export function switchFailed(b: StepBuilder, requests: readonly string[], why: R
 export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { binaryDigest }: Plan): void {
   const { pending, switched, trial } = b.state;
   // A push changes the link before it sends its trigger. A handoff that began in between has the new binary too.
-  const isNew = handoff.onTrial || (pending !== undefined && isTrial(b.settings, pending));
+  const isNew = handoff.onTrial || (pending !== undefined && needsBinaryTrial(b.settings, pending));
   if (isNew && before.binaryDigest !== binaryDigest) {
     b.set({ trial: { binaryDigest, before, drained: handoff.drained ?? false } });
-    b.timer("trial", b.settings.binaryTrialMs);
+    b.setTimer("trial", b.settings.binaryTrialMs);
   } else if (trial?.binaryDigest !== binaryDigest) b.set({ trial: undefined });
   if (switched?.kind === "asked" && handoff.requests.includes(switched.request)) {
     b.set({ switched: { kind: "on_trial" } });
-  } else if (switched?.kind === "on_trial" && before.binaryDigest !== binaryDigest) keep(b);
+  } else if (switched?.kind === "on_trial" && before.binaryDigest !== binaryDigest) keepLinks(b);
 }
 
 /**
  * Returns the rollback plan if this epoch's binary is on probation. `afresh` is true if the rollback needs a cold
  * restart.
  */
-export function trialOf(
+export function trialRollback(
   { trial }: State,
   { plan }: Epoch,
 ): { readonly back: Plan; readonly afresh: boolean } | undefined {
@@ -60,43 +60,43 @@ export function trialOf(
 }
 
 /** Reverts the links after a rollback to another binary, unless a newer push has changed them. */
-export function wentBack(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
+export function onRolledBack(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
   if (bad.binaryDigest === back.binaryDigest) return;
   b.set({ trial: undefined });
-  if (b.state.switched?.kind !== "asked") undo(b, why, back, bad);
+  if (b.state.switched?.kind !== "asked") revertLinks(b, why, back, bad);
 }
 
 /** Keeps or reverts the links once the probation of a pushed binary is over. */
-export function settleSwitch(b: StepBuilder): void {
+export function finishBinarySwitch(b: StepBuilder): void {
   const { phase, switched, trial } = b.state;
   if (switched?.kind !== "on_trial") return;
-  if (phase.kind === "ended" && phase.exitCode !== 0) return undo(b, phase.reason);
+  if (phase.kind === "ended" && phase.exitCode !== 0) return revertLinks(b, phase.reason);
   const isOver = phase.kind === "ended" || (phase.kind === "superseded" && phase.verified);
-  if (isOver || trial === undefined) keep(b);
+  if (isOver || trial === undefined) keepLinks(b);
 }
 
-function keep(b: StepBuilder): void {
-  write(b, { kind: "keep_links", running: b.state.proven.map(({ binaryPath }) => binaryPath) });
+function keepLinks(b: StepBuilder): void {
+  writeLinks(b, { kind: "keep_links", running: b.state.proven.map(({ binaryPath }) => binaryPath) });
 }
 
-function undo(b: StepBuilder, why: string, serving?: Plan, died?: Plan): void {
-  write(b, {
+function revertLinks(b: StepBuilder, why: string, serving?: Plan, died?: Plan): void {
+  writeLinks(b, {
     kind: "undo_links",
     why,
-    ...(serving && { path: serving.binaryPath }),
-    ...(died && { died: died.binaryPath }),
+    path: serving?.binaryPath,
+    died: died?.binaryPath,
   });
 }
 
-function write(b: StepBuilder, effect: Effect): void {
+function writeLinks(b: StepBuilder, effect: Effect): void {
   const { switched } = b.state;
   const writes = switched?.kind === "settling" ? switched.writes + 1 : 1;
   b.set({ switched: { kind: "settling", writes } });
-  b.do(effect);
+  b.perform(effect);
 }
 
 /** Counts one finished write of the binary store's links. */
-export function linksWritten(b: StepBuilder): void {
+export function onLinksWritten(b: StepBuilder): void {
   const { switched } = b.state;
   if (switched?.kind !== "settling") return;
   const writes = switched.writes - 1;

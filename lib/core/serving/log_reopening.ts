@@ -8,6 +8,6 @@ export function reopenLogs(b: StepBuilder): void {
   const { phase, reopenWanted } = b.state;
   if (!reopenWanted || phase.kind !== "serving") return;
   b.set({ reopenWanted: false });
-  b.do({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
-  b.say({ kind: "logs_reopened", epochs: [phase.epoch.number] });
+  b.perform({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
+  b.report({ kind: "logs_reopened", epochs: [phase.epoch.number] });
 }

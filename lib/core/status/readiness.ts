@@ -5,7 +5,7 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import { askIntake, intakeProblem } from "../envoys/listener_health.ts";
+import { listenerProblem, queryListeningSockets } from "../envoys/listener_health.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { Envoys } from "../model/envoys.ts";
 import type { State } from "../model/state.ts";
@@ -13,22 +13,22 @@ import type { State } from "../model/state.ts";
 /** Returns the epoch that receives new connections, or undefined if no healthy epoch does. */
 export function readyEpoch(state: State): Epoch | undefined {
   const epoch = servingEpoch(state);
-  return epoch !== undefined && intakeProblem(state, epoch) !== undefined ? undefined : epoch;
+  return epoch !== undefined && listenerProblem(state, epoch) !== undefined ? undefined : epoch;
 }
 
 function servingEpoch(state: State): Epoch | undefined {
   const { envoys, phase } = state;
   switch (phase.kind) {
     case "serving":
-      return phase.health.kind === "hung" || isOthers(envoys) ? undefined : phase.epoch;
+      return phase.health.kind === "hung" || isPeerStillReady(envoys) ? undefined : phase.epoch;
     // This epoch's listeners stay open until a successor is LIVE. After that, readiness depends on the successor.
     case "handing_over":
-      return phase.isDeaf && !phase.successorLive ? undefined : phase.epoch;
+      return phase.hasClosedListeners && !phase.successorLive ? undefined : phase.epoch;
     case "superseded":
       return phase.markerHeld ? phase.epoch : undefined;
     // The epoch keeps serving until it is known whether a peer will take over.
     case "stopping":
-      return phase.step.kind === "awaiting_successor" && !isOthers(envoys) ? phase.newest : undefined;
+      return phase.step.kind === "awaiting_successor" && !isPeerStillReady(envoys) ? phase.newest : undefined;
     case "replacing":
       return phase.health.kind === "hung" ? undefined : phase.from;
     case "idle":
@@ -42,7 +42,7 @@ function servingEpoch(state: State): Epoch | undefined {
 }
 
 /** Whether a peer is still Ready, which it is while its Envoy drains. An orphan has no supervisor to report Ready. */
-function isOthers({ peerEpoch }: Envoys): boolean {
+function isPeerStillReady({ peerEpoch }: Envoys): boolean {
   return peerEpoch !== undefined && peerEpoch.orphanPid === undefined;
 }
 
@@ -52,17 +52,17 @@ export function isReady(state: State): boolean {
 }
 
 /** Writes or removes the ready marker, and reports the change, if readiness differs from that of `before`. */
-export function readiness(b: StepBuilder, before: State): void {
+export function updateReadiness(b: StepBuilder, before: State): void {
   const was = readyEpoch(before);
   const is = readyEpoch(b.state);
   if (is !== undefined && is.attempt !== was?.attempt) refreshMarker(b);
   const ready = isReady(b.state);
   if (ready !== isReady(before)) {
-    b.say({ kind: "ready_changed", ready, ...(is === undefined ? {} : { epoch: is.number }) });
+    b.report({ kind: "ready_changed", ready, ...(is === undefined ? {} : { epoch: is.number }) });
   }
   if (is !== undefined || was === undefined) return;
   b.stopTimer("marker");
-  b.do({ kind: "remove_marker" });
+  b.perform({ kind: "remove_marker" });
 }
 
 /**
@@ -72,7 +72,7 @@ export function readiness(b: StepBuilder, before: State): void {
 export function refreshMarker(b: StepBuilder): void {
   const epoch = readyEpoch(b.state);
   if (epoch === undefined) return;
-  b.do({ kind: "write_marker", epoch: epoch.number });
-  b.timer("marker", b.settings.markerRefreshMs);
-  if (b.state.phase.kind === "serving") askIntake(b, epoch);
+  b.perform({ kind: "write_marker", epoch: epoch.number });
+  b.setTimer("marker", b.settings.markerRefreshMs);
+  if (b.state.phase.kind === "serving") queryListeningSockets(b, epoch);
 }

@@ -26,7 +26,7 @@ export interface EpochStatus {
 }
 
 /** The queued triggers, merged into one entry. */
-export interface Waiting {
+export interface WaitingStatus {
   readonly sources: readonly TriggerSource[];
   readonly forMs: number;
   /** Why the triggers wait. Absent if no epoch is serving yet. */
@@ -113,7 +113,7 @@ export interface ServiceStatus {
   readonly handoffs: number;
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
-  readonly waiting?: Waiting;
+  readonly waiting?: WaitingStatus;
   /** Refused changes, newest first. epochd does not start these again by itself. */
   readonly refused: readonly {
     readonly refusal: Refusal;
@@ -134,11 +134,11 @@ export interface ServiceStatus {
 }
 
 /** Whether this slot is on standby and is not known to be unable to take over. */
-export function standsByWell({ phase, step }: ServiceStatus): boolean {
+export function isHealthyStandby({ phase, step }: ServiceStatus): boolean {
   return phase === "standing_by" && step !== "unable";
 }
 
 /** Returns the refusals that still need an operator's attention. A recovery or rollback does not make one obsolete. */
-export function standingRefusals({ refused }: ServiceStatus): ServiceStatus["refused"] {
+export function currentRefusals({ refused }: ServiceStatus): ServiceStatus["refused"] {
   return refused.filter(({ stands }) => stands !== false);
 }

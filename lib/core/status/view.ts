@@ -1,4 +1,4 @@
-import { intakeProblem } from "../envoys/listener_health.ts";
+import { listenerProblem } from "../envoys/listener_health.ts";
 import { addressText } from "../../base/address.ts";
 import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
 import { inventoryOf } from "../envoys/inventory.ts";
@@ -8,36 +8,36 @@ import type { StandIn } from "../model/envoys.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { Pending, Refused, State } from "../model/state.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
-import { livingEnvoys } from "../envoys/running.ts";
+import { runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
-import { wayBack } from "../probation/judgement.ts";
+import { pendingRollback } from "../probation/judgement.ts";
 
 /** Derives the status of a service from its state. `nowMs` is on the monotonic clock of the events. */
-export function view(state: State, nowMs: number): ServiceStatus {
+export function deriveStatus(state: State, nowMs: number): ServiceStatus {
   const { phase, pending } = state;
-  const step = stepOf(state);
-  const note = noteOf(state);
+  const step = currentStep(state);
+  const note = statusNote(state);
   return {
     phase: phase.kind,
     ...(step === undefined ? {} : { step }),
     ready: isReady(state),
     ...(note === undefined ? {} : { note }),
     epochs: epochStatuses(state, nowMs),
-    ...standInOf(state, nowMs),
-    ...drainOf(state),
-    ...(state.verdict === undefined ? {} : { verdict: verdictOf(state, state.verdict, nowMs) }),
-    ...gateOf(state, nowMs),
-    ...loadedOf(state, nowMs),
+    ...standInStatus(state, nowMs),
+    ...drainStatus(state),
+    ...(state.verdict === undefined ? {} : { verdict: verdictStatus(state, state.verdict, nowMs) }),
+    ...gateStatus(state, nowMs),
+    ...loadedStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
-    ...(pending === undefined ? {} : { waiting: waitingOf(state, pending, nowMs) }),
+    ...(pending === undefined ? {} : { waiting: waitingStatus(state, pending, nowMs) }),
     refused: state.refused.map((refused) => ({
       refusal: refused.refusal,
       ...(refused.bootstrapDigest === undefined ? {} : { bootstrapDigest: refused.bootstrapDigest }),
       ...(refused.binaryDigest === undefined ? {} : { binaryDigest: refused.binaryDigest }),
       ...(refused.mark === undefined ? {} : { mark: refused.mark }),
       agoMs: nowMs - refused.atMs,
-      ...(isStanding(state, refused) ? {} : { stands: false as const }),
+      ...(isRefusalCurrent(state, refused) ? {} : { stands: false as const }),
     })),
     watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
       const mode = state.watch[subject];
@@ -53,13 +53,16 @@ export function view(state: State, nowMs: number): ServiceStatus {
 /**
  * Whether a refusal is still current: no requested epoch has become LIVE since, and the watched files are unchanged.
  */
-function isStanding({ wishedLiveAtMs, seen }: State, { atMs, bootstrapDigest, binaryDigest }: Refused): boolean {
+function isRefusalCurrent(
+  { requestedLiveAtMs: wishedLiveAtMs, seen }: State,
+  { atMs, bootstrapDigest, binaryDigest }: Refused,
+): boolean {
   const isGone = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
   return atMs >= wishedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
 }
 
-function stepOf({ phase, envoys }: State): string | undefined {
+function currentStep({ phase, envoys }: State): string | undefined {
   switch (phase.kind) {
     case "starting":
     case "replacing":
@@ -67,7 +70,7 @@ function stepOf({ phase, envoys }: State): string | undefined {
     case "joining":
       return phase.step.kind;
     case "handing_over":
-      return phase.mending ?? (phase.vanishedSinceMs === undefined ? "successor_attached" : "successor_vanished");
+      return phase.repairStep ?? (phase.vanishedSinceMs === undefined ? "successor_attached" : "successor_vanished");
     case "superseded":
       return phase.markerHeld ? "awaiting_ready" : undefined;
     case "serving":
@@ -82,52 +85,52 @@ function stepOf({ phase, envoys }: State): string | undefined {
   }
 }
 
-function waitingOf(state: State, pending: Pending, nowMs: number): NonNullable<ServiceStatus["waiting"]> {
+function waitingStatus(state: State, pending: Pending, nowMs: number): NonNullable<ServiceStatus["waiting"]> {
   const { phase } = state;
-  const { sources, sinceMs, told: reason, untilMs } = pending;
-  const told = {
+  const { sources, sinceMs, waitReason: reason, untilMs } = pending;
+  const common = {
     sources,
     forMs: nowMs - sinceMs,
     ...(reason === undefined ? {} : { reason }),
     ...(untilMs === undefined ? {} : { startsInMs: Math.max(0, untilMs - nowMs) }),
     ...(state.earlyRefusal === undefined ? {} : { refusal: state.earlyRefusal.refusal }),
   };
-  const trigger = state.gate?.trigger;
+  const trigger = state.gate?.request;
   if (reason === "gate" && trigger !== undefined) {
-    const { why, goesAtMs } = trigger;
+    const { why, proceedsAtMs: goesAtMs } = trigger;
     return {
-      ...told,
+      ...common,
       ...(why === undefined ? {} : { why }),
       ...(goesAtMs === undefined ? {} : { startsInMs: Math.max(0, goesAtMs - nowMs) }),
     };
   }
-  if (reason === "handoff" && phase.kind === "replacing") return { ...told, handoff: phase.handoff.id };
-  if (reason !== "predecessor_drains" || phase.kind !== "serving") return told;
+  if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
+  if (reason !== "predecessor_drains" || phase.kind !== "serving") return common;
   const predecessor = state.envoys.predecessor?.epoch.number ?? state.envoys.peerEpoch?.epoch;
   const { liveAtMs, plan: { parentShutdownTimeMs: shutdownMs } } = phase.epoch;
   return {
-    ...told,
+    ...common,
     // This is an upper limit, since the predecessor may exit earlier.
     ...(shutdownMs === undefined ? {} : { startsInMs: Math.max(0, liveAtMs + shutdownMs - nowMs) }),
     ...(predecessor === undefined ? {} : { epoch: predecessor }),
   };
 }
 
-function standInOf({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
+function standInStatus({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
   if (standIn?.step.kind !== "standing" || standIn.isPrecaution) return {};
   const { epoch, step: { pid, sinceMs } } = standIn;
   return { standIn: { epoch, pid, forMs: nowMs - sinceMs } };
 }
 
-function drainOf({ phase, envoys: { predecessor } }: State): Pick<ServiceStatus, "drain"> {
+function drainStatus({ phase, envoys: { predecessor } }: State): Pick<ServiceStatus, "drain"> {
   const drains = phase.kind === "handing_over" ? phase : predecessor;
-  if (drains?.emptying === undefined || drains.emptying.isAsked) return {};
+  if (drains?.emptying === undefined || drains.emptying.isFinishRequested) return {};
   const { heldBy, connections, problem } = drains.emptying;
   const why = problem === undefined ? {} : { problem };
   return { drain: { epoch: drains.epoch.number, heldBy, connections, ...why } };
 }
 
-function verdictOf(
+function verdictStatus(
   state: State,
   { epoch, handoff, step }: NonNullable<State["verdict"]>,
   nowMs: number,
@@ -137,25 +140,25 @@ function verdictOf(
     return { epoch, handoff, outcome: "awaited", ...(inMs < 0 ? {} : { inMs }) };
   }
   const { verdict: { outcome, why }, atMs } = step;
-  const told = { epoch, handoff, outcome, why, agoMs: nowMs - atMs };
+  const common = { epoch, handoff, outcome, why, agoMs: nowMs - atMs };
   if (step.kind === "over") {
-    return step.back === undefined ? told : { ...told, back: { kind: "serves", epoch: step.back } };
+    return step.back === undefined ? common : { ...common, back: { kind: "serves", epoch: step.back } };
   }
-  const isOnItsWay = wayBack(state) !== undefined || state.phase.kind === "replacing";
-  return isOnItsWay ? { ...told, back: { kind: "follows" } } : told;
+  const isOnItsWay = pendingRollback(state) !== undefined || state.phase.kind === "replacing";
+  return isOnItsWay ? { ...common, back: { kind: "follows" } } : common;
 }
 
-function gateOf({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
+function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
   if (gate === undefined) return {};
-  const { place } = gate;
+  const { lock: place } = gate;
   if (!place?.isCertain) return { gate: { place: "none" } };
   const forMs = nowMs - place.sinceMs;
   const { keptFor: why } = place;
   return { gate: why === undefined ? { place: "held", forMs } : { place: "kept", forMs, why } };
 }
 
-function loadedOf(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
-  const newest = livingEnvoys(state).find(([, role]) => role === "newest")?.[0];
+function loadedStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
+  const newest = runningEnvoys(state).find(([, role]) => role === "newest")?.[0];
   const known = newest && inventoryOf(state, newest);
   if (known === undefined) return {};
   const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejected } = known;
@@ -163,7 +166,7 @@ function loadedOf(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
   return { loaded: { listeners, clusters, rejected, ...(controlPlane === undefined ? {} : { controlPlane }) } };
 }
 
-function noteOf(state: State): string | undefined {
+function statusNote(state: State): string | undefined {
   const { phase, markerProblem } = state;
   if (phase.kind === "ended") return phase.reason;
   if (phase.kind === "stopping" && phase.after === "stand_by") return "draining; the other slot starts afterwards";
@@ -175,7 +178,7 @@ function noteOf(state: State): string | undefined {
     }
   }
   if (phase.kind === "serving") {
-    const problem = intakeProblem(state, phase.epoch);
+    const problem = listenerProblem(state, phase.epoch);
     if (problem === "listeners_closed") return "another program closed its listeners, connections are refused";
     if (problem === "listeners_awaited") return "the control plane has not sent a listener yet";
     if (problem === "listeners_removed") return "the control plane removed all listeners, connections are refused";
@@ -209,7 +212,7 @@ function standInNote({ epoch, step }: StandIn): string {
 }
 
 function epochStatuses(state: State, nowMs: number): readonly EpochStatus[] {
-  const all = livingEnvoys(state);
+  const all = runningEnvoys(state);
   const serving = all.find(([child, role]) => role === "newest" && "liveAtMs" in child)?.[0];
   const shutdownMs = serving?.plan.parentShutdownTimeMs;
   // The successor's --parent-shutdown-time-s applies, counted from the successor's LIVE.

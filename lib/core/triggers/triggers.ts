@@ -6,20 +6,20 @@
  */
 
 import type { Plan } from "../model/epoch.ts";
-import type { Content, Subject, Trigger, TriggerSource } from "../model/event.ts";
-import { livingEnvoys, newestEpoch } from "../envoys/running.ts";
+import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
+import { newestEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { type Pending, type Refused, REFUSED_KEPT, type State } from "../model/state.ts";
+import { MAX_REFUSED, type Pending, type Refused, type State } from "../model/state.ts";
 import { type Refusal, refusal, type RefusalName } from "../model/refusal.ts";
-import { needsLock, putBack } from "../gate/gate.ts";
-import { mayComeAgain } from "../gate/taken_back.ts";
-import { askTakeover } from "./desired_slot.ts";
-import { isAbout } from "../probation/refused_plans.ts";
-import { switchAsked, switchFailed } from "../probation/trial.ts";
+import { clearFailureHold, needsFleetLock } from "../gate/gate.ts";
+import { canBeApprovedAgain } from "../gate/rolled_back.ts";
+import { queueTakeover } from "./desired_slot.ts";
+import { isRefusalFor } from "../probation/refused_plans.ts";
+import { recordBinarySwitch, revertFailedSwitch } from "../probation/trial.ts";
 
 /** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
-const FILES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
-const SUBJECTS: readonly Subject[] = ["bootstrap", "binary"];
+const FILE_SOURCES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
+const SUBJECTS: readonly WatchedFile[] = ["bootstrap", "binary"];
 
 /** Returns the plan to compare watched files with: the one that is running or, after preflight, about to run. */
 export function targetPlan(state: State): Plan | undefined {
@@ -58,70 +58,71 @@ export function targetPlan(state: State): Plan | undefined {
   }
 }
 
-function digestOf(plan: Plan, subject: Subject): string {
+function planDigest(plan: Plan, subject: WatchedFile): string {
   return subject === "bootstrap" ? plan.bootstrapDigest : plan.binaryDigest;
 }
 
-function differs(state: State, subject: Subject): boolean {
+function differsFromPlan(state: State, subject: WatchedFile): boolean {
   const content = state.seen[subject];
   const plan = targetPlan(state);
-  return content?.kind === "usable" && plan !== undefined && content.digest !== digestOf(plan, subject);
+  return content?.kind === "usable" && plan !== undefined && content.digest !== planDigest(plan, subject);
 }
 
 /**
  * Whether a file that the bootstrap references changed after the newest Envoy was spawned. Envoy reads such files only
  * at startup.
  */
-export function filesAreNewer(state: State): boolean {
-  const newest = livingEnvoys(state)[0]?.[0];
+export function hasNewerReferencedFiles(state: State): boolean {
+  const newest = runningEnvoys(state)[0]?.[0];
   return newest !== undefined && newest.spawnedAtMs < state.filesChangedAtMs;
 }
 
 /** Returns one trigger source for each watched input that differs from the current plan. */
-function changedSources(state: State): readonly (Subject | "files")[] {
+function changedSources(state: State): readonly (WatchedFile | "files")[] {
   return [
-    ...SUBJECTS.filter((subject) => differs(state, subject)),
-    ...(filesAreNewer(state) ? ["files" as const] : []),
+    ...SUBJECTS.filter((subject) => differsFromPlan(state, subject)),
+    ...(hasNewerReferencedFiles(state) ? ["files" as const] : []),
   ];
 }
 
 /** Whether every watched file matches the current plan. False if nothing is watched or a file is unreadable. */
-export function unchanged(state: State): boolean {
-  return !filesAreNewer(state) && SUBJECTS.some((subject) => state.seen[subject] !== undefined) &&
-    SUBJECTS.every((subject) => state.seen[subject]?.kind !== "unusable" && !differs(state, subject));
+export function isContentUnchanged(state: State): boolean {
+  return !hasNewerReferencedFiles(state) && SUBJECTS.some((subject) => state.seen[subject] !== undefined) &&
+    SUBJECTS.every((subject) => state.seen[subject]?.kind !== "unusable" && !differsFromPlan(state, subject));
 }
 
 /**
  * Returns an earlier refusal of this bootstrap and binary, unless a file that the bootstrap references has changed
  * since.
  */
-export function refusedBefore(state: State, bootstrapDigest: string, binaryDigest: string): Refused | undefined {
+export function findEarlierRefusal(state: State, bootstrapDigest: string, binaryDigest: string): Refused | undefined {
   return state.refused.find((one) =>
-    isAbout(one, { bootstrapDigest, binaryDigest }) && one.atMs >= state.filesChangedAtMs
+    isRefusalFor(one, { bootstrapDigest, binaryDigest }) && one.atMs >= state.filesChangedAtMs
   );
 }
 
 /**
  * Records and reports the new content of a watched file, and starts the debounce if it differs from the current plan.
  */
-export function contentSeen(b: StepBuilder, subject: Subject, content: Content, jitter: number): void {
+export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Content, jitter: number): void {
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
-  if (before !== undefined && unchanged(b.state)) putBack(b);
+  if (before !== undefined && isContentUnchanged(b.state)) clearFailureHold(b);
   if (content.kind === "unusable") {
     if (before?.kind !== "unusable" || before.problem !== content.problem) {
-      b.say({ kind: "content_unusable", subject, problem: content.problem });
+      b.report({ kind: "content_unusable", subject, problem: content.problem });
     }
     return;
   }
   const { digest } = content;
   // A file that becomes readable again may have different content.
-  if (before?.kind === "unusable" && !differs(b.state, subject)) b.say({ kind: "content_back", subject, digest });
-  else if (before !== undefined && (before.kind === "unusable" || before.digest !== digest)) {
-    b.say({ kind: "content_changed", subject, digest });
+  if (before?.kind === "unusable" && !differsFromPlan(b.state, subject)) {
+    b.report({ kind: "content_back", subject, digest });
+  } else if (before !== undefined && (before.kind === "unusable" || before.digest !== digest)) {
+    b.report({ kind: "content_changed", subject, digest });
   }
   // Compare both files: the other one may have been refused only in combination with this one's previous content.
-  if (b.state.debouncing === undefined && !SUBJECTS.some((one) => differs(b.state, one))) return;
+  if (b.state.debouncing === undefined && !SUBJECTS.some((one) => differsFromPlan(b.state, one))) return;
   debounce(b, subject, jitter);
 }
 
@@ -129,43 +130,43 @@ export function contentSeen(b: StepBuilder, subject: Subject, content: Content, 
  * Debounces a change to a file that the bootstrap references. A certificate, its key and the bootstrap often change in
  * quick succession.
  */
-export function namedFileChanged(b: StepBuilder, path: string, jitter: number): void {
-  b.say({ kind: "named_file_changed", path });
+export function onReferencedFileChanged(b: StepBuilder, path: string, jitter: number): void {
+  b.report({ kind: "named_file_changed", path });
   b.set({ filesChangedAtMs: b.nowMs, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
   debounce(b, "files", jitter);
 }
 
-function debounce(b: StepBuilder, subject: Subject | "files", jitter: number): void {
+function debounce(b: StepBuilder, subject: WatchedFile | "files", jitter: number): void {
   if (b.state.debouncing === undefined) {
     b.set({ debouncing: { jitter, subject } });
-    b.timer("debounce_max", b.settings.debounceMaxMs);
+    b.setTimer("debounce_max", b.settings.debounceMaxMs);
   }
-  b.timer("debounce", b.settings.debounceMs);
+  b.setTimer("debounce", b.settings.debounceMs);
 }
 
 /**
  * Compares the watched files with the current plan again and debounces any difference. This catches edits made while a
  * handoff was applying older content.
  */
-export function catchUp(b: StepBuilder): void {
+export function recheckWatchedFiles(b: StepBuilder): void {
   const { debouncing, pending, seen } = b.state;
   const plan = targetPlan(b.state);
   const [subject] = changedSources(b.state);
   if (debouncing !== undefined || pending !== undefined || subject === undefined || plan === undefined) return;
   const [bootstrap, binary] = wantedDigests(seen, plan);
-  const before = refusedBefore(b.state, bootstrap, binary);
-  if (before !== undefined && !mayComeAgain(b.state, before)) return;
+  const before = findEarlierRefusal(b.state, bootstrap, binary);
+  if (before !== undefined && !canBeApprovedAgain(b.state, before)) return;
   b.set({ debouncing: { jitter: 0, subject } });
-  b.timer("debounce", b.settings.debounceMs);
+  b.setTimer("debounce", b.settings.debounceMs);
 }
 
 /**
  * Returns the bootstrap and binary digests that the next handoff would use. An unwatched file keeps the plan's digest.
  */
 function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, string] {
-  const digest = (one: Subject) => {
+  const digest = (one: WatchedFile) => {
     const content = seen[one];
-    return content?.kind === "usable" ? content.digest : digestOf(plan, one);
+    return content?.kind === "usable" ? content.digest : planDigest(plan, one);
   };
   return [digest("bootstrap"), digest("binary")];
 }
@@ -181,7 +182,7 @@ const ABOUT_CONTENT: readonly RefusalName[] = [
 ];
 
 /** Remembers that an early check refused the watched content, if a later preflight would certainly refuse it too. */
-export function checkedEarly(
+export function onEarlyCheckRefused(
   b: StepBuilder,
   why: Refusal,
   looked: { readonly bootstrapDigest: string; readonly binaryDigest: string },
@@ -195,34 +196,34 @@ export function checkedEarly(
  *
  * @returns Whether the change was dropped.
  */
-export function refuseWaiting(b: StepBuilder, pending: Pending): boolean {
+export function dropIfRefusedEarly(b: StepBuilder, pending: Pending): boolean {
   const { earlyRefusal, refused, seen } = b.state;
   const plan = targetPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
   // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
-  if (needsLock(b.state, pending)) return false;
+  if (needsFleetLock(b.state, pending)) return false;
   const [bootstrapDigest, binaryDigest] = wantedDigests(seen, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);
   const entry: Refused = { refusal: earlyRefusal.refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: 0 };
-  b.set({ earlyRefusal: undefined, refused: [entry, ...others].slice(0, REFUSED_KEPT) });
+  b.set({ earlyRefusal: undefined, refused: [entry, ...others].slice(0, MAX_REFUSED) });
   dropPending(b, earlyRefusal.refusal);
   return true;
 }
 
 /** Queues one trigger for each watched input that still differs when the debounce ends. */
-export function debounceOver(b: StepBuilder): void {
+export function onDebounceElapsed(b: StepBuilder): void {
   const debouncing = b.state.debouncing;
   if (debouncing === undefined) return;
   b.set({ debouncing: undefined });
   const changed = changedSources(b.state);
   if (changed.length === 0) {
     // The edit was reverted, or a handoff has applied it in the meantime.
-    return drop(b, debouncing.subject, [], refusal("unchanged", unchangedDetail(b.state)));
+    return dropRequests(b, debouncing.subject, [], refusal("unchanged", unchangedDetail(b.state)));
   }
   for (const source of changed) {
-    accept(b, { source, requests: [], when: "changed", force: false, isGated: true, jitter: debouncing.jitter });
+    queueTrigger(b, { source, requests: [], when: "changed", force: false, isGated: true, jitter: debouncing.jitter });
   }
 }
 
@@ -238,54 +239,60 @@ function unchangedDetail(state: State): string {
 export function dropPending(b: StepBuilder, why: Refusal): void {
   const { pending } = b.state;
   if (pending === undefined) return;
-  const { sources, requests } = take(b, pending);
-  drop(b, sources[0] ?? "signal", requests, why);
+  const { sources, requests } = dequeueTriggers(b, pending);
+  dropRequests(b, sources[0] ?? "signal", requests, why);
 }
 
 /** Reports to these requests that their epoch will not start, and undoes a binary switch that one of them made. */
-export function drop(b: StepBuilder, source: TriggerSource, requests: readonly string[], why: Refusal): void {
-  b.say({ kind: "trigger_dropped", source, requests, refusal: why });
-  switchFailed(b, requests, why, newestEpoch(b.state)?.plan);
+export function dropRequests(b: StepBuilder, source: TriggerSource, requests: readonly string[], why: Refusal): void {
+  b.report({ kind: "trigger_dropped", source, requests, refusal: why });
+  revertFailedSwitch(b, requests, why, newestEpoch(b.state)?.plan);
 }
 
 /** Queues a trigger, merges it into the one already queued, or refuses it if this supervisor cannot start an epoch. */
-export function accept(b: StepBuilder, trigger: Trigger): void {
-  if (trigger.takeover) return askTakeover(b, trigger);
+export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
+  if (trigger.takeover) return queueTakeover(b, trigger);
   const { phase, pending } = b.state;
   const { source, requests } = trigger;
-  switchAsked(b, trigger);
+  recordBinarySwitch(b, trigger);
   if ((phase.kind === "stopping" && phase.after === undefined) || phase.kind === "ended") {
-    return drop(b, source, requests, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+    return dropRequests(b, source, requests, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   if (phase.kind === "handing_over" || phase.kind === "superseded") {
     // The peer watches the same files and receives the same requests.
     const why = refusal("superseded", `epoch ${phase.epoch.number + 1} of another supervisor takes over`);
-    return drop(b, source, requests, why);
+    return dropRequests(b, source, requests, why);
   }
   if (phase.kind === "standing_by" || (phase.kind === "stopping" && phase.after === "stand_by")) {
     const why = refusal(
       "superseded",
       "the other slot of this pod is serving: run this command there, or run `epochd takeover` here",
     );
-    return drop(b, source, requests, why);
+    return dropRequests(b, source, requests, why);
   }
   // A new request replaces a scheduled retry.
   if (trigger.source !== "retry") {
     b.set({ retry: undefined });
   }
-  const byContent = FILES.includes(trigger.source);
+  const byContent = FILE_SOURCES.includes(trigger.source);
   const jitterMs = byContent ? Math.round(trigger.jitter * b.settings.jitterMs) : 0;
   if (pending === undefined) {
-    b.say({ kind: "trigger_accepted", source: trigger.source, requests: trigger.requests });
-    b.set({ pending: fresh(b, trigger, jitterMs) });
+    b.report({ kind: "trigger_accepted", source: trigger.source, requests: trigger.requests });
+    b.set({ pending: createPending(b, trigger, jitterMs) });
   } else {
     // List `retry` as a source only if there is no other.
-    const wishes = pending.sources.filter((source) => source !== "retry");
-    const sources = wishes.length > 0 && (trigger.source === "retry" || wishes.includes(trigger.source))
-      ? wishes
-      : [...wishes, trigger.source];
+    const requestedSources = pending.sources.filter((source) => source !== "retry");
+    const sources =
+      requestedSources.length > 0 && (trigger.source === "retry" || requestedSources.includes(trigger.source))
+        ? requestedSources
+        : [...requestedSources, trigger.source];
     const requests = [...pending.requests, ...trigger.requests];
-    b.say({ kind: "trigger_coalesced", source: trigger.source, requests: trigger.requests, waiting: requests.length });
+    b.report({
+      kind: "trigger_coalesced",
+      source: trigger.source,
+      requests: trigger.requests,
+      waiting: requests.length,
+    });
     b.set({
       pending: {
         ...pending,
@@ -303,7 +310,7 @@ export function accept(b: StepBuilder, trigger: Trigger): void {
   }
 }
 
-function fresh(b: StepBuilder, trigger: Trigger, jitterMs: number): Pending {
+function createPending(b: StepBuilder, trigger: Trigger, jitterMs: number): Pending {
   return {
     sources: [trigger.source],
     requests: trigger.requests,
@@ -313,12 +320,12 @@ function fresh(b: StepBuilder, trigger: Trigger, jitterMs: number): Pending {
     ...(trigger.isGated ? { isGated: true } : {}),
     sinceMs: b.nowMs,
     notBeforeMs: b.nowMs + jitterMs,
-    told: undefined,
+    waitReason: undefined,
   };
 }
 
 /** Removes the queued triggers from the state and returns them. */
-export function take(b: StepBuilder, pending: Pending): Pending {
+export function dequeueTriggers(b: StepBuilder, pending: Pending): Pending {
   b.set({ pending: undefined });
   return pending;
 }

@@ -6,7 +6,7 @@ import type { Fact } from "../../core/model/fact.ts";
 import type { PodSlot } from "../../core/model/peer_observation.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
-import { envoyVersion, exitText } from "../../core/model/epoch.ts";
+import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 /** Times are milliseconds; `beganAt` is ISO 8601. */
 export interface LedgerEntry {
@@ -157,7 +157,7 @@ export class LedgerBook {
         if (fact.role !== "child" || entry.liveMs !== undefined) return undefined;
         return this.#end(entry, {
           outcome: "failed",
-          refusal: refusal("child_died", `epoch ${fact.epoch} died before it was LIVE: ${exitText(fact.exit)}`),
+          refusal: refusal("child_died", `epoch ${fact.epoch} died before it was LIVE: ${formatExit(fact.exit)}`),
         });
       default:
         return undefined;

@@ -9,7 +9,7 @@ import { slotRows } from "./slot_rows.ts";
 import { standInRows } from "./stand_in_rows.ts";
 import { verdictRows } from "./verdict_rows.ts";
 import { plural, shortDigest, showMs } from "../words.ts";
-import { envoyVersion, exitText } from "../../core/model/epoch.ts";
+import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy's executable" } as const;
 
@@ -148,7 +148,7 @@ export const catalogue: Rows<Fact> = {
     level: ({ role, exit }) => role === "child" ? "warn" : role === "newest" && exit.code !== 0 ? "error" : "info",
     fields: { epoch: "number", attempt: "number", pid: "number", exit: "exit", role: "text", livedMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} (${fact.role}) has ended after ${showMs(fact.livedMs)}: ${exitText(fact.exit)}`,
+      `epoch ${fact.epoch} (${fact.role}) has ended after ${showMs(fact.livedMs)}: ${formatExit(fact.exit)}`,
   },
   epoch_ending: {
     level: ({ role, signal }) => role === "newest" && signal === "SIGTERM" ? "info" : "warn",
@@ -275,7 +275,7 @@ export const catalogue: Rows<Fact> = {
   newest_died: {
     level: "error",
     fields: { epoch: "number", exit: "exit", answer: "text" },
-    message: (fact) => `newest epoch ${fact.epoch} died (${exitText(fact.exit)}): ${deathText[fact.answer]}`,
+    message: (fact) => `newest epoch ${fact.epoch} died (${formatExit(fact.exit)}): ${deathText[fact.answer]}`,
   },
   service_gap: {
     level: "error",

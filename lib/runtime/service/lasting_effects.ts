@@ -2,7 +2,7 @@
 // Must not: wait, decide, or let an exception out.
 
 import type { Effect } from "../../core/model/effect.ts";
-import type { Happening } from "../../core/model/event.ts";
+import type { EventData } from "../../core/model/event.ts";
 import type { FleetGate, RefusedBootstraps } from "./ports.ts";
 
 type LastingEffect = Extract<
@@ -18,10 +18,10 @@ interface Lasting {
 export function performLasting(
   effect: LastingEffect,
   { gate, refused }: Lasting,
-  submit: (happening: Happening) => void,
+  submit: (happening: EventData) => void,
   bug: (where: string, error: unknown) => void,
 ): void {
-  const answer = <T>(promise: Promise<T> | undefined, happening: (value: T) => Happening) => {
+  const answer = <T>(promise: Promise<T> | undefined, happening: (value: T) => EventData) => {
     promise?.then((value) => submit(happening(value)), (error) => bug(effect.kind, error));
   };
   const keep = (promise: Promise<void> | undefined) => void promise?.catch((error) => bug(effect.kind, error));

@@ -1,7 +1,7 @@
 // Owns: carrying out effects; every outcome comes back as an event. Must not: wait, decide, or let an exception out.
 
 import type { Effect } from "../../core/model/effect.ts";
-import type { Happening } from "../../core/model/event.ts";
+import type { EventData } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
 import type {
   Admin,
@@ -55,7 +55,7 @@ export class Performer {
     readonly ports: ServicePorts,
     readonly clock: Clock,
     readonly timers: Timers,
-    readonly submit: (happening: Happening) => void,
+    readonly submit: (happening: EventData) => void,
     /** A rejection of a port is a bug: ports answer with values. */
     readonly bug: (where: string, error: unknown) => void,
   ) {}
@@ -262,7 +262,7 @@ export class Performer {
     });
   }
 
-  #answer<T>(where: string, promise: Promise<T>, happening: (value: T) => Happening): void {
+  #answer<T>(where: string, promise: Promise<T>, happening: (value: T) => EventData): void {
     promise.then((value) => this.submit(happening(value)), (error) => this.bug(where, error));
   }
 

@@ -5,20 +5,20 @@ import type { AdminAddress, Exit, Plan } from "../../core/model/epoch.ts";
 import type {
   Connections,
   Content,
-  Held,
-  IdentityAnswer,
+  IdentityResult,
   Inventory,
-  KnownBy,
+  RemainingConnections,
   RepairOutcome,
   StandInEnd,
+  ValidationShortcut,
   Vitals,
   WatchMode,
 } from "../../core/model/event.ts";
-import type { GateAnswer } from "../../core/model/gate.ts";
+import type { GateResponse } from "../../core/model/gate.ts";
 import type { Refusal, RefusedBootstrap } from "../../core/model/refusal.ts";
-import type { PeerObservation, Published, Question } from "../../core/model/peer_observation.ts";
+import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
-import type { TrafficAnswer, TrafficQuestion } from "../../core/model/traffic.ts";
+import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 
 /** Time that never jumps; the wall clock is for people. */
 export interface Clock {
@@ -70,7 +70,7 @@ export interface Processes {
  * where the socket is held by `pid`, the Envoy's process; without one, where it is a user's who may be this Envoy's.
  */
 export interface Admin {
-  identity(admin: AdminAddress, pid?: number): Promise<IdentityAnswer>;
+  identity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
   inventory(
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
@@ -79,7 +79,7 @@ export interface Admin {
     ageMs?: number,
   ): Promise<Inventory | undefined>;
   connections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
-  traffic(admin: AdminAddress, pid?: number, question?: TrafficQuestion): Promise<TrafficAnswer | undefined>;
+  traffic(admin: AdminAddress, pid?: number, question?: TrafficQuery): Promise<TrafficCounters | undefined>;
   drain(
     admin: AdminAddress,
     form: "fail_health" | "listeners",
@@ -104,7 +104,7 @@ export interface PreflightRequest {
 }
 
 export type PreflightOutcome =
-  | { readonly kind: "passed"; readonly plan: Plan; readonly cached: boolean; readonly known?: KnownBy }
+  | { readonly kind: "passed"; readonly plan: Plan; readonly cached: boolean; readonly known?: ValidationShortcut }
   | {
     readonly kind: "refused";
     readonly refusal: Refusal;
@@ -126,7 +126,7 @@ export interface Segment {
 /** Who may hand off now, in a fleet; and what the next supervisor of this node has to know of it. */
 export interface FleetGate {
   /** `serving`: the digest of the bootstrap that runs. */
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateAnswer>;
+  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
   /** Gives the place back; resolves to the problem, or undefined. */
   leave(): Promise<string | undefined>;
   keepPlace(why: string): Promise<void>;
@@ -176,7 +176,7 @@ export type HeldBy = (
   predecessor: AskedEnvoy & { readonly pid: number },
   successor: AskedEnvoy,
   isDeaf: boolean,
-) => Promise<Held | undefined>;
+) => Promise<RemainingConnections | undefined>;
 
 /** The links of the slots, once a push or a rollback has moved them. Resolves when they are written; problems are told. */
 export interface BinaryLinks {
@@ -203,7 +203,7 @@ export interface WatchedContent {
 
 /** The state directory as two supervisors of one base id share it. */
 export interface PodState {
-  look(question: Question): Promise<PeerObservation>;
+  look(question: PeerQuery): Promise<PeerObservation>;
   /** Heartbeat and owner.json; resolves to the problem, or undefined. */
   publish(told: Published): Promise<string | undefined>;
   /** handoff.lock: held from before a spawn until LIVE, or until reaped and repaired. */

@@ -2,16 +2,16 @@
 // Must not: block, or look into a phase.
 
 import type { Epoch } from "../../core/model/epoch.ts";
-import type { Happening } from "../../core/model/event.ts";
+import type { EventData } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
 import type { Settings } from "../../core/model/settings.ts";
 import { type BinarySwitch, initialState, type State } from "../../core/model/state.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { transition } from "../../core/transition.ts";
 import { factWithDigests, withDigests } from "./shown_digests.ts";
-import { view } from "../../core/status/view.ts";
+import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
-import { drainingEpoch, finishingRefusal } from "../../core/drain/emptying.ts";
+import { drainingEpoch, finishDrainRefusal } from "../../core/drain/emptying.ts";
 import { newestEpoch } from "../../core/envoys/running.ts";
 import { Performer, type ServicePorts } from "./perform.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
@@ -19,7 +19,7 @@ import { Timers } from "./timers.ts";
 
 /** Without a happening: only its turn is told, by `seen`. */
 interface Letter {
-  readonly happening?: Happening;
+  readonly happening?: EventData;
   readonly seen?: () => void;
   /** Only for timers: see Timers.redeem. */
   readonly ticket?: number;
@@ -59,18 +59,18 @@ export class Service {
       options.clock,
       (name, ticket) => this.#post({ happening: { kind: "timer", name }, ticket }),
     );
-    const submit = (happening: Happening) => this.submit(happening);
+    const submit = (happening: EventData) => this.submit(happening);
     this.#performer = new Performer(options.ports, options.clock, this.#timers, submit, options.bug);
   }
 
-  submit(happening: Happening): void {
+  submit(happening: EventData): void {
     this.#post({ happening });
   }
 
   /** Ends what drains before its time: this epoch, or why not. */
   finishDrain(): { readonly epoch: number } | { readonly refusal: Refusal } {
     const epoch = drainingEpoch(this.#state);
-    const refusal = finishingRefusal(this.#state, this.#settings);
+    const refusal = finishDrainRefusal(this.#state, this.#settings);
     if (refusal !== undefined) return { refusal };
     this.submit({ kind: "finish_drain" });
     return { epoch: epoch! };
@@ -102,7 +102,7 @@ export class Service {
   }
 
   status(): ServiceStatus {
-    const status = withDigests(view(this.#state, this.#options.clock.nowMs()), this.#options.shownDigest);
+    const status = withDigests(deriveStatus(this.#state, this.#options.clock.nowMs()), this.#options.shownDigest);
     const keptSockets = this.living.at(-1)?.keptSockets;
     return {
       ...status,

@@ -109,7 +109,7 @@ Deno.test("the error of an Envoy started by epochd-launch is reported if it exit
   const epochd = await host.start({ bootstrapPath: host.node.writeBootstrap("unbindable", unbindable()) });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [ended] = epochd.said("ended");
-  assert.match(String(ended?.reason), /^epoch 0 ended before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
+  assert.match(String(ended?.reason), /^epoch 0 exited before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
 });
 
 Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd is PID 1", async () => {

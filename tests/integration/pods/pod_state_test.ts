@@ -3,7 +3,7 @@ import type { HotRestartSocket } from "../../../lib/adapters/envoy/hot_restart_s
 import { parseBeat } from "../../../lib/adapters/peers/heartbeat.ts";
 import { SharedPodState } from "../../../lib/adapters/peers/shared_state.ts";
 import type { AdminAddress } from "../../../lib/core/model/epoch.ts";
-import type { IdentityAnswer } from "../../../lib/core/model/event.ts";
+import type { IdentityResult } from "../../../lib/core/model/event.ts";
 import { holdLock } from "./support/lock_holder.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { pause } from "../../support/until.ts";
@@ -31,7 +31,7 @@ function createPodState(dir: TempDir, instance = "a", world: Partial<FakeHost> =
     stateDir: dir.path,
     baseId,
     admin: {
-      identity(address): Promise<IdentityAnswer> {
+      identity(address): Promise<IdentityResult> {
         const port = address.kind === "tcp" ? address.port : 0;
         host.queriedPorts.push(port);
         const epoch = host.epochsByAdminPort.get(port);
@@ -76,8 +76,8 @@ Deno.test("SharedPodState: a peer reads the published state, in the format share
   assert.equal(Deno.readTextFileSync(dir.at("epoch")), `4 ${NOW}\n`);
   const seen = await b.state.look({ probeLock: false });
   assert.deepEqual(seen.heartbeat, { kind: "beat", epoch: 4, ageMs: 700 });
-  assert.deepEqual([seen.mine, seen.sameBoot, seen.owner?.pod, seen.owner?.ready], [false, true, "pod-a", true]);
-  assert.equal((await a.state.look({ probeLock: false })).mine, true);
+  assert.deepEqual([seen.isOwnRecord, seen.sameBoot, seen.owner?.pod, seen.owner?.ready], [false, true, "pod-a", true]);
+  assert.equal((await a.state.look({ probeLock: false })).isOwnRecord, true);
   assert.deepEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name).sort(), [
     "epoch",
     "epoch.lock",
@@ -124,7 +124,7 @@ Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", asyn
     standIns: [1],
     epochsByAdminPort: new Map([[9901, 5]]),
   });
-  const { slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
+  const { socketIndexes: slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
   assert.deepEqual([slots, identity?.epoch], [[2], 5]);
 });
 
@@ -143,7 +143,7 @@ Deno.test("SharedPodState: state of another base id is ignored, except to report
   for (const lives of [true, false]) {
     const b = createPodState(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
     const seen = await b.state.look({ probeLock: false });
-    assert.deepEqual([seen.heartbeat, seen.owner, seen.mine], [{ kind: "none" }, undefined, false]);
+    assert.deepEqual([seen.heartbeat, seen.owner, seen.isOwnRecord], [{ kind: "none" }, undefined, false]);
     assert.deepEqual(seen.otherBase, lives ? { baseId: 8, pod: "pod-a" } : undefined);
   }
 });
@@ -214,7 +214,7 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
 Deno.test("SharedPodState: a request to terminate the other slot's Envoy is visible only while it is active", async () => {
   await using dir = tempDir();
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
-  const isToEnd = async () => (await a.state.look({ probeLock: true, probeTakeover: true })).isToEnd === true;
+  const isToEnd = async () => (await a.state.look({ probeLock: true, probeTakeover: true })).isStopRequested === true;
   assert.equal(await isToEnd(), false);
   await b.state.askForEnd(true);
   assert.equal(await isToEnd(), true);
@@ -235,7 +235,7 @@ Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request
   try {
     const { state } = createPodState(dir, "a");
     for (let look = 0; look < 3; look++) {
-      assert.equal((await state.look({ probeLock: true, probeTakeover: true })).isToEnd, undefined);
+      assert.equal((await state.look({ probeLock: true, probeTakeover: true })).isStopRequested, undefined);
     }
   } finally {
     Object.assign(file, { tryLock, lock });

@@ -118,7 +118,7 @@ Deno.test("a state directory cannot be used with another base id while its Envoy
   assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
-    new RegExp(`state directory is that of base id ${node.baseId}, where an Envoy of a lives`),
+    new RegExp(`state directory belongs to base id ${node.baseId}, on which an Envoy of a is running`),
   );
   assert.equal(await a.stop(), 0);
   const c = otherNode.startPod("c", { stateDir: node.stateDir });

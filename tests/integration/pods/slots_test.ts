@@ -72,7 +72,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   // The annotation still names b, but it was already acted on, so b must stay on standby.
   await b.event("stands_by", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
-  assert.deepEqual([again.code, again.stdout], [0, "slot a serves already, or is about to\n"]);
+  assert.deepEqual([again.code, again.stdout], [0, "slot a is already serving, or is about to\n"]);
   await readiness.stop();
   const report: TrafficReport = await traffic.stop();
   assertNoFailures(report);

@@ -57,7 +57,7 @@ Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails 
   installIncompatible(envoy, "exit 41");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.equal(code, 1, stdout);
-  assert.match(stderr, /^refused \(child_died\): epoch 0 ended before LIVE: exit code 41$/m);
+  assert.match(stderr, /^refused \(child_died\): epoch 0 exited before LIVE: exit code 41$/m);
   await epochd.waitForEvent("service_gap");
   assert.deepEqual((await serverInfo(fixture.admin)).version, "1.40.0");
   assert.deepEqual(findEvents(epochd, "newest_died").map(({ answer }) => answer), ["rollback"]);

@@ -2,9 +2,9 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { Happening } from "../../../lib/core/model/event.ts";
+import type { EventData } from "../../../lib/core/model/event.ts";
 import type { Launches } from "../../../lib/core/model/orphan.ts";
-import type { PeerObservation, PodSlot, Question } from "../../../lib/core/model/peer_observation.ts";
+import type { PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
@@ -38,7 +38,7 @@ export class Pod {
   /** Stand-ins that were ended before they had begun. */
   readonly #unwanted = new Set<number>();
   readonly #timers: VirtualTimers;
-  readonly #mailbox: Happening[] = [];
+  readonly #mailbox: EventData[] = [];
   readonly #lock = new HandoffLock(this);
   #isStepping = false;
 
@@ -65,7 +65,7 @@ export class Pod {
     return this.node.living.filter(({ pod }) => pod === this.index);
   }
 
-  submit(happening: Happening): void {
+  submit(happening: EventData): void {
     if (this.isOver) return;
     this.#mailbox.push(happening);
     if (this.#isStepping) return;
@@ -99,7 +99,7 @@ export class Pod {
     this.#lock.release();
   }
 
-  #step(happening: Happening): void {
+  #step(happening: EventData): void {
     if (this.isOver) return;
     const { state, effects, facts } = transition(
       this.state,
@@ -261,7 +261,7 @@ export class Pod {
     });
   }
 
-  #look({ admin, askOwner, probeLock, probeTakeover }: Question): void {
+  #look({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): void {
     const { node } = this;
     const asks = admin !== undefined || askOwner === true;
     const askedAtMs = node.agenda.nowMs;
@@ -277,14 +277,14 @@ export class Pod {
           heartbeat: beat === undefined
             ? { kind: "none" }
             : { kind: "beat", epoch: beat.epoch, ageMs: node.wallMs - beat.atMs },
-          mine: owner?.pod === this.index,
-          slots,
+          isOwnRecord: owner?.pod === this.index,
+          socketIndexes: slots,
           ...(owner === undefined
             ? {}
             : { owner: { ...this.#owner(owner.pod), ...owner, pod: `pod-${owner.pod}` }, sameBoot: true }),
           ...(identity === undefined ? {} : { identity }),
           ...(probeLock ? { handoffUnderWay: isLocked } : {}),
-          ...(probeTakeover && isToEnd ? { isToEnd } : {}),
+          ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
           ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#launches() } : {}),
         };
         this.submit({ kind: "peers_observed", askedAtMs, observation });

@@ -60,7 +60,7 @@ export abstract class Stage {
     );
     const lines = told.sort(([a], [b]) => a - b).map(([, line]) => line);
     const phases = this.pods.map((pod) =>
-      `${this.nameOf(pod)}: ${pod.isKilled ? "killed" : JSON.stringify([pod.state.phase, pod.state.slotWish])}`
+      `${this.nameOf(pod)}: ${pod.isKilled ? "killed" : JSON.stringify([pod.state.phase, pod.state.desiredSlot])}`
     );
     return [...lines.slice(-80), ...phases, ...this.node.broken].join("\n");
   }

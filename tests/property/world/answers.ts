@@ -1,8 +1,8 @@
 // Owns: what simulated Envoys and /proc answer to the core's questions, and when. Must not: change an Envoy, or judge.
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
-import type { Happening } from "../../../lib/core/model/event.ts";
-import type { TrafficAnswer } from "../../../lib/core/model/traffic.ts";
+import type { EventData } from "../../../lib/core/model/event.ts";
+import type { TrafficCounters } from "../../../lib/core/model/traffic.ts";
 import { QUESTION_MS } from "./bounds.ts";
 import type { Drains } from "./drains.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
@@ -25,7 +25,7 @@ export class Answers {
     private readonly drains: Drains,
     private readonly random: Random,
     private readonly seesSockets: boolean,
-    private readonly submit: (answer: Happening) => void,
+    private readonly submit: (answer: EventData) => void,
   ) {}
 
   /** How many are still to come. */
@@ -104,7 +104,7 @@ export class Answers {
     }
   }
 
-  #ask<T>(look: () => T | "timeout", happening: (answer: T | "timeout") => Happening): void {
+  #ask<T>(look: () => T | "timeout", happening: (answer: T | "timeout") => EventData): void {
     this.after(1, 30, () => {
       const answer = look();
       const restMs = answer === "timeout" ? QUESTION_MS : this.random.chance(0.03) ? this.random.between(100, 900) : 0;
@@ -126,7 +126,7 @@ export class Answers {
   }
 
   /** Ten requests a second, which histograms have as of the last flush. */
-  #traffic({ behaviour }: Envoy, boundMs?: number): TrafficAnswer {
+  #traffic({ behaviour }: Envoy, boundMs?: number): TrafficCounters {
     const all = Math.floor(this.#nowMs / 100);
     const none = { all: 0, bad: 0 };
     const flush = Math.floor(this.#nowMs / this.flushMs);

@@ -3,7 +3,7 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { Subject } from "../../../lib/core/model/event.ts";
+import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { Behaviour } from "./envoys.ts";
 
@@ -13,7 +13,7 @@ export interface Content {
   readonly usable: boolean;
 }
 
-export type Read = Readonly<Record<Subject, Content>>;
+export type Read = Readonly<Record<WatchedFile, Content>>;
 
 export type Judged = { readonly kind: "passed"; readonly plan: Plan } | {
   readonly kind: "refused";
@@ -34,7 +34,7 @@ export class Contents {
   readonly #writes: (() => void)[] = [];
   #trial: { readonly digest: string; readonly before: Content } | undefined;
 
-  put(subject: Subject, content: Content): void {
+  put(subject: WatchedFile, content: Content): void {
     this.#known.set(content.digest, content);
     this.now = { ...this.now, [subject]: content };
   }

@@ -1,7 +1,7 @@
 // Owns: a model of the connections that draining Envoys hold: they only become fewer, and their successor learns of it late.
 // Must not: know supervisor or Envoy.
 
-import type { Held } from "../../../lib/core/model/event.ts";
+import type { RemainingConnections } from "../../../lib/core/model/event.ts";
 
 const FLUSH_MS = 1_000;
 /** Listeners are closed a moment after LIVE. */
@@ -17,7 +17,7 @@ export class Drains {
   readonly #all = new Map<number, Drain>();
 
   /** `connections`: those that clients want to have. */
-  look(attempt: number, connections: number, nowMs: number): Held {
+  look(attempt: number, connections: number, nowMs: number): RemainingConnections {
     const flush = Math.floor(nowMs / FLUSH_MS);
     const drain = this.#all.get(attempt) ??
       { sinceMs: nowMs, held: connections, flushed: { flush, connections: 0 } };

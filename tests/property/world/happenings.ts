@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import { type Happening, TIMER_NAMES } from "../../../lib/core/model/event.ts";
+import { type EventData, TIMER_NAMES } from "../../../lib/core/model/event.ts";
 import type { PeerObservation } from "../../../lib/core/model/peer_observation.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 
@@ -33,20 +33,20 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
     fc.record({ kind: kind("none") }),
     fc.record({ kind: kind("beat"), epoch, ageMs: fc.constantFrom(-5_000, 0, 20_000) }),
   ),
-  mine: fc.boolean(),
-  slots: fc.uniqueArray(fc.nat({ max: 2 }), { maxLength: 3 }),
+  isOwnRecord: fc.boolean(),
+  socketIndexes: fc.uniqueArray(fc.nat({ max: 2 }), { maxLength: 3 }),
   identity: fc.record({ epoch, state: fc.constantFrom("LIVE" as const, "DRAINING" as const), hotRestartVersion: text }),
   handoffUnderWay: fc.boolean(),
   launches: fc.record({
     unfinished: fc.record({ epoch, pid: fc.nat(), ageMs: fc.nat({ max: 200_000 }), isOrphan: fc.boolean() }),
     orphans: fc.array(fc.record({ epoch, pid: fc.nat() }), { maxLength: 2 }),
   }, { requiredKeys: ["orphans"] }),
-}, { requiredKeys: ["heartbeat", "mine", "slots"] });
+}, { requiredKeys: ["heartbeat", "isOwnRecord", "socketIndexes"] });
 
 const share = fc.nat(1_000).map((all) => ({ all, bad: all / 2 }));
 
 /** Each kind of event, as it could come at any time. */
-export const happenings: Record<Happening["kind"], fc.Arbitrary<Happening>> = {
+export const happenings: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
   start: fc.record({ kind: kind("start") }),
   trigger: fc.record({
     kind: kind("trigger"),

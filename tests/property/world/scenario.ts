@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import type { Subject } from "../../../lib/core/model/event.ts";
+import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import type { Behaviour } from "./envoys.ts";
 import { World } from "./world.ts";
 
@@ -10,10 +10,10 @@ export type Action =
   | { readonly kind: "hangup" }
   | { readonly kind: "request"; readonly force: boolean; readonly drained?: boolean }
   | { readonly kind: "push"; readonly behaviour: Behaviour }
-  | { readonly kind: "edit"; readonly subject: Subject; readonly behaviour: Behaviour }
+  | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
   /** Back to what was there before, or to the first. */
-  | { readonly kind: "revert"; readonly subject: Subject; readonly steps: number }
-  | { readonly kind: "spoil"; readonly subject: Subject }
+  | { readonly kind: "revert"; readonly subject: WatchedFile; readonly steps: number }
+  | { readonly kind: "spoil"; readonly subject: WatchedFile }
   | { readonly kind: "kill"; readonly which: number; readonly signal: "SIGKILL" | "SIGTERM" }
   | { readonly kind: "freeze"; readonly which: number; readonly how: "stopped" | "dead_locked" }
   | { readonly kind: "thaw" }
@@ -46,7 +46,7 @@ const behaviour = fc.constantFrom<Behaviour>(
   "stuck",
   "dies_after_live",
 );
-const subject = fc.constantFrom<Subject>("bootstrap", "bootstrap", "binary");
+const subject = fc.constantFrom<WatchedFile>("bootstrap", "bootstrap", "binary");
 const which = fc.nat({ max: 3 });
 
 const disturbances: fc.WeightedArbitrary<Action>[] = [
@@ -203,7 +203,7 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 /** Plays the actions, and goes on for `restMs`. */
 export function play(scenario: Scenario, restMs: number, keepsTrace = true): World {
   const world = new World(scenario.settings, scenario.seed, keepsTrace);
-  const history: Record<Subject, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
+  const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
   for (const { afterMs, action } of scenario.actions) {
     world.runFor(afterMs);
@@ -214,7 +214,12 @@ export function play(scenario: Scenario, restMs: number, keepsTrace = true): Wor
   return world;
 }
 
-function perform(world: World, action: Action, count: number, history: Record<Subject, [string, Behaviour][]>): void {
+function perform(
+  world: World,
+  action: Action,
+  count: number,
+  history: Record<WatchedFile, [string, Behaviour][]>,
+): void {
   const living = world.envoys.living;
   switch (action.kind) {
     case "hangup":

@@ -1,6 +1,6 @@
 // Owns: the timers of one core in virtual time. Must not: know what they are for.
 
-import { timersOf } from "../../../lib/core/model/timers.ts";
+import { allowedTimers } from "../../../lib/core/model/timers.ts";
 import type { TimerName } from "../../../lib/core/model/event.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 import type { Agenda } from "./agenda.ts";
@@ -32,7 +32,7 @@ export class VirtualTimers {
   /** Those that would fire into a state that has no use for them. `marker` and `heartbeat` follow what is derived. */
   strays(state: State): readonly TimerName[] {
     if (state.phase.kind === "ended") return [];
-    const expected: readonly TimerName[] = [...timersOf(state), "marker", "heartbeat"];
+    const expected: readonly TimerName[] = [...allowedTimers(state), "marker", "heartbeat"];
     return [...this.#running.keys()].filter((name) => !expected.includes(name));
   }
 }

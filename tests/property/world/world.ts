@@ -3,8 +3,8 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { GateAnswer, GateRecord } from "../../../lib/core/model/gate.ts";
-import type { Happening, Subject, TriggerSource } from "../../../lib/core/model/event.ts";
+import type { GateRecord, GateResponse } from "../../../lib/core/model/gate.ts";
+import type { EventData, TriggerSource, WatchedFile } from "../../../lib/core/model/event.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
@@ -29,7 +29,7 @@ export interface FleetView {
   readonly agenda: Agenda;
   readonly record: GateRecord;
   /** Of the gate, some time later. */
-  ask(serving: string | undefined, answer: (answer: GateAnswer) => void): void;
+  ask(serving: string | undefined, answer: (answer: GateResponse) => void): void;
   leave(answer: (problem: string | undefined) => void): void;
   keepPlace(why: string): void;
   keepAdmitted(bootstrap: string): void;
@@ -53,7 +53,7 @@ export class World {
   readonly #cancelled = new Set<number>();
   /** Whose drain was to end, by attempt. */
   readonly #finished = new Set<number>();
-  readonly #mailbox: Happening[] = [];
+  readonly #mailbox: EventData[] = [];
   #isStepping = false;
   #isOver = false;
 
@@ -109,7 +109,7 @@ export class World {
     this.#isOver = true;
   }
 
-  submit(happening: Happening): void {
+  submit(happening: EventData): void {
     if (this.#isOver) return;
     this.#mailbox.push(happening);
     if (this.#isStepping) return;
@@ -129,11 +129,11 @@ export class World {
     this.submit({ kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0 } });
   }
 
-  edit(subject: Subject, digest: string, behaviour: Behaviour): void {
+  edit(subject: WatchedFile, digest: string, behaviour: Behaviour): void {
     this.#put(subject, { digest, behaviour, usable: true });
   }
 
-  spoil(subject: Subject): void {
+  spoil(subject: WatchedFile): void {
     this.#put(subject, { ...this.contents.now[subject], usable: false });
   }
 
@@ -147,7 +147,7 @@ export class World {
     this.trigger("push", [request]);
   }
 
-  #put(subject: Subject, content: Content): void {
+  #put(subject: WatchedFile, content: Content): void {
     this.contents.put(subject, content);
     this.#report(subject);
   }
@@ -156,7 +156,7 @@ export class World {
     this.submit({ kind: "stop", source: "SIGTERM" });
   }
 
-  #step(happening: Happening): void {
+  #step(happening: EventData): void {
     if (this.hasEnded) return;
     const event = { ...happening, atMs: this.agenda.nowMs };
     const before = this.state;
@@ -301,7 +301,7 @@ export class World {
     this.#broke("signalled_with_successor", `${signal} to epoch ${envoy.epoch}, ${successor.epoch} lives`);
   }
 
-  #report(subject: Subject): void {
+  #report(subject: WatchedFile): void {
     this.answers.later(0, 60, () => {
       const { digest, usable } = this.contents.now[subject];
       const content = usable ? { kind: "usable" as const, digest } : { kind: "unusable" as const, problem: "ENOENT" };

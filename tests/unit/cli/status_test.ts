@@ -4,7 +4,7 @@ import { statusText } from "../../../lib/cli/output/status_text.ts";
 import { painter } from "../../../lib/cli/output/terminal.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { waitingText } from "../../../lib/cli/output/waiting_text.ts";
-import type { ServiceStatus, Waiting } from "../../../lib/core/status/status.ts";
+import type { ServiceStatus, WaitingStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
 import { serve } from "../api/support/serving.ts";
@@ -84,7 +84,7 @@ Deno.test("status text counts what was refused before a fork apart from handoffs
 });
 
 Deno.test("a waiting trigger + each reason has its words, with the time where there is one", () => {
-  const text = (waiting: Partial<Waiting>) => waitingText({ sources: ["api"], forMs: 5, ...waiting });
+  const text = (waiting: Partial<WaitingStatus>) => waitingText({ sources: ["api"], forMs: 5, ...waiting });
   assert.deepEqual([
     text({ reason: "jitter", startsInMs: 40_700 }),
     text({ reason: "min_gap", startsInMs: 400 }),
@@ -167,9 +167,9 @@ Deno.test("status --check answers as a monitoring plugin: ready, something to lo
     1,
     "WARNING: edge refused bootstrap_invalid: no such field\n",
   ]);
-  assert.deepEqual(await check({ edge: { ...ready, note: "newest epoch does not answer" } }), [
+  assert.deepEqual(await check({ edge: { ...ready, note: "the serving epoch is unresponsive" } }), [
     1,
-    "WARNING: edge: newest epoch does not answer\n",
+    "WARNING: edge: the serving epoch is unresponsive\n",
   ]);
   const down: ServiceStatus = { ...ready, ready: false, phase: "pausing", note: "died" };
   assert.deepEqual(await check({ edge: down, core: { ...ready, note: "odd" } }), [

@@ -1,7 +1,7 @@
 // The bound of a predecessor: told and armed by the plan of its successor, whatever the settings say by now.
 
 import assert from "node:assert/strict";
-import type { Happening, TimerName } from "../../../lib/core/model/event.ts";
+import type { EventData, TimerName } from "../../../lib/core/model/event.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { at, child, epoch, handoff, plan, predecessor, serving, settings } from "./states.ts";
@@ -10,7 +10,7 @@ const SHORT = { ...settings, parentShutdownTimeMs: 5_000 };
 const long = { ...plan("b1"), parentShutdownTimeMs: 45_000 };
 const BOUND_MS = 55_000;
 
-function step(state: State, happening: Happening, atMs = 3_000) {
+function step(state: State, happening: EventData, atMs = 3_000) {
   const { effects, facts, state: next } = transition(state, { ...happening, atMs }, SHORT);
   const armed = (name: TimerName) =>
     effects.flatMap((effect) => effect.kind === "set_timer" && effect.name === name ? [effect.afterMs] : []).at(-1);
@@ -26,7 +26,7 @@ const initialising = at({
   step: {
     kind: "initialising",
     child: child(3, 1, long),
-    heard: {
+    lastResponse: {
       identity: { epoch: 1, state: "INITIALIZING", version: "x", hotRestartVersion: "11.104" },
       askedAtMs: 1_000,
     },
@@ -63,7 +63,7 @@ Deno.test("an overdue third generation + the bound of its own handoff is told", 
 
 Deno.test("a supervisor that exits when it is superseded + waits for its third generation, and kills it", () => {
   const exits = { ...settings, crossPod: true, whenSuperseded: "exit" } as const;
-  const observation = { heartbeat: { kind: "none" }, mine: false, slots: [2] } as const;
+  const observation = { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [2] } as const;
   const superseded: State = {
     ...initialState,
     envoys: { ...initialState.envoys, thirdGenerations: [predecessor(2, 0)] },

@@ -1,16 +1,22 @@
 import assert from "node:assert/strict";
 import type { Event, Vitals } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
-import type { Intake, State } from "../../../lib/core/model/state.ts";
+import type { ListenerHealth, State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { at, epoch, handoff, plan, settings } from "./states.ts";
 
-const LISTENING: Intake = { attempt: 2, listeners: "there", hasListened: true, misses: 0, hasFailedHealth: false };
+const LISTENING: ListenerHealth = {
+  attempt: 2,
+  listeners: "there",
+  hasListened: true,
+  misses: 0,
+  hasFailedHealth: false,
+};
 const CLOSED = { admin: false, traffic: false };
 const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 2_001 };
 
 /** Returns the kinds of facts logged after a successor died with INITIALIZING set and its parent's sockets were read. */
-function factsAfter(tookAdmin: boolean, intake: Intake, listens: Vitals["listens"]): readonly string[] {
+function factsAfter(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals["listens"]): readonly string[] {
   const reaped: State = at({
     kind: "replacing",
     from: epoch(2, 0),
@@ -25,7 +31,7 @@ function factsAfter(tookAdmin: boolean, intake: Intake, listens: Vitals["listens
       sinceMs: 2_000,
       exit: { code: 137, signal: "SIGKILL" },
     },
-  }, { attempts: 3, intake });
+  }, { attempts: 3, listenerHealth: intake });
   const repaired = transition(reaped, REPAIRED, settings);
   const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", ...listens && { listens }, atMs: 2_002 };
   const isQueried = repaired.effects.some(({ kind }) => kind === "ask_vitals");

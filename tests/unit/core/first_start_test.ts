@@ -1,9 +1,9 @@
 /** What the first epoch of a node gets: what is admitted before what is configured, and never nothing. */
 import assert from "node:assert/strict";
-import { firstStart } from "../../../lib/core/gate/first_start.ts";
+import { chooseFirstBootstrap } from "../../../lib/core/gate/first_start.ts";
 
-const text = (choices: Omit<Parameters<typeof firstStart>[0], "starts">, starts: number) => {
-  const { from, givenUp } = firstStart({ ...choices, starts });
+const text = (choices: Omit<Parameters<typeof chooseFirstBootstrap>[0], "starts">, starts: number) => {
+  const { from, givenUp } = chooseFirstBootstrap({ ...choices, starts });
   return givenUp === undefined ? from : `${from}, ${givenUp} failed`;
 };
 const turns = (choices: Parameters<typeof text>[0], count: number) =>

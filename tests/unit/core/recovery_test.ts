@@ -21,7 +21,7 @@ function initialising(): Replacing {
     step: {
       kind: "initialising",
       child: child(3, 1, plan("b1")),
-      heard: undefined,
+      lastResponse: undefined,
       deadlineAtMs: undefined,
       before: undefined,
     },

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Epoch } from "../../../lib/core/model/epoch.ts";
-import type { Happening } from "../../../lib/core/model/event.ts";
+import type { EventData } from "../../../lib/core/model/event.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
@@ -37,7 +37,7 @@ const serving: State = {
   },
 };
 
-function timers(state: State, happening: Happening, change: Partial<Settings> = {}, atMs = 1_000) {
+function timers(state: State, happening: EventData, change: Partial<Settings> = {}, atMs = 1_000) {
   const { effects, state: next } = transition(state, { ...happening, atMs }, { ...settings, ...change });
   const set = effects.flatMap((effect) => effect.kind === "set_timer" ? [[effect.name, effect.afterMs] as const] : []);
   return { set: Object.fromEntries(set), next };
@@ -58,7 +58,7 @@ Deno.test("new settings hold for a change that rests, and for one that waits its
     sinceMs: 0,
     notBeforeMs: 0,
   } as const;
-  const waiting: State = { ...serving, pending: { ...pending, told: "min_gap" } };
+  const waiting: State = { ...serving, pending: { ...pending, waitReason: "min_gap" } };
   assert.equal(timers(waiting, { kind: "settings" }, { minGapMs: 5_000 }).set.min_gap, 4_000);
   assert.equal(timers(waiting, { kind: "settings" }, { minGapMs: 500 }).next.phase.kind, "replacing");
 });
@@ -110,6 +110,6 @@ Deno.test("an epoch that ends its predecessor by an old parent shutdown time is 
     attempt: 2,
     askedAtMs: 900,
     answer: { kind: "answered", identity },
-  } as Happening, { parentShutdownTimeMs: 15_000 });
+  } as EventData, { parentShutdownTimeMs: 15_000 });
   assert.ok(live.set.predecessor! > 600_000, JSON.stringify(live.set));
 });

@@ -31,7 +31,7 @@ export const handoff: Handoff = {
 };
 
 export function predecessor(attempt: number, number: number): Predecessor {
-  return { epoch: epoch(attempt, number), handoff, drainsSinceMs: 1_500, revivals: 0, boundMs: 55_000 };
+  return { epoch: epoch(attempt, number), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
 }
 
 export function serving(patch: Partial<Serving> = {}, envoys: Partial<Envoys> = {}): State {

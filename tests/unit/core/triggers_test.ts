@@ -3,7 +3,7 @@ import type { Event, Trigger } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { refusedBefore, targetPlan, unchanged } from "../../../lib/core/triggers/triggers.ts";
+import { findEarlierRefusal, isContentUnchanged, targetPlan } from "../../../lib/core/triggers/triggers.ts";
 import { at, epoch, plan, predecessor, serving, settings } from "./states.ts";
 
 const usable = (digest: string) => ({ kind: "usable", digest }) as const;
@@ -21,10 +21,10 @@ function trigger(patch: Partial<Trigger>): Event {
 const waiting = serving({ epoch: epoch(3, 1) }, { predecessor: predecessor(2, 0) });
 
 Deno.test("unchanged + true only when something is watched and all of it is what runs", () => {
-  assert.equal(unchanged(serving()), false);
-  assert.equal(unchanged({ ...serving(), seen: { bootstrap: usable("b0") } }), true);
-  assert.equal(unchanged({ ...serving(), seen: { bootstrap: usable("b0"), binary: usable("x1") } }), false);
-  assert.equal(unchanged({ ...serving(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
+  assert.equal(isContentUnchanged(serving()), false);
+  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0") } }), true);
+  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0"), binary: usable("x1") } }), false);
+  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
 });
 
 Deno.test("targetPlan + what is about to run counts before what runs", () => {
@@ -37,7 +37,7 @@ Deno.test("targetPlan + what is about to run counts before what runs", () => {
   } as const;
   const initialising = {
     kind: "initialising",
-    heard: undefined,
+    lastResponse: undefined,
     deadlineAtMs: undefined,
     before: undefined,
   } as const;
@@ -51,8 +51,8 @@ Deno.test("targetPlan + what is about to run counts before what runs", () => {
 Deno.test("refusedBefore + bootstrap and binary together", () => {
   const entry = { refusal: refusal("child_died", ""), bootstrapDigest: "b1", binaryDigest: "x0", atMs: 1, tries: 0 };
   const state = { ...serving(), refused: [entry] };
-  assert.equal(refusedBefore(state, "b1", "x0"), entry);
-  assert.equal(refusedBefore(state, "b1", "x1"), undefined);
+  assert.equal(findEarlierRefusal(state, "b1", "x0"), entry);
+  assert.equal(findEarlierRefusal(state, "b1", "x1"), undefined);
 });
 
 Deno.test("triggers that meet + all requests kept, always and force win, the first time counts", () => {
@@ -97,5 +97,5 @@ Deno.test("debounce over + told why nothing follows", () => {
   assert.ok(put?.kind === "trigger_dropped" && put.source === "binary" && put.refusal.name === "unchanged");
   const gone =
     step({ ...serving(), debouncing, seen: { binary: { kind: "unusable", problem: "gone" } } }, over).facts[0];
-  assert.ok(gone?.kind === "trigger_dropped" && gone.refusal.detail === "binary can't be used: gone");
+  assert.ok(gone?.kind === "trigger_dropped" && gone.refusal.detail === "binary cannot be used: gone");
 });

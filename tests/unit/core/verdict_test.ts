@@ -2,11 +2,18 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { compare, hardestOf } from "../../../lib/core/probation/comparison.ts";
+import { chooseBaseline, compareTraffic } from "../../../lib/core/probation/comparison.ts";
 import { countedBetween } from "../../../lib/core/probation/counting.ts";
-import type { JudgedTraffic, Sample, Share, Signal, Traffic, VerdictTerms } from "../../../lib/core/model/traffic.ts";
+import type {
+  JudgedTraffic,
+  Sample,
+  Share,
+  Signal,
+  Traffic,
+  VerdictSettings,
+} from "../../../lib/core/model/traffic.ts";
 
-const TERMS: VerdictTerms = {
+const TERMS: VerdictSettings = {
   windowMs: 60_000,
   minRequests: 100,
   maxErrorRatio: 0.02,
@@ -93,7 +100,7 @@ const TABLE: readonly [string, Traffic | undefined, Traffic, "good" | "bad" | "n
 
 for (const [name, before, after, outcome, why] of TABLE) {
   Deno.test(`verdict: ${name} + ${outcome}`, () => {
-    const verdict = compare(before, even(after), TERMS);
+    const verdict = compareTraffic(before, even(after), TERMS);
     assert.equal(verdict.outcome, outcome, verdict.why);
     assert.match(verdict.why, why);
   });
@@ -120,8 +127,8 @@ Deno.test("verdict: an epoch that does what its predecessor did is never bad, wh
       slowRequests: { ...more(before.slowRequests), boundMs: 250 },
       failedListeners: before.failedListeners,
     };
-    assert.notEqual(compare(before, even(after), TERMS).outcome, "bad");
-    assert.notEqual(compare(after, even(before), TERMS).outcome, "bad");
+    assert.notEqual(compareTraffic(before, even(after), TERMS).outcome, "bad");
+    assert.notEqual(compareTraffic(after, even(before), TERMS).outcome, "bad");
   }));
 });
 
@@ -130,7 +137,7 @@ Deno.test("verdict: more failures never make it better", () => {
   fc.assert(fc.property(share, share, fc.nat(100_000), (before, after, more) => {
     const worse = of(Math.min(after.all, after.bad + more), after.all);
     const [one, other] = [after, worse].map((requests) =>
-      compare(traffic({ requests: before }), even(traffic({ requests })), TERMS)
+      compareTraffic(traffic({ requests: before }), even(traffic({ requests })), TERMS)
     );
     assert.ok(
       rank[other!.outcome] >= rank[one!.outcome],
@@ -141,8 +148,8 @@ Deno.test("verdict: more failures never make it better", () => {
 
 Deno.test("verdict: an epoch that was slow for half of its window is not bad", () => {
   const halves = [slow(450, 450), slow(0, 450)];
-  assert.equal(compare(slow(0, 900), { ...slow(450, 900), halves }, TERMS).outcome, "good");
-  assert.equal(compare(slow(0, 900), { ...slow(450, 900), halves: halves.toReversed() }, TERMS).outcome, "good");
+  assert.equal(compareTraffic(slow(0, 900), { ...slow(450, 900), halves }, TERMS).outcome, "good");
+  assert.equal(compareTraffic(slow(0, 900), { ...slow(450, 900), halves: halves.toReversed() }, TERMS).outcome, "good");
 });
 
 const sample = (flush: number, all: number, bad: number, isAlone: boolean): Sample => ({
@@ -177,8 +184,14 @@ Deno.test("traffic: slow requests are an epoch's own at every flush, and count b
 
 Deno.test("traffic: an upstream that fell ill at the end of the time before is what a new epoch is measured by", () => {
   const whole = requests(300, 900);
-  assert.equal(compare(hardestOf(whole, requests(300, 300)), even(requests(900, 900)), TERMS).outcome, "good");
-  assert.equal(compare(hardestOf(slow(300, 900), slow(300, 300)), even(slow(900, 900)), TERMS).outcome, "good");
+  assert.equal(
+    compareTraffic(chooseBaseline(whole, requests(300, 300)), even(requests(900, 900)), TERMS).outcome,
+    "good",
+  );
+  assert.equal(
+    compareTraffic(chooseBaseline(slow(300, 900), slow(300, 300)), even(slow(900, 900)), TERMS).outcome,
+    "good",
+  );
   // Of a single request nothing follows.
-  assert.deepEqual(hardestOf(whole, requests(1, 1)), whole);
+  assert.deepEqual(chooseBaseline(whole, requests(1, 1)), whole);
 });

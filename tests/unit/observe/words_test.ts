@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { envoyVersion, exitText } from "../../../lib/core/model/epoch.ts";
+import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
 import { oneLine, plural, shortDigest, showMs } from "../../../lib/observe/words.ts";
 
 Deno.test("showMs keeps what a reader needs of a time", () => {
@@ -26,9 +26,9 @@ Deno.test("words for versions, digests, exits and counts", () => {
   assert.equal(envoyVersion("abc/1.40.0/Clean/RELEASE/BoringSSL"), "1.40.0");
   assert.equal(envoyVersion("1.40.0"), "1.40.0");
   assert.equal(shortDigest("0123456789abcdef"), "0123456789ab");
-  assert.equal(exitText({ code: 1 }), "exit code 1");
-  assert.equal(exitText({ code: 139, signal: "SIGSEGV" }), "killed by SIGSEGV");
-  assert.equal(exitText({ code: "unknown" }), "exit status unknown");
+  assert.equal(formatExit({ code: 1 }), "exit code 1");
+  assert.equal(formatExit({ code: 139, signal: "SIGSEGV" }), "killed by SIGSEGV");
+  assert.equal(formatExit({ code: "unknown" }), "exit status unknown");
   assert.equal(plural(1, "handoff"), "1 handoff");
   assert.equal(plural(0, "handoff"), "0 handoffs");
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Effect } from "../../../lib/core/model/effect.ts";
-import type { Happening } from "../../../lib/core/model/event.ts";
+import type { EventData } from "../../../lib/core/model/event.ts";
 import { Performer, type ServicePorts } from "../../../lib/runtime/service/perform.ts";
 import { Timers } from "../../../lib/runtime/service/timers.ts";
 import { SystemClock } from "../../../lib/adapters/system/clock.ts";
@@ -9,7 +9,7 @@ for (const kind of ["ask_identity", "ask_inventory"] as const) {
   Deno.test(`${kind} + questions by a clock don't pile up: one is under way, and one follows for all that came meanwhile`, async () => {
     const answers: (() => void)[] = [];
     const asked = () => new Promise<undefined>((resolve) => answers.push(() => resolve(undefined)));
-    const heard: Happening[] = [];
+    const heard: EventData[] = [];
     const clock = new SystemClock();
     const performer = new Performer(
       { admin: { identity: asked, inventory: asked } } as unknown as ServicePorts,

@@ -79,7 +79,7 @@ export const scenarios: readonly Scenario[] = [{
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     const tookMs = await waitForHangDetection(fixture, since, 3_000);
     const { ready, note } = await fixture.fetchStatus();
-    assert.deepEqual([ready, note], [false, "newest epoch does not answer"]);
+    assert.deepEqual([ready, note], [false, "the serving epoch is unresponsive"]);
     const again = fixture.markLog();
     stopped.resume();
     await fixture.waitForEvent("admin_back", undefined, again);

@@ -96,7 +96,7 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
       await killPredecessor(fixture, 0, signal);
       assert.match(
         (await fixture.fetchStatus()).note ?? "",
-        /^epoch 0 died before its time, a stand-in answers epoch 1/,
+        /^epoch 0 died while draining; a stand-in responds to epoch 1/,
       );
       await waitForStandInTermination(fixture, 0);
       await fixture.assertHealthy(1);

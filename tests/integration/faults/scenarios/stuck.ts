@@ -32,7 +32,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.match(String(reported.state), /INITIALIZING/);
     const failed = await forceLiveTimeout(fixture, since);
     assert.equal(failed.refusal, "live_timeout");
-    assert.match(String(failed.detail), /2 s: its admin said (PRE_)?INITIALIZING/);
+    assert.match(String(failed.detail), /2 s: its last state was (PRE_)?INITIALIZING/);
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
     assert.deepEqual([live.from, live.to], [0, 1]);
     await fixture.assertHealthy(1);

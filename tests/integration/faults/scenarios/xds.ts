@@ -58,7 +58,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(failed.refusal, "control_plane_silent");
     assert.match(
       String(failed.detail),
-      /^epoch 1 got no answer from its control plane to http\.dynamic_\d+\.rds\.routes, /,
+      /^epoch 1 got no response from its control plane for http\.dynamic_\d+\.rds\.routes, /,
     );
     // The failed successor took the admin address, so epochd starts a recovery handoff by itself.
     xds.pace({ delayMs: 0 });

@@ -1,7 +1,7 @@
 // What a supervisor leaves to the next one of its node: a place that it may hold, and the bootstrap to start with.
 
 import assert from "node:assert/strict";
-import type { GateAnswer } from "../../../../lib/core/model/gate.ts";
+import type { GateResponse } from "../../../../lib/core/model/gate.ts";
 import { type GateBackend, RecordedGate } from "../../../../lib/adapters/gate/recorded_gate.ts";
 import { Snapshots } from "../../../../lib/adapters/envoy/snapshots.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
@@ -9,10 +9,10 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 class Backend implements GateBackend {
   readonly hasPlaces = true;
-  answer: GateAnswer = { kind: "open" };
+  answer: GateResponse = { kind: "open" };
   left = 0;
 
-  ask(): Promise<GateAnswer> {
+  ask(): Promise<GateResponse> {
     return Promise.resolve(this.answer);
   }
 
