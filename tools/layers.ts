@@ -25,6 +25,18 @@ const LAYERS: Readonly<Record<string, Layers>> = {
     ["cli"],
     ["app", "operator"],
   ],
+  "lib/core": [
+    ["model"],
+    ["envoys"],
+    ["gate", "drain"],
+    ["probation"],
+    ["triggers", "status"],
+    ["coordination"],
+    ["lifecycle"],
+    ["handoff"],
+    ["serving", "peers"],
+    ["transition.ts"],
+  ],
 };
 
 function buildLayerRules(folder: string, layers: Layers): Rule[] {

@@ -8,8 +8,7 @@
 import type { Event, TimerName } from "./model/event.ts";
 import type { Settings } from "./model/settings.ts";
 import type { State } from "./model/state.ts";
-import type { PhaseChange } from "./model/phase_change.ts";
-import { type Step, StepBuilder } from "./model/step_builder.ts";
+import { type PhaseChange, type Step, StepBuilder } from "./model/step_builder.ts";
 import { isAwaited } from "./envoys/stale_events.ts";
 import { onPredecessorOverdue, onThirdGenerationOverdue, reapDraining } from "./drain/draining.ts";
 import {
@@ -24,18 +23,16 @@ import { checkPeerEpoch, dropObsoletePeerEpoch } from "./drain/peer_epoch.ts";
 import { publishEpoch, updatePeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
-import { closeObsoleteVerdict, issueVerdictIfDue } from "./probation/judgement.ts";
+import { closeObsoleteVerdict, issueVerdictIfDue, reviewRollback } from "./probation/judgement.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropFulfilledTakeover, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import { enterHandingOver, enterSuperseded, handleHandingOver, handleSuperseded } from "./peers/handing_over.ts";
 import { refreshMarker, updateReadiness } from "./status/readiness.ts";
 import { beginFirstStart, handlePausing, handleStarting } from "./lifecycle/starting.ts";
-import { inferLiveFromParentExit } from "./handoff/live_unheard.ts";
-import { handleReplacing } from "./handoff/replacing.ts";
-import { reopenLogs } from "./serving/log_reopening.ts";
+import { handleReplacing, inferLiveFromParentExit } from "./handoff/replacing.ts";
+import { handleServing, reopenLogs } from "./serving/serving.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
-import { handleServing } from "./serving/serving.ts";
 import { finishBinarySwitch, onLinksWritten } from "./probation/trial.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
 import { onDelayElapsed, startQueuedHandoff } from "./handoff/scheduling.ts";
@@ -63,7 +60,39 @@ import {
   onEarlyCheckRefused,
   onReferencedFileChanged,
   queueTrigger,
+  recheckWatchedFiles,
 } from "./triggers/triggers.ts";
+
+/**
+ * The steps that run after every event, in this order. Each brings one part of the state in line with the phase, so
+ * that the event handlers need not. `before` is the state before the event.
+ */
+const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = [
+  // Cleanup comes first, because whatever is left over would block the next handoff.
+  // This one must see the `serving` phase, which `startQueuedHandoff` may leave again in the same step.
+  dropFulfilledTakeover,
+  // A peer's draining epoch blocks handoffs.
+  dropObsoletePeerEpoch,
+  // A stand-in may hold the socket name that the next epoch needs.
+  stopUnneededStandIn,
+  // This starts writing the binary store's links, which the next preflight must wait for.
+  finishBinarySwitch,
+  // A verdict that was just disabled must not start a rollback, or keep holding the fleet lock.
+  closeObsoleteVerdict,
+
+  // The only step that can change the phase. All that follow must see the phase that it chose.
+  startQueuedHandoff,
+
+  // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
+  releaseUnneededFleetLock,
+  // If a handoff has just started, SIGUSR1 must wait for the successor.
+  reopenLogs,
+
+  // These two publish the difference between `before` and the final state, so they come last. The ready marker is
+  // written first, because a peer removes its own marker when it reads that this supervisor is Ready.
+  updateReadiness,
+  updatePeers,
+];
 
 /** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
@@ -75,16 +104,7 @@ export function transition(state: State, event: Event, settings: Settings): Step
     b.report({ kind: "late_answer", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   }
   for (let change = b.takeChange(); change !== undefined; change = b.takeChange()) enterPhase(b, change);
-  dropFulfilledTakeover(b);
-  dropObsoletePeerEpoch(b);
-  stopUnneededStandIn(b);
-  finishBinarySwitch(b);
-  closeObsoleteVerdict(b);
-  startQueuedHandoff(b);
-  releaseUnneededFleetLock(b);
-  reopenLogs(b);
-  updateReadiness(b, state);
-  updatePeers(b, state);
+  for (const step of AFTER_EVERY_EVENT) step(b, state);
   return b.step();
 }
 
@@ -149,6 +169,7 @@ function dispatch(b: StepBuilder, event: Event): void {
       return onRemainingConnections(b, event);
     case "traffic":
       onTrafficSample(b, event);
+      if (reviewRollback(b)) recheckWatchedFiles(b);
       return issueVerdictIfDue(b);
     case "stand_in_ready":
       return onStandInReady(b);

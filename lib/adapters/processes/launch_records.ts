@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { readTextNow } from "../../base/content.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
-import type { Launches } from "../../core/model/orphan.ts";
+import type { Launches } from "../../core/model/peer_observation.ts";
 import { readProcStatSync } from "./proc_stat.ts";
 
 /** Slots are epochs modulo 3, as Envoy names its sockets. */

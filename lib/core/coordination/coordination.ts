@@ -7,7 +7,7 @@
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Epoch } from "../model/epoch.ts";
-import type { OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
+import type { OwnerSlot } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
 import { HEARTBEAT_MS, KILL_AFTER_MS, overdueAfterMs, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
@@ -159,17 +159,6 @@ function needsHandoffLock(phase: Phase): boolean {
     case "ended":
       return false;
   }
-}
-
-/**
- * Whether a peer has started a successor of `epoch`: the next epoch's hot restart socket exists and is not one of ours.
- */
-export function hasPeerSuccessor(state: State, epoch: Epoch, seen: PeerObservation): boolean {
-  const socketIndex = (epoch.number + 1) % 3;
-  const isOwnSocket = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === socketIndex);
-  // A successor that was just spawned has not bound its socket yet.
-  const isStarting = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === socketIndex;
-  return !isOwnSocket && (seen.socketIndexes.includes(socketIndex) || isStarting);
 }
 
 /**

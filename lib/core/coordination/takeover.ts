@@ -39,13 +39,6 @@ export function reportTakeoverLive(
   return undefined;
 }
 
-/** Reports a slot takeover as done, because the other slot's epoch has exited. */
-export function reportTakeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
-  if (takeover === undefined) return;
-  const { handoff: { id, requests }, from } = takeover;
-  b.report({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
-}
-
 /** Reports a failed takeover and returns this slot to standby. */
 export function failTakeover(b: StepBuilder, { handoff, from, isPeerStopping: leaves }: Takeover, why: Refusal): void {
   const { id, requests, beganAtMs } = handoff;

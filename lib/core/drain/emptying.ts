@@ -15,8 +15,8 @@ import { type Refusal, refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { hasPeerSuccessor } from "../coordination/coordination.ts";
 import { peerEpochWithStandIn, startStandIn, stopStandIn } from "./stand_in.ts";
+import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Schedules the next check of the predecessor's connections. The interval grows the longer it drains. */
 export function scheduleEmptyCheck(b: StepBuilder): void {

@@ -7,10 +7,9 @@
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
-import type { Orphan, StartingEnvoy } from "../model/orphan.ts";
+import type { Orphan, PeerObservation, StartingEnvoy } from "../model/peer_observation.ts";
 import type { Joining } from "../model/peer_phases.ts";
 import type { Settings } from "../model/settings.ts";
-import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Stopping, StopStep } from "../model/state.ts";
 import { KILL_AFTER_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
 import { startStandInForOrphan } from "./stand_in.ts";

@@ -10,7 +10,6 @@ import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { PeerEpoch } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { reportTakeoverDone } from "../coordination/takeover.ts";
 import { newestEpoch } from "../envoys/running.ts";
 import {
   peerEpochWithStandIn,
@@ -75,4 +74,11 @@ export function dropObsoletePeerEpoch(b: StepBuilder): void {
 export function wakePeerEpoch(b: StepBuilder): void {
   const pid = b.state.envoys.peerEpoch?.orphanPid;
   if (pid !== undefined) b.perform({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
+}
+
+/** Reports a slot takeover as done, because the other slot's epoch has exited. */
+function reportTakeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
+  if (takeover === undefined) return;
+  const { handoff: { id, requests }, from } = takeover;
+  b.report({ kind: "handoff_done", handoff: id, from, to, requests, drainedMs: b.nowMs - sinceMs });
 }

@@ -7,6 +7,7 @@
 import type { Child, Epoch } from "../model/epoch.ts";
 import type { Role } from "../model/fact.ts";
 import type { Phase, ReplaceStep, State, Stopping } from "../model/state.ts";
+import type { PeerObservation } from "../model/peer_observation.ts";
 
 /** A running Envoy and its role. */
 export type RunningEnvoy = readonly [Child | Epoch, Role];
@@ -126,4 +127,15 @@ export function successorOfPredecessor(
  */
 function hasTakenAdmin(step: ReplaceStep): boolean {
   return step.kind === "initialising" ? step.lastResponse !== undefined : "tookAdmin" in step && step.tookAdmin;
+}
+
+/**
+ * Whether a peer has started a successor of `epoch`: the next epoch's hot restart socket exists and is not one of ours.
+ */
+export function hasPeerSuccessor(state: State, epoch: Epoch, seen: PeerObservation): boolean {
+  const socketIndex = (epoch.number + 1) % 3;
+  const isOwnSocket = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === socketIndex);
+  // A successor that was just spawned has not bound its socket yet.
+  const isStarting = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === socketIndex;
+  return !isOwnSocket && (seen.socketIndexes.includes(socketIndex) || isStarting);
 }

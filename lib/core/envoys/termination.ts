@@ -1,5 +1,5 @@
 /**
- * Helpers for terminating one Envoy and reporting its exit.
+ * Helpers for terminating one Envoy and for reporting its exit and the cleanup after it.
  *
  * @module
  */
@@ -8,6 +8,7 @@ import type { Child, Epoch, Exit } from "../model/epoch.ts";
 import type { Fact, Role } from "../model/fact.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
+import type { RepairOutcome } from "../model/event.ts";
 
 /** Builds the `epoch_exited` fact. Exactly one is reported for each spawned Envoy. */
 export function exitFact(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
@@ -55,4 +56,11 @@ export function killChild(b: StepBuilder, child: Child): void {
  */
 export function drainTimeoutMs(b: StepBuilder, { plan }: Epoch): number {
   return Math.max(b.settings.drainTimeMs, plan.drainTimeMs ?? 0);
+}
+
+/** Reports the result of a shared memory repair. A failed repair is remembered and repeated before the next spawn. */
+export function reportSegmentRepair(b: StepBuilder, outcome: RepairOutcome): void {
+  b.set({ needsSegmentRepair: outcome.kind === "failed" });
+  if (outcome.kind === "failed") b.report({ kind: "segment_repair_failed", detail: outcome.detail });
+  else b.report({ kind: "segment_repaired", cleared: outcome.kind === "cleared" });
 }

@@ -7,22 +7,12 @@
 import type { Epoch, Plan } from "../model/epoch.ts";
 import type { ApprovalRequest, FleetLockState, GateRecord, GateResponse, GateState } from "../model/gate.ts";
 import type { Handoff } from "../model/envoys.ts";
-import type { Refusal, RefusalName } from "../model/refusal.ts";
-import type { Pending, State } from "../model/state.ts";
+import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
+import type { Pending, Refused, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS, GATE_PROBATION_MS } from "../model/timing.ts";
 import { newestEpoch } from "../envoys/running.ts";
-import { forgetRollback, rolledBackBootstraps } from "./rolled_back.ts";
-
-/** What came of the work of others, or of no work at all: this node has not failed. */
-const NO_FAILURE: readonly RefusalName[] = [
-  "control_plane_away",
-  "gate_closed",
-  "handoff_elsewhere",
-  "stopping",
-  "superseded",
-  "unchanged",
-];
+import { refusalPolicy } from "../model/refusal_policy.ts";
 
 function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>): void {
   b.set({ gate: { ...gate, ...patch } });
@@ -237,9 +227,10 @@ export function forceReleaseFleetLock(b: StepBuilder): void {
 }
 
 /** Keeps the fleet lock after a failed handoff or an early crash, so that no other node applies the change. */
-export function holdLockAfterFailure(b: StepBuilder, { name, detail }: Refusal): void {
+export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
+  const { detail } = failure;
   const { gate } = b.state;
-  if (!gate?.lock?.isCertain || gate.lock.isReleased || NO_FAILURE.includes(name)) return;
+  if (!gate?.lock?.isCertain || gate.lock.isReleased || !refusalPolicy(failure).stopsRollout) return;
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: detail, isInherited: false } });
   if (gate.lock.keptFor === detail) return;
   b.perform({ kind: "keep_place", why: detail });
@@ -293,4 +284,21 @@ function snapshotOf({ bootstrapPath }: Plan): string {
 /** Returns the digest of the approved bootstrap that the next start may use, as a list of zero or one. */
 export function approvedDigests({ gate }: State): readonly string[] {
   return gate?.approved === undefined ? [] : [gate.approved.split(".", 1)[0]!];
+}
+
+/** Returns the bootstraps that served on this node and were rolled back, for the gate and the next supervisor. */
+export function rolledBackBootstraps({ refused }: State): readonly RefusedBootstrap[] {
+  return refused.flatMap(({ hasServed, bootstrapDigest: digest, refusal, mark }) =>
+    hasServed && digest !== undefined ? [{ digest, refusal, mark }] : []
+  );
+}
+
+/** Forgets that a bootstrap was rolled back, so that it may be started again. */
+export function forgetRollback(b: StepBuilder, digest: string): void {
+  b.set({ refused: b.state.refused.filter((one) => !one.hasServed || one.bootstrapDigest !== digest) });
+}
+
+/** Whether the gate may approve this rolled-back bootstrap again, in which case the change stays queued. */
+export function canBeApprovedAgain({ gate }: State, { hasServed }: Refused): boolean {
+  return hasServed === true && gate?.isByDigest === true;
 }

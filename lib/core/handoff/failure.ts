@@ -9,10 +9,9 @@ import { type Child, type Exit, formatExit, type Plan } from "../model/epoch.ts"
 import type { IdentityResult, RepairOutcome, Vitals } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type AdminLost, type Handoff, type Health, isRecoveryHandoff } from "../model/envoys.ts";
-import type { Replacing, State } from "../model/state.ts";
-import { MAX_REFUSED } from "../model/state.ts";
+import { MAX_REFUSED, type Replacing, type State } from "../model/state.ts";
 import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY_TRIES } from "../model/timing.ts";
-import { killChild } from "../envoys/termination.ts";
+import { killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { onUnseenSuccessorDied } from "../lifecycle/recovery.ts";
@@ -20,9 +19,9 @@ import { beginRecoveryHandoff } from "./begin.ts";
 import { markHung } from "../envoys/health.ts";
 import { inventoryOf } from "../envoys/inventory.ts";
 import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
-import { reportSegmentRepair } from "../envoys/segment.ts";
 import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
+import { refusalPolicy } from "../model/refusal_policy.ts";
 
 /** The handoff step that follows once a failed successor has been reaped and the shared memory repaired. */
 export type CheckingAdmin = Extract<Replacing["step"], { kind: "checking_admin" }>;
@@ -193,13 +192,6 @@ export function scheduleAdminRecovery(b: StepBuilder): void {
   else b.setTimer("recovery", backoffMs(health.recoveries));
 }
 
-/** Names that say nothing about the content: the same may well work next time. */
-function passing(why: Refusal): boolean {
-  return why.name === "unchanged" || why.name === "control_plane_silent" || why.name === "refused_before" ||
-    why.name === "control_plane_away" || why.name === "gate_closed" ||
-    why.name === "handoff_elsewhere" || why.name === "resource_rejected";
-}
-
 function finishFailedHandoff(
   b: StepBuilder,
   phase: Replacing,
@@ -209,37 +201,7 @@ function finishFailedHandoff(
 ): void {
   const { handoff, from } = phase;
   reportHandoffFailed(b, phase, why);
-  const { tries } = handoff;
-  // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and each
-  // handoff closes the long-lived streams.
-  const costsDrain = health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff";
-  const before = checked && findEarlierRefusal(b.state, checked.bootstrapDigest, checked.binaryDigest);
-  // These sources are never retried. A failed push or rollback switches the binary back and reports to its caller. A
-  // rollback after a bad verdict has its own backoff, and a retry would start the refused plan.
-  const isSingleAttempt = handoff.source === "push" || handoff.source === "rollback" || handoff.source === "verdict";
-  if (why.name === "refused_before" && before !== undefined && retryable(before.refusal)) {
-    // A new trigger cancelled the scheduled retry of this content. Resume its remaining attempts.
-    scheduleRetry(b, handoff, before.tries, before.refusal);
-  } else if (["control_plane_away", "gate_closed", "handoff_elsewhere"].includes(why.name)) {
-    if (!isSingleAttempt) scheduleRetry(b, handoff, tries, why);
-  } else if (why.name === "resource_rejected") {
-    // No timer is needed: the retry runs when Envoy next accepts an xDS update.
-    const isReplaced = isSingleAttempt || b.state.pending !== undefined;
-    b.set({
-      retry: isReplaced ? undefined : { when: handoff.when, tries, ...(handoff.isGated ? { isGated: true } : {}) },
-    });
-  } else if (!passing(why) && !isRecoveryHandoff(handoff)) {
-    // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
-    // digests.
-    const { bootstrapDigest, binaryDigest } = (b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined) ??
-      { bootstrapDigest: undefined, binaryDigest: undefined };
-    const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries };
-    const others = b.state.refused.filter((r) =>
-      r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
-    );
-    b.set({ refused: [entry, ...others].slice(0, MAX_REFUSED) });
-    if (retryable(why) && !isSingleAttempt && !costsDrain) scheduleRetry(b, handoff, tries, why);
-  }
+  applyRefusalPolicy(b, handoff, why, checked, health);
   const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
   const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
   // `on_hang: kill` was deferred during the handoff, because a successor may have been attached.
@@ -249,20 +211,58 @@ function finishFailedHandoff(
   if (checked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) recheckWatchedFiles(b);
 }
 
-/** Preflight's refusals are about the content and stay, but for a taken port and a full disk; what failed to run may have failed by circumstance. */
-function retryable(why: Refusal): boolean {
-  return why.name === "child_died" || why.name === "live_timeout" || why.name === "spawn_failed" ||
-    why.name === "address_in_use" || why.name === "snapshot_failed" || why.name === "internal_error";
+/** Records the refused content and schedules a retry, as far as the refusal's policy asks for them. */
+function applyRefusalPolicy(
+  b: StepBuilder,
+  handoff: Handoff,
+  why: Refusal,
+  checked: CheckedDigests | undefined,
+  health: Health,
+): void {
+  const earlier = checked && findEarlierRefusal(b.state, checked.bootstrapDigest, checked.binaryDigest);
+  if (why.name === "refused_before" && earlier !== undefined) {
+    // A new trigger cancelled the scheduled retry of this content. Resume its remaining attempts.
+    return scheduleRetry(b, handoff, earlier.tries, earlier.refusal);
+  }
+  const { blamesContent, retry } = refusalPolicy(why);
+  if (blamesContent) {
+    if (isRecoveryHandoff(handoff)) return;
+    recordRefusal(b, handoff, why, checked);
+    // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and
+    // each handoff closes the long-lived streams.
+    if (health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff") return;
+  }
+  // These sources are never retried. A failed push or rollback switches the binary back and reports to its caller. A
+  // rollback after a bad verdict has its own backoff, and a retry would start the refused plan.
+  const { source, when, tries, isGated } = handoff;
+  const isSingleAttempt = source === "push" || source === "rollback" || source === "verdict";
+  if (retry === "on_xds_update") {
+    const isNeeded = !isSingleAttempt && b.state.pending === undefined;
+    b.set({ retry: isNeeded ? { when, tries, isGated } : undefined });
+  } else if (!isSingleAttempt) scheduleRetry(b, handoff, tries, why);
+}
+
+function recordRefusal(b: StepBuilder, handoff: Handoff, why: Refusal, checked: CheckedDigests | undefined): void {
+  // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
+  // digests.
+  const blamed = b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined;
+  const { bootstrapDigest, binaryDigest } = blamed ?? {};
+  const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: handoff.tries };
+  const others = b.state.refused.filter((r) =>
+    r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
+  );
+  b.set({ refused: [entry, ...others].slice(0, MAX_REFUSED) });
 }
 
 function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
-  // An unreachable control plane or a full disk is not the content's fault, so these are retried without a limit.
-  const isUnlimited = why.name === "control_plane_away" || why.name === "snapshot_failed";
+  const { retry } = refusalPolicy(why);
+  if (retry === "never") return;
+  const isUnlimited = retry === "forever" || retry === "forever_slowly";
   const tries = isUnlimited ? 0 : tried;
   const isOver = !isUnlimited && tries >= b.settings.retryLimit;
   // A queued trigger makes the retry unnecessary.
   if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
-  const waitMs = why.name === "snapshot_failed" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
+  const waitMs = retry === "forever_slowly" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
   b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });
   b.setTimer("retry", waitMs);
   b.report({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });

@@ -10,11 +10,16 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
 import { becomeThirdGeneration, beginDraining } from "../drain/draining.ts";
-import { exitFact, killChild } from "../envoys/termination.ts";
+import { exitFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { onServingInventory } from "../envoys/listener_health.ts";
 import { inventoryOf, queryInventory, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
-import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
+import {
+  continueWithoutParent,
+  inferLiveAtMs,
+  onServingEpochDied,
+  type PendingCleanup,
+} from "../lifecycle/recovery.ts";
 import {
   failBeforeSpawn,
   killSuccessor,
@@ -26,18 +31,18 @@ import {
 } from "./failure.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
-import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
+import { observePeers } from "../coordination/coordination.ts";
 import { beginColdRestartDrain, countConnections } from "../lifecycle/cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { healthAfterAdminResponse, healthAfterVitals, watchdogTickMs } from "../envoys/health.ts";
-import { reportSegmentRepair } from "../envoys/segment.ts";
 import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { beginTrial } from "../probation/trial.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
 import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
+import { hasPeerSuccessor } from "../envoys/running.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
@@ -397,4 +402,27 @@ function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
   // Only report the hang, even with `on_hang: kill`: killing this epoch would also abort an attached successor.
   b.report({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
   b.setPhase({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
+}
+
+/**
+ * Infers from the serving epoch's clean exit that its successor is LIVE, and completes the handoff.
+ *
+ * This happens if epochd itself was paused for longer than the parent shutdown time and missed the LIVE response. The
+ * caller then reaps the exited epoch like any predecessor.
+ */
+export function inferLiveFromParentExit(b: StepBuilder, parent: number, exit: Exit): void {
+  const { phase } = b.state;
+  if (phase.kind !== "replacing" || phase.from.attempt !== parent || phase.step.kind !== "initialising") return;
+  const { child, lastResponse: heard, before } = phase.step;
+  const liveAtMs = inferLiveAtMs(b, phase.step, exit);
+  if (heard === undefined || liveAtMs === undefined) return;
+  const { version, hotRestartVersion } = heard.identity;
+  b.report({
+    kind: "epoch_live",
+    epoch: child.number,
+    pid: child.pid ?? 0,
+    version,
+    tookMs: liveAtMs - child.spawnedAtMs,
+  });
+  onSuccessorLive(b, phase, { ...child, liveAtMs, version, hotRestartVersion }, before);
 }

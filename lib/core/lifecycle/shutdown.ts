@@ -23,13 +23,8 @@ import {
 } from "../model/timing.ts";
 import { killThirdGenerations, releasePredecessor } from "../drain/draining.ts";
 import { drainTimeoutMs, exitFact, killChild, terminateEnvoy } from "../envoys/termination.ts";
-import { envoysToStop, NO_ENVOYS } from "../envoys/running.ts";
-import {
-  hasPeerSuccessor,
-  isAwaitingTakeover,
-  observePeers,
-  successorWaitTimeoutMs,
-} from "../coordination/coordination.ts";
+import { envoysToStop, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
+import { isAwaitingTakeover, observePeers, successorWaitTimeoutMs } from "../coordination/coordination.ts";
 import { abandonColdRestart, convertToShutdown, startAfterDrain } from "./cold_restart.ts";
 import { reportHandoffFailed } from "./handoff_outcome.ts";
 import { beginEndingOrphans, escalateOrphanStop, handleEndingOrphans, mayLeaveOrphans } from "../drain/orphans.ts";

@@ -11,10 +11,9 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { Phase } from "../model/state.ts";
 import { backoffMs, KILL_AFTER_MS, REVIVAL_LOCK_MS } from "../model/timing.ts";
-import { exitFact, killChild, terminateEnvoy } from "../envoys/termination.ts";
+import { exitFact, killChild, reportSegmentRepair, terminateEnvoy } from "../envoys/termination.ts";
 import { enterServingAtLive } from "./enter_serving.ts";
 import { beginEpochZero, beginStart, onStartFailed, resumeStart, spawnEpoch } from "./recovery.ts";
-import { reportSegmentRepair } from "../envoys/segment.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { trackPeerEpoch } from "../drain/peer_epoch.ts";
@@ -22,8 +21,8 @@ import { beginDraining, killThirdGenerations, releasePredecessor } from "../drai
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { canSpawnEpoch, freeSocketName, startStandIn } from "../drain/stand_in.ts";
 import { endService } from "./shutdown.ts";
-import { hasPeerSuccessor } from "../coordination/coordination.ts";
 import { reportTakeoverLive } from "../coordination/takeover.ts";
+import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;

@@ -17,7 +17,7 @@ import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
-import type { Orphan } from "./orphan.ts";
+import type { Orphan } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Judgement, Samples } from "./traffic.ts";
 

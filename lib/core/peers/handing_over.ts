@@ -6,14 +6,16 @@
  */
 
 import type { Event } from "../model/event.ts";
-import type { StepBuilder } from "../model/step_builder.ts";
+import type { PhaseChange, StepBuilder } from "../model/step_builder.ts";
 import { type Epoch, type Exit, mayBeCleanExit } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver, Superseded } from "../model/peer_phases.ts";
 import {
   CLOSED_LISTENERS_WAIT_MS,
+  KILL_AFTER_MS,
   PEER_POLL_FAST_MS,
   PEER_POLL_MS,
+  PREDECESSOR_MARGIN_MS,
   READY_BY_HEARTBEAT_MS,
   READY_HANDOVER_MS,
   VANISHED_LIVE_SUCCESSOR_WAIT_MS,
@@ -21,20 +23,17 @@ import {
 } from "../model/timing.ts";
 import { becomeThirdGeneration, beginDraining, reportHandoffDone } from "../drain/draining.ts";
 import { queryRemainingDuringHandover } from "../drain/emptying.ts";
-import { exitFact } from "../envoys/termination.ts";
-import { NO_ENVOYS } from "../envoys/running.ts";
+import { exitFact, reportSegmentRepair } from "../envoys/termination.ts";
+import { hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import type { Predecessor } from "../model/envoys.ts";
-import type { PhaseChange } from "../model/phase_change.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { beginStart, onServingEpochDied } from "../lifecycle/recovery.ts";
-import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
+import { observePeers } from "../coordination/coordination.ts";
 import { beginJoining } from "./joining.ts";
-import { reportSegmentRepair } from "../envoys/segment.ts";
 import { createRecoveryHandoff } from "../handoff/begin.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { killStuckOrphan } from "../drain/orphans.ts";
 import { HEARTBEAT_MAX_SKEW_MS, HEARTBEAT_STALE_MS } from "./join_table.ts";
-import { wakeOrKill } from "./stuck_predecessor.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
 import { endService, enterStopping, resumeShutdown } from "../lifecycle/shutdown.ts";
@@ -273,4 +272,34 @@ function isLaterEpochPublished(epoch: Epoch, { owner, isOwnRecord: mine, sameBoo
 function hasLaterHeartbeat(epoch: Epoch, { heartbeat }: PeerObservation, withinMs: number): boolean {
   return heartbeat.kind === "beat" && heartbeat.epoch > epoch.number && heartbeat.ageMs <= withinMs &&
     heartbeat.ageMs >= -HEARTBEAT_MAX_SKEW_MS;
+}
+
+/**
+ * Sends SIGCONT to our epoch if its successor is unresponsive, and SIGKILL if it is overdue. The peer cannot do this
+ * from another PID namespace. The epoch is killed only after it has been told to terminate, or the successor would
+ * abort (docs/adr/0003).
+ *
+ * @returns The next value of `killAtMs`.
+ */
+export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
+  const { epoch: { attempt, number }, emptying, sinceMs, successorLive } = phase;
+  // At each stats flush the successor's main thread waits for its parent without a timeout (Envoy 1.38.3 to 1.40.0).
+  if (successorLive && seen.identity === undefined) b.perform({ kind: "signal", attempt, signal: "SIGCONT" });
+  const killAtMs = phase.killAtMs ??
+    (isOverdue(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
+  if (killAtMs === undefined || b.nowMs < killAtMs) return killAtMs;
+  b.report({ kind: "predecessor_overdue", epoch: number, boundMs: Math.round(killAtMs - sinceMs) });
+  b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
+  return b.nowMs + PREDECESSOR_MARGIN_MS;
+}
+
+/**
+ * Whether the peer reports that its epoch has already sent Terminate to ours.
+ *
+ * Only the peer knows when its epoch became LIVE, since it may have restarted it between two polls. While a supervisor
+ * holds handoff.lock, owner.json may describe a dead successor.
+ */
+function isOverdue(epoch: number, { handoffUnderWay, identity, owner, sameBoot }: PeerObservation): boolean {
+  return owner?.isPredecessorOverdue === true && owner.epoch > epoch && sameBoot === true &&
+    handoffUnderWay !== true && identity?.epoch === owner.epoch && identity.state === "LIVE";
 }

@@ -25,7 +25,7 @@ import { beginStart } from "../lifecycle/recovery.ts";
 import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
 import { awaitStartingEnvoy } from "../drain/orphans.ts";
 import { classifyObservation, decideJoin, epochToJoin, type JoinDecision, newestSocketIndex } from "./join_table.ts";
-import { reportSegmentRepair } from "../envoys/segment.ts";
+import { reportSegmentRepair } from "../envoys/termination.ts";
 import { startStandInForOrphan } from "../drain/stand_in.ts";
 import { beginFirstStart } from "../lifecycle/starting.ts";
 import { endService } from "../lifecycle/shutdown.ts";

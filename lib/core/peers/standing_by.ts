@@ -15,7 +15,6 @@ import {
   standbyPreflightAttempt,
   type StandingBy,
 } from "../model/peer_phases.ts";
-import type { RefusalName } from "../model/refusal.ts";
 import type { Takeover } from "../model/envoys.ts";
 import { backoffMs, SLOT_PRECEDENCE_MS, STANDBY_POLL_MS } from "../model/timing.ts";
 import {
@@ -33,20 +32,17 @@ import {
   isCheckDue,
   needsVersionCheck,
 } from "./standby_check.ts";
+import { refusalPolicy } from "../model/refusal_policy.ts";
 
 /** The `--slot` settings. */
 type Slot = NonNullable<Settings["slot"]>;
-
-/**
- * Failures that only a real start reveals. Repeating the preflight would wrongly report that this slot can take over.
- */
-const RUNTIME_FAILURES: readonly RefusalName[] = ["child_died", "live_timeout"];
 
 /** Enters the `standing_by` phase. The second argument is omitted when the supervisor has just started. */
 export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {}): void {
   const { mayStartAtMs, gapSinceMs, refusal, misses = 0 } = entry;
   if (refusal === undefined) b.set({ desiredSlot: { ...b.state.desiredSlot, isPending: undefined } });
-  const isKnown = refusal !== undefined && RUNTIME_FAILURES.includes(refusal.name);
+  // After a failed start, repeating the preflight would wrongly report that this slot can take over.
+  const isKnown = refusal !== undefined && refusalPolicy(refusal).decidedBy === "start";
   const check: StandbyCheck = isKnown
     ? { kind: "unable", seenAtMs: b.state.seenChangedAtMs, refusal }
     : { kind: "due" };
@@ -102,7 +98,7 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
   // owner.json may describe an epoch that has exited.
   const published = owner !== undefined && seen.socketIndexes.includes(owner.epoch % 3) ? owner.epoch : undefined;
   const epoch = identity?.epoch ?? published ?? phase.epoch;
-  const hasFailed = phase.check.kind === "unable" && RUNTIME_FAILURES.includes(phase.check.refusal.name);
+  const hasFailed = phase.check.kind === "unable" && refusalPolicy(phase.check.refusal).decidedBy === "start";
   const now: StandingBy = {
     ...phase,
     epoch,

@@ -12,14 +12,12 @@ import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { extendGateProbation, holdLockAfterFailure } from "../gate/gate.ts";
-import { forgetRollback } from "../gate/rolled_back.ts";
+import { extendGateProbation, forgetRollback, holdLockAfterFailure } from "../gate/gate.ts";
 import { refuseServedPlan, saveRolledBackBootstraps } from "./refused_plans.ts";
-import { recheckWatchedFiles } from "../triggers/triggers.ts";
 import { newestEpoch } from "../envoys/running.ts";
 import { compareTraffic } from "./comparison.ts";
 import { isHiddenByParent, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
-import type { Judgement, Traffic, Verdict, VerdictSettings } from "../model/traffic.ts";
+import type { Judgement, Traffic, Verdict } from "../model/traffic.ts";
 
 /** The fields of an epoch that a verdict refers to. */
 export type Judged = Pick<Epoch, "number" | "plan">;
@@ -83,7 +81,6 @@ function hasPassed({ step }: Judgement): boolean {
  */
 export function issueVerdictIfDue(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
-  if (terms !== undefined && verdict?.step.kind === "over") return reviewRollback(b, terms, verdict, verdict.step);
   if (terms === undefined || verdict?.step.kind !== "window" || b.nowMs < verdict.step.untilMs) return;
   const sinceMs = verdict.step.untilMs - terms.windowMs;
   const spoken = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
@@ -98,26 +95,27 @@ export function issueVerdictIfDue(b: StepBuilder): void {
   refuseServedPlan(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
 }
 
-/** Withdraws a bad verdict if the epoch after the rollback fails just as often, which points to an upstream problem. */
-function reviewRollback(
-  b: StepBuilder,
-  terms: VerdictSettings,
-  verdict: Judgement,
-  step: Extract<Judgement["step"], { kind: "over" }>,
-): void {
-  const { reviewAtMs, ...over } = step;
-  if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return;
+/**
+ * Withdraws a bad verdict if the epoch after the rollback fails just as often, which points to an upstream problem.
+ *
+ * @returns Whether the verdict was withdrawn, so that the rolled-back bootstrap may be started again.
+ */
+export function reviewRollback(b: StepBuilder): boolean {
+  const { settings: { verdict: terms }, state: { verdict } } = b;
+  if (terms === undefined || verdict?.step.kind !== "over") return false;
+  const { reviewAtMs, ...over } = verdict.step;
+  if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return false;
   const sinceMs = reviewAtMs - terms.windowMs;
   const { outcome, why } = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
-  if (outcome === "none" && isHiddenByParent(b, sinceMs, terms)) return;
+  if (outcome === "none" && isHiddenByParent(b, sinceMs, terms)) return false;
   b.set({ verdict: { ...verdict, step: over } });
   const { epoch, handoff, plan } = verdict;
   const serving = newestEpoch(b.state);
-  if (outcome !== "bad" || serving === undefined) return;
+  if (outcome !== "bad" || serving === undefined) return false;
   b.report({ kind: "verdict_withdrawn", epoch, handoff, why });
   forgetRollback(b, plan.bootstrapDigest);
   saveRolledBackBootstraps(b, serving.plan);
-  recheckWatchedFiles(b);
+  return true;
 }
 
 /** Issues a bad verdict for an epoch that died during its window. The crash policy decides what follows. */

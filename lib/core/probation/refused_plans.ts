@@ -8,7 +8,7 @@ import type { Plan } from "../model/epoch.ts";
 import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
 import { MAX_REFUSED, type Refused } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { rolledBackBootstraps } from "../gate/rolled_back.ts";
+import { rolledBackBootstraps } from "../gate/gate.ts";
 import { onRolledBack } from "./trial.ts";
 
 /**

@@ -17,10 +17,11 @@ import { onServingEpochDied, rejoinAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
-import { hasPeerSuccessor, observePeers } from "../coordination/coordination.ts";
+import { observePeers } from "../coordination/coordination.ts";
 import { failTakeoverAfterCrash, stopForTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
+import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
 export function handleServing(b: StepBuilder, phase: Serving, event: Event): void {
@@ -161,4 +162,16 @@ function reportMissingResources(b: StepBuilder, epoch: number, before: Inventory
     clusters: [before.clusters, now.clusters],
     lacks,
   });
+}
+
+/**
+ * Forwards a pending SIGUSR1 so that Envoy reopens its access logs. During a handoff the signal is deferred, so that it
+ * reaches a successor that opened its logs before the rotation.
+ */
+export function reopenLogs(b: StepBuilder): void {
+  const { phase, reopenWanted } = b.state;
+  if (!reopenWanted || phase.kind !== "serving") return;
+  b.set({ reopenWanted: false });
+  b.perform({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
+  b.report({ kind: "logs_reopened", epochs: [phase.epoch.number] });
 }

@@ -10,12 +10,12 @@ import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/even
 import { newestEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { MAX_REFUSED, type Pending, type Refused, type State } from "../model/state.ts";
-import { type Refusal, refusal, type RefusalName } from "../model/refusal.ts";
-import { clearFailureHold, needsFleetLock } from "../gate/gate.ts";
-import { canBeApprovedAgain } from "../gate/rolled_back.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
+import { canBeApprovedAgain, clearFailureHold, needsFleetLock } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
 import { isRefusalFor } from "../probation/refused_plans.ts";
 import { recordBinarySwitch, revertFailedSwitch } from "../probation/trial.ts";
+import { refusalPolicy } from "../model/refusal_policy.ts";
 
 /** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
 const FILE_SOURCES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
@@ -171,23 +171,13 @@ function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, strin
   return [digest("bootstrap"), digest("binary")];
 }
 
-/** Refusals that are about the content alone: its turn would bring no other. */
-const ABOUT_CONTENT: readonly RefusalName[] = [
-  "admin_address_differs",
-  "admin_address_missing",
-  "binary_not_elf",
-  "binary_not_executable",
-  "binary_wrong_architecture",
-  "bootstrap_invalid",
-];
-
 /** Remembers that an early check refused the watched content, if a later preflight would certainly refuse it too. */
 export function onEarlyCheckRefused(
   b: StepBuilder,
   why: Refusal,
   looked: { readonly bootstrapDigest: string; readonly binaryDigest: string },
 ): void {
-  if (ABOUT_CONTENT.includes(why.name)) b.set({ earlyRefusal: { refusal: why, ...looked } });
+  if (refusalPolicy(why).decidedBy === "content") b.set({ earlyRefusal: { refusal: why, ...looked } });
 }
 
 /**

@@ -3,8 +3,7 @@
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
-import type { Launches } from "../../../lib/core/model/orphan.ts";
-import type { PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
+import type { Launches, PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
