@@ -267,7 +267,7 @@ function dispatchToPhase(b: StepBuilder, event: Event): void {
 function enterPhase(b: StepBuilder, change: PhaseChange): void {
   switch (change.kind) {
     case "join":
-      return beginJoining(b, change.tries, { restartGoal: change.wish });
+      return beginJoining(b, change.tries, { restartGoal: change.restartGoal });
     case "start_afresh":
       return beginEpochZero(b, change.goal);
     case "stop":

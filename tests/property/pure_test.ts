@@ -125,7 +125,7 @@ property(
     // A repair may outlive its attempt, and a lock that came too late is let go.
     if (happening.kind === "segment_repaired" || happening.kind === "handoff_lock") return;
     const step = transition(after, { ...happening, attempt: 9_999, atMs }, scenario.settings);
-    assert.deepEqual(step.state, { ...after, lateAnswers: after.staleEvents + 1 });
+    assert.deepEqual(step.state, { ...after, staleEvents: after.staleEvents + 1 });
     assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["late_answer"]]);
   },
 );

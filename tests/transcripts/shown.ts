@@ -38,10 +38,12 @@ export function factLine(fact: Fact): string {
 }
 
 function words({ kind, ...rest }: Effect | Fact): string {
-  const fields = Object.entries(rest).filter(([name]) => name !== "admin").map(([name, value]) => {
-    const text = valueText(value);
-    return text === "" ? [] : `${name}=${text}`;
-  });
+  const fields = Object.entries(rest).filter(([name, value]) => name !== "admin" && value !== undefined).map(
+    ([name, value]) => {
+      const text = valueText(value);
+      return text === "" ? [] : `${name}=${text}`;
+    },
+  );
   return [kind, ...fields.flat()].join(" ");
 }
 

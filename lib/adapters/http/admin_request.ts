@@ -9,7 +9,7 @@ import { addressText } from "../../base/address.ts";
 import { reason } from "../../base/errors.ts";
 import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import type { SilenceWhy } from "../../core/model/event.ts";
+import type { AdminFailure } from "../../core/model/event.ts";
 import { HttpConnection } from "./http_client.ts";
 
 /** The response to an admin request, or the reason why there was none. */
@@ -19,7 +19,7 @@ export type AdminResult =
    * The request failed. `why` is `refused` if nothing listens, `timeout` if the listener does not respond, `garbage` if
    * the response is invalid or too large, and `unasked` if the fault lies with epochd.
    */
-  | { readonly kind: "none"; readonly why: SilenceWhy; readonly detail: string };
+  | { readonly kind: "none"; readonly why: AdminFailure; readonly detail: string };
 
 /** A request to Envoy's admin interface, with its time and size limits. */
 export interface AdminRequest {
@@ -43,7 +43,7 @@ const LOCAL_RESOURCE_ERROR = /\(os error (?:12|23|24|99)\)/;
 /** Sends one request to Envoy's admin interface on a new connection and reads the whole response. Never rejects. */
 export async function sendAdminRequest(address: AdminAddress, request: AdminRequest): Promise<AdminResult> {
   const { method, target, timeoutMs, shouldKeepWaiting, maxBytes } = request;
-  const failure = (why: SilenceWhy, detail: string): AdminResult => {
+  const failure = (why: AdminFailure, detail: string): AdminResult => {
     return { kind: "none", why, detail: `${method} ${target} of ${addressText(address)}: ${detail}` };
   };
 
@@ -86,7 +86,7 @@ export async function sendAdminRequest(address: AdminAddress, request: AdminRequ
   }
 }
 
-function classifyError(error: unknown, hasReceivedData: boolean): SilenceWhy {
+function classifyError(error: unknown, hasReceivedData: boolean): AdminFailure {
   if (error instanceof Deno.errors.ConnectionRefused || error instanceof Deno.errors.NotFound) return "refused";
   // Closing a listening socket resets the connections in its backlog, so this too means that nothing listens.
   const isReset = error instanceof Deno.errors.ConnectionReset || error instanceof Deno.errors.BrokenPipe;

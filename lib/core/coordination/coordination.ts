@@ -63,10 +63,8 @@ export function publishEpoch(b: StepBuilder): void {
   if (epoch === undefined) return;
   const ready = readyEpoch(b.state) !== undefined;
   const { number, version, plan: { admin, proof } } = epoch;
-  const told = proof === undefined ? {} : { proof };
   const standsInFor = peerEpochWithStandIn(b.state);
-  const isAsked = b.state.envoys.peerEpoch?.isFinishRequested;
-  const relief = standsInFor === undefined ? {} : { standsInFor, ...(isAsked && { endsNow: isAsked }) };
+  const endsNow = standsInFor === undefined ? undefined : b.state.envoys.peerEpoch?.isFinishRequested;
   const isPredecessorOverdue = number > 0 && b.nowMs - epoch.liveAtMs >= overdueAfterMs(b.settings, epoch.plan);
   const slot = ownerSlotRecord(b, epoch);
   b.perform({
@@ -75,10 +73,11 @@ export function publishEpoch(b: StepBuilder): void {
     ready,
     admin,
     envoyVersion: version,
-    ...told,
-    ...relief,
+    proof,
+    standsInFor,
+    endsNow,
     ...(isPredecessorOverdue && { isPredecessorOverdue }),
-    ...(slot && { slot }),
+    slot,
   });
   b.setTimer("heartbeat", HEARTBEAT_MS);
 }
@@ -93,9 +92,9 @@ function ownerSlotRecord(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
   return {
     name: slot.name,
     bootstrap,
-    ...(settled && { settled }),
+    settled,
     ...(isAwaitingTakeover(state) && { leaves: true }),
-    ...(traffic && { traffic }),
+    traffic,
   };
 }
 
@@ -130,7 +129,7 @@ function needsOtherSlotStopped(phase: Phase): boolean {
 export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
-  b.perform({ kind: "observe_peers", ...(ask === "ask" ? { admin: newest.plan.admin } : {}), ...question });
+  b.perform({ kind: "observe_peers", admin: ask === "ask" ? newest.plan.admin : undefined, ...question });
   b.setTimer("observe_peers", PEER_POLL_MS);
 }
 

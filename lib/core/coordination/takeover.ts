@@ -40,7 +40,11 @@ export function reportTakeoverLive(
 }
 
 /** Reports a failed takeover and returns this slot to standby. */
-export function failTakeover(b: StepBuilder, { handoff, from, isPeerStopping: leaves }: Takeover, why: Refusal): void {
+export function failTakeover(
+  b: StepBuilder,
+  { handoff, from, isPeerStopping }: Takeover,
+  reason: Refusal,
+): void {
   const { id, requests, beganAtMs } = handoff;
   const tookMs = b.nowMs - beganAtMs;
   b.report({
@@ -49,13 +53,18 @@ export function failTakeover(b: StepBuilder, { handoff, from, isPeerStopping: le
     from,
     to: handoff.drained ? 0 : from + 1,
     requests,
-    refusal: why,
+    refusal: reason,
     tookMs,
   });
-  const entry = { refusal: why, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
+  const entry = { refusal: reason, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
   const mayStartAtMs = b.settings.slot?.failover ? b.nowMs : Infinity;
-  b.requestPhase({ kind: "stand_by", mayStartAtMs, refusal: why, ...(leaves && { misses: handoff.tries + 1 }) });
+  b.requestPhase({
+    kind: "stand_by",
+    mayStartAtMs,
+    refusal: reason,
+    ...(isPeerStopping && { misses: handoff.tries + 1 }),
+  });
 }
 
 /** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */

@@ -49,9 +49,9 @@ export function queryRemainingDuringHandover(
 ): Emptying | undefined {
   const { epoch: { number, attempt, plan: { admin } }, emptying } = phase;
   if (emptying?.isEnding) return emptying;
-  const { handoffUnderWay, isOwnRecord: mine, owner, sameBoot } = seen;
+  const { handoffUnderWay, isOwnRecord, owner, sameBoot } = seen;
   // A peer holds the lock until it has published its new successor. Until then owner.json may describe a dead one.
-  const isPresent = !mine && sameBoot === true && handoffUnderWay !== true &&
+  const isPresent = !isOwnRecord && sameBoot === true && handoffUnderWay !== true &&
     hasPeerSuccessor(b.state, phase.epoch, seen);
   if (!isPresent || owner?.epoch !== number + 1 || owner.standsInFor !== number) return emptying;
   if (owner.endsNow) {
@@ -118,15 +118,15 @@ function assessEmptiness(
   before: Emptying | undefined,
   held: RemainingConnections | undefined,
 ): Emptying {
-  const problem = before?.problem === undefined ? {} : { problem: before.problem };
-  if (held === undefined) return { heldBy: "unseen", connections: 0, ...problem };
+  const problem = before?.problem;
+  if (held === undefined) return { heldBy: "unseen", connections: 0, problem };
   const connections = Math.max(held.sockets, held.connections);
-  if (held.listens) return { heldBy: "listener", connections, ...problem };
+  if (held.listens) return { heldBy: "listener", connections, problem };
   const closedAtFlush = before?.closedAtFlush ?? held.flush;
-  if (connections > 0) return { heldBy: "connections", connections, closedAtFlush, ...problem };
+  if (connections > 0) return { heldBy: "connections", connections, closedAtFlush, problem };
   const quietSinceMs = before?.quietSinceMs ?? nowMs;
   const isEmpty = (held.isIdle || held.flush > closedAtFlush) && nowMs - quietSinceMs >= EMPTY_FOR_MS;
-  return { heldBy: isEmpty ? "nothing" : "connections", connections, closedAtFlush, quietSinceMs, ...problem };
+  return { heldBy: isEmpty ? "nothing" : "connections", connections, closedAtFlush, quietSinceMs, problem };
 }
 
 /** Returns why `epochd drain --finish` cannot terminate the draining epoch now, or undefined if it can. */

@@ -23,14 +23,14 @@ function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
 /**
  * Starts a stand-in if a predecessor exited before its successor sent Terminate.
  *
- * @param isTold Whether the successor may have sent Terminate early, because it is being replaced or stopped.
+ * @param mayHaveSentTerminate Whether the successor may have sent Terminate early, because it is being replaced or stopped.
  */
 export function standInIfExitedEarly(
   b: StepBuilder,
   epoch: number,
   successor: Child | Epoch,
   exit: Exit,
-  isTold: boolean,
+  mayHaveSentTerminate: boolean,
 ): void {
   const { standIn: now } = b.state.envoys;
   // The predecessor was terminated because it was empty, and its stand-in is already running.
@@ -38,7 +38,7 @@ export function standInIfExitedEarly(
   const isOrderly = exit.code === 0 && exit.signal === undefined;
   const atMs = terminatesAtMs(b, successor);
   const isEarly = isOrderly
-    ? !isTold && b.nowMs < atMs - EXIT_TIME_TOLERANCE_MS
+    ? !mayHaveSentTerminate && b.nowMs < atMs - EXIT_TIME_TOLERANCE_MS
     : b.nowMs < atMs + EXIT_TIME_TOLERANCE_MS;
   if (isEarly) startStandIn(b, epoch, successor);
 }
@@ -51,7 +51,7 @@ export function startStandIn(b: StepBuilder, epoch: number, successor: Child | E
   // An existing stand-in is for an older epoch and is no longer needed.
   if (before !== undefined) b.perform({ kind: "end_stand_in", attempt: before.attempt });
   const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
-  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, ...(early === undefined ? {} : { early }) });
+  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, early });
 }
 
 /**
@@ -63,13 +63,13 @@ export function startStandIn(b: StepBuilder, epoch: number, successor: Child | E
 export function startStandInForOrphan(
   b: StepBuilder,
   orphan: number,
-  { socketIndexes: slots }: PeerObservation,
+  { socketIndexes }: PeerObservation,
   boundMs: number = b.settings.liveTimeoutMs + PREDECESSOR_MARGIN_MS,
 ): boolean {
   const epoch = orphan - 1;
   if (b.state.envoys.standIn !== undefined && b.state.envoys.standIn.epoch !== epoch) stopStandIn(b);
   if (b.state.envoys.standIn !== undefined) return b.state.envoys.standIn.epoch === epoch;
-  if (epoch < 0 || slots.includes(epoch % 3)) return true;
+  if (epoch < 0 || socketIndexes.includes(epoch % 3)) return true;
   spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs: b.nowMs + boundMs, tries: 0, isPrecaution: true });
   return true;
 }
@@ -79,8 +79,7 @@ function spawnStandIn(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): 
   b.setEnvoys({ standIn: { ...from, attempt, step: { kind: "starting" } } });
   const { epoch, early, isPrecaution, untilMs } = from;
   const boundMs = Math.max(1, untilMs - b.nowMs);
-  const how = { ...(isPrecaution === undefined ? {} : { isPrecaution }), ...(early ? { awaits: true as const } : {}) };
-  b.perform({ kind: "stand_in", attempt, epoch, boundMs, ...how });
+  b.perform({ kind: "stand_in", attempt, epoch, boundMs, isPrecaution, awaits: early && true });
 }
 
 /** Handles the start or exit of the stand-in process. */
@@ -125,7 +124,7 @@ function onStandInExited(b: StepBuilder, now: StandIn, end: StandInEnd): void {
   const isOver = tries + 1 >= STAND_IN_TRIES;
   const waitMs = backoffMs(tries);
   b.setEnvoys({ standIn: { ...now, tries: tries + 1, step: { kind: isOver ? "given_up" : "pausing" } } });
-  b.report({ kind: "stand_in_failed", epoch, problem: end.problem, ...(isOver ? {} : { waitMs }) });
+  b.report({ kind: "stand_in_failed", epoch, problem: end.problem, waitMs: isOver ? undefined : waitMs });
   b.setTimer("stand_in", isOver ? Math.max(0, untilMs - b.nowMs) : waitMs);
 }
 

@@ -44,39 +44,43 @@ export function trackChildProgress(b: StepBuilder, seen: Initialising, event: Ev
   }
 }
 
-function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, answer: IdentityResult): Progress {
-  const { child, lastResponse: heard, deadlineAtMs } = seen;
-  const lastState = heard?.identity.state;
+function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, result: IdentityResult): Progress {
+  const { child, lastResponse, deadlineAtMs } = seen;
+  const lastState = lastResponse?.identity.state;
   const tookMs = b.nowMs - child.spawnedAtMs;
   // The parent responds at the admin address until the child takes it over. That is neither progress nor a failure.
-  const mine = answer.kind === "answered" && answer.identity.epoch === child.number ? answer.identity : undefined;
-  if (mine?.state === "LIVE") {
-    const { version, hotRestartVersion } = mine;
+  const childIdentity = result.kind === "answered" && result.identity.epoch === child.number
+    ? result.identity
+    : undefined;
+  if (childIdentity?.state === "LIVE") {
+    const { version, hotRestartVersion } = childIdentity;
     b.report({ kind: "epoch_live", epoch: child.number, pid: child.pid ?? 0, version, tookMs });
     return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
   }
   if (deadlineAtMs !== undefined) {
-    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : liveTimeoutResult(b, child, lastState, answer);
+    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : liveTimeoutResult(b, child, lastState, result);
   }
   b.setTimer("poll", livePollIntervalMs(tookMs));
-  if (mine === undefined) return { kind: "nothing" };
-  if (mine.state !== lastState) b.report({ kind: "epoch_progress", epoch: child.number, state: mine.state, tookMs });
-  return { kind: "going", seen: { ...seen, lastResponse: { identity: mine, askedAtMs } } };
+  if (childIdentity === undefined) return { kind: "nothing" };
+  if (childIdentity.state !== lastState) {
+    b.report({ kind: "epoch_progress", epoch: child.number, state: childIdentity.state, tookMs });
+  }
+  return { kind: "going", seen: { ...seen, lastResponse: { identity: childIdentity, askedAtMs } } };
 }
 
 function liveTimeoutResult(
   b: StepBuilder,
   child: Child,
   lastState: string | undefined,
-  answer: IdentityResult,
+  result: IdentityResult,
 ): Progress {
   const tookMs = Math.min(b.settings.liveTimeoutMs, b.nowMs - child.spawnedAtMs);
   const seconds = Math.round(tookMs / 100) / 10;
-  const unknown = answer.kind === "silent" && answer.why === "garbage"
-    ? answer.detail
+  const unknown = result.kind === "silent" && result.why === "garbage"
+    ? result.detail
     : "its admin endpoint never responded";
   const state = lastState === undefined ? unknown : `its last state was ${lastState}`;
-  const stalled = answer.kind === "silent" && answer.stalled !== undefined ? `; ${answer.stalled}` : "";
+  const stalled = result.kind === "silent" && result.stalled !== undefined ? `; ${result.stalled}` : "";
   return {
     kind: "too_late",
     refusal: refusal("live_timeout", `epoch ${child.number} not LIVE in ${seconds} s: ${state}${stalled}`),

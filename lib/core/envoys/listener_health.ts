@@ -30,14 +30,14 @@ export type ListenerProblem =
 
 /** Returns why an epoch is not accepting connections, or undefined if it is. */
 export function listenerProblem(state: State, epoch: Epoch): ListenerProblem | undefined {
-  const { listenerHealth: intake } = state;
-  if (intake?.attempt !== epoch.attempt) return undefined;
-  if (intake.listeners !== "there") return `listeners_${intake.listeners}`;
-  if (intake.misses >= MISSES_UNTIL_CLOSED) {
+  const { listenerHealth } = state;
+  if (listenerHealth?.attempt !== epoch.attempt) return undefined;
+  if (listenerHealth.listeners !== "there") return `listeners_${listenerHealth.listeners}`;
+  if (listenerHealth.misses >= MISSES_UNTIL_CLOSED) {
     // Envoy still counts listeners closed by /drain_listeners as active (1.38 to 1.40).
     return inventoryOf(state, epoch)?.last.listeners === 0 ? "listeners_removed" : "listeners_closed";
   }
-  return intake.hasFailedHealth ? "health_failed" : undefined;
+  return listenerHealth.hasFailedHealth ? "health_failed" : undefined;
 }
 
 /** Holds back readiness of a newly LIVE epoch that gets its listeners by xDS, until it is known to have one. */
@@ -59,14 +59,14 @@ export function queryListeningSockets(b: StepBuilder, { attempt, number, plan: {
 /** Updates the listener health from the epoch's listening sockets. */
 export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listens }: Vitals): void {
   if (!alive || listens === undefined) return;
-  const intake = currentListenerHealth(b.state, epoch);
-  if (!listens.traffic && !intake.hasListened) return;
+  const listenerHealth = currentListenerHealth(b.state, epoch);
+  if (!listens.traffic && !listenerHealth.hasListened) return;
   const isMeant = b.settings.readyWhen === "live" && inventoryOf(b.state, epoch)?.last.listeners === 0;
-  const misses = listens.traffic || isMeant ? 0 : intake.misses + 1;
+  const misses = listens.traffic || isMeant ? 0 : listenerHealth.misses + 1;
   // The inventory shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) queryInventory(b, epoch);
   setListenerHealth(b, epoch, {
-    ...intake,
+    ...listenerHealth,
     hasListened: true,
     misses,
     ...(listens.traffic ? { listeners: "there" } : {}),
@@ -89,12 +89,12 @@ export function onServingInventory(b: StepBuilder, epoch: Epoch, inventory: Inve
 function updateFromInventory(b: StepBuilder, epoch: Epoch, { listeners, subscriptions = [] }: Inventory): void {
   const hasLdsResponse = subscriptions.some(({ name, isAnswered }) => name === LDS_SUBSCRIPTION && isAnswered);
   const isAwaited = listeners === 0 && !hasLdsResponse && mayLackListeners(b, epoch);
-  const intake = currentListenerHealth(b.state, epoch);
+  const listenerHealth = currentListenerHealth(b.state, epoch);
   const areBack = listeners > 0 && inventoryOf(b.state, epoch)?.last.listeners === 0;
   setListenerHealth(b, epoch, {
-    ...intake,
+    ...listenerHealth,
     listeners: isAwaited ? "awaited" : "there",
-    misses: areBack ? 0 : intake.misses,
+    misses: areBack ? 0 : listenerHealth.misses,
   });
 }
 
@@ -103,14 +103,14 @@ export function onServerState(b: StepBuilder, epoch: Epoch, { state }: Identity)
   setListenerHealth(b, epoch, { ...currentListenerHealth(b.state, epoch), hasFailedHealth: state === "DRAINING" });
 }
 
-function currentListenerHealth({ listenerHealth: intake }: State, { attempt }: Epoch): ListenerHealth {
-  if (intake?.attempt === attempt) return intake;
+function currentListenerHealth({ listenerHealth }: State, { attempt }: Epoch): ListenerHealth {
+  if (listenerHealth?.attempt === attempt) return listenerHealth;
   return { attempt, listeners: "there", hasListened: false, misses: 0, hasFailedHealth: false };
 }
 
-function setListenerHealth(b: StepBuilder, epoch: Epoch, intake: ListenerHealth): void {
+function setListenerHealth(b: StepBuilder, epoch: Epoch, listenerHealth: ListenerHealth): void {
   const before = listenerProblem(b.state, epoch);
-  b.set({ listenerHealth: intake });
+  b.set({ listenerHealth });
   const why = listenerProblem(b.state, epoch);
   if (why === before || why === "listeners_unasked") return;
   if (why === "listeners_awaited") return b.report({ kind: "listeners_awaited", epoch: epoch.number });

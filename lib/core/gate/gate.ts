@@ -44,14 +44,14 @@ export function requestApproval(b: StepBuilder, pending: Pending): boolean {
     updateGate(b, gate, { request: undefined });
     return true;
   }
-  const trigger: ApprovalRequest = gate.request ??
+  const request: ApprovalRequest = gate.request ??
     { sinceMs: b.nowMs, tries: 0, why: undefined, unreachableSinceMs: undefined, isApproved: false };
   if (gate.activity !== "none") {
-    updateGate(b, gate, { request: trigger });
+    updateGate(b, gate, { request });
     return false;
   }
-  const place: FleetLockState = gate.lock ?? { sinceMs: b.nowMs, isCertain: false, failedReleases: 0 };
-  updateGate(b, gate, { request: trigger, lock: place, activity: "asking" });
+  const lock: FleetLockState = gate.lock ?? { sinceMs: b.nowMs, isCertain: false, failedReleases: 0 };
+  updateGate(b, gate, { request, lock, activity: "asking" });
   const serving = newestEpoch(b.state)?.plan.bootstrapDigest;
   const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
   b.perform({
@@ -77,30 +77,30 @@ export function bootstrapChangedSinceApproval(
 }
 
 /** Handles the gate's response to an approval request. */
-export function onGateResponse(b: StepBuilder, answer: GateResponse): void {
+export function onGateResponse(b: StepBuilder, response: GateResponse): void {
   const { gate } = b.state;
   if (gate === undefined || gate.activity !== "asking") return;
-  const { request: trigger, lock: place } = gate;
-  switch (answer.kind) {
+  const { request, lock } = gate;
+  switch (response.kind) {
     case "open": {
       // A gate that approves by digest has no locks.
-      const held = answer.digest === undefined && place ? { ...place, isCertain: true, isInherited: false } : undefined;
-      updateGate(b, gate, { activity: "none", lock: held, digest: answer.digest, mark: answer.mark });
-      if (answer.isAgain && answer.digest !== undefined) forgetRollback(b, answer.digest);
+      const held = response.digest === undefined && lock ? { ...lock, isCertain: true, isInherited: false } : undefined;
+      updateGate(b, gate, { activity: "none", lock: held, digest: response.digest, mark: response.mark });
+      if (response.isAgain && response.digest !== undefined) forgetRollback(b, response.digest);
       return markApproved(b, false);
     }
     case "closed": {
       // A refusal does not release a lock from an earlier request: it may be a 401, a 429 or a server error.
-      updateGate(b, gate, { activity: "none", lock: place?.isCertain || place?.mayBeHeld ? place : undefined });
-      if (trigger === undefined) return;
-      const { why } = answer;
-      if (trigger.why !== why) b.report({ kind: "gate_closed", why });
-      const { sinceMs, tries } = trigger;
+      updateGate(b, gate, { activity: "none", lock: lock?.isCertain || lock?.mayBeHeld ? lock : undefined });
+      if (request === undefined) return;
+      const { why } = response;
+      if (request.why !== why) b.report({ kind: "gate_closed", why });
+      const { sinceMs, tries } = request;
       return retryAfterBackoff(b, { sinceMs, tries, why, unreachableSinceMs: undefined, isApproved: false });
     }
     case "away":
-      updateGate(b, gate, { activity: "none", lock: place && { ...place, mayBeHeld: true } });
-      if (trigger !== undefined) onGateUnreachable(b, trigger, answer.problem);
+      updateGate(b, gate, { activity: "none", lock: lock && { ...lock, mayBeHeld: true } });
+      if (request !== undefined) onGateUnreachable(b, request, response.problem);
       return;
   }
 }
@@ -116,19 +116,19 @@ function markApproved(b: StepBuilder, isAway: boolean): void {
  * Retries an unreachable gate. After `gate_wait` it reports the outage again, or proceeds without approval if so
  * configured.
  */
-function onGateUnreachable(b: StepBuilder, trigger: ApprovalRequest, problem: string): void {
+function onGateUnreachable(b: StepBuilder, request: ApprovalRequest, problem: string): void {
   const { gateWaitMs, gateWhenUnreachable: policy } = b.settings;
-  const awaySinceMs = trigger.unreachableSinceMs ?? b.nowMs;
-  const awayMs = b.nowMs - awaySinceMs;
+  const unreachableSinceMs = request.unreachableSinceMs ?? b.nowMs;
+  const awayMs = b.nowMs - unreachableSinceMs;
   const isOver = awayMs >= gateWaitMs;
-  const shouldReport = trigger.unreachableSinceMs === undefined || (isOver && trigger.isOverdue !== true);
+  const shouldReport = request.unreachableSinceMs === undefined || (isOver && request.isOverdue !== true);
   if (shouldReport) b.report({ kind: "gate_away", problem, awayMs, policy });
   const now: ApprovalRequest = {
-    ...trigger,
+    ...request,
     why: problem,
-    unreachableSinceMs: awaySinceMs,
+    unreachableSinceMs,
     ...(isOver ? { isOverdue: true } : {}),
-    ...(policy === "go" ? { proceedsAtMs: awaySinceMs + gateWaitMs } : {}),
+    ...(policy === "go" ? { proceedsAtMs: unreachableSinceMs + gateWaitMs } : {}),
   };
   if (!isOver || policy === "wait") return retryAfterBackoff(b, now, isOver ? undefined : gateWaitMs - awayMs);
   const { gate } = b.state;
@@ -136,11 +136,11 @@ function onGateUnreachable(b: StepBuilder, trigger: ApprovalRequest, problem: st
   markApproved(b, true);
 }
 
-function retryAfterBackoff(b: StepBuilder, trigger: ApprovalRequest, atMostMs = Infinity): void {
+function retryAfterBackoff(b: StepBuilder, request: ApprovalRequest, atMostMs = Infinity): void {
   const { gate } = b.state;
   if (gate === undefined) return;
-  updateGate(b, gate, { activity: "backoff", request: { ...trigger, tries: trigger.tries + 1 } });
-  b.setTimer("gate", Math.min(gateBackoffMs(trigger.tries), atMostMs));
+  updateGate(b, gate, { activity: "backoff", request: { ...request, tries: request.tries + 1 } });
+  b.setTimer("gate", Math.min(gateBackoffMs(request.tries), atMostMs));
 }
 
 function gateBackoffMs(tries: number): number {
@@ -163,12 +163,12 @@ export function releaseUnneededFleetLock(b: StepBuilder): void {
   // An approval is valid only in the step in which it arrives.
   else if (gate.request?.isApproved) updateGate(b, gate, { request: { ...gate.request, isApproved: false } });
   const now = b.state.gate ?? gate;
-  const { lock: place, activity: talk } = now;
-  if (place === undefined || !canReleaseLock(b.state, place)) return;
+  const { lock, activity } = now;
+  if (lock === undefined || !canReleaseLock(b.state, lock)) return;
   // The first release attempt skips the backoff, because a shutdown has no time for it.
-  if (talk !== "none" && !(talk === "backoff" && place.failedReleases === 0)) return;
+  if (activity !== "none" && !(activity === "backoff" && lock.failedReleases === 0)) return;
   // Cancel the retry, or it would reacquire the lock that was just released.
-  if (place.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
+  if (lock.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
   updateGate(b, now, { activity: "leaving" });
   b.perform({ kind: "leave_gate" });
 }
@@ -207,23 +207,23 @@ function isVerdictOrTrialOpen({ trial, verdict }: State): boolean {
 export function onFleetLockReleased(b: StepBuilder, problem: string | undefined): void {
   const { gate } = b.state;
   if (gate?.activity !== "leaving") return;
-  const { lock: place } = gate;
-  if (problem === undefined || place === undefined) {
+  const { lock } = gate;
+  if (problem === undefined || lock === undefined) {
     updateGate(b, gate, { activity: "none", lock: undefined });
-    if (place?.isCertain) b.report({ kind: "gate_left", heldMs: b.nowMs - place.sinceMs });
+    if (lock?.isCertain) b.report({ kind: "gate_left", heldMs: b.nowMs - lock.sinceMs });
     return;
   }
-  if (place.failedReleases === 0) b.report({ kind: "gate_away", problem, awayMs: 0, policy: "wait" });
-  updateGate(b, gate, { activity: "backoff", lock: { ...place, failedReleases: place.failedReleases + 1 } });
-  b.setTimer("gate", gateBackoffMs(place.failedReleases));
+  if (lock.failedReleases === 0) b.report({ kind: "gate_away", problem, awayMs: 0, policy: "wait" });
+  updateGate(b, gate, { activity: "backoff", lock: { ...lock, failedReleases: lock.failedReleases + 1 } });
+  b.setTimer("gate", gateBackoffMs(lock.failedReleases));
 }
 
 /** Releases the fleet lock at an operator's request, even if this supervisor has no record of holding it. */
 export function forceReleaseFleetLock(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate === undefined) return;
-  const { sinceMs, failedReleases: leaves } = gate.lock ?? { sinceMs: b.nowMs, failedReleases: 0 };
-  updateGate(b, gate, { lock: { sinceMs, failedReleases: leaves, isCertain: true, isReleased: true } });
+  const { sinceMs, failedReleases } = gate.lock ?? { sinceMs: b.nowMs, failedReleases: 0 };
+  updateGate(b, gate, { lock: { sinceMs, failedReleases, isCertain: true, isReleased: true } });
 }
 
 /** Keeps the fleet lock after a failed handoff or an early crash, so that no other node applies the change. */
@@ -265,11 +265,11 @@ export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean
   const newest = newestEpoch(b.state);
   if (gate === undefined) return;
   if (isVerdictOrTrialOpen(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
-  const admitted = newest === undefined ? gate.approved : snapshotOf(newest.plan);
-  updateGate(b, gate, { isOnProbation: false, approved: admitted });
+  const approved = newest === undefined ? gate.approved : snapshotOf(newest.plan);
+  updateGate(b, gate, { isOnProbation: false, approved });
   // The failed change was reverted before this supervisor started, so it will never see an edit.
   if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
-  if (admitted !== undefined && admitted !== gate.approved) b.perform({ kind: "keep_admitted", bootstrap: admitted });
+  if (approved !== undefined && approved !== gate.approved) b.perform({ kind: "keep_admitted", bootstrap: approved });
 }
 
 /** Extends the probation to `gate_wait` when the epoch's traffic was inconclusive. */

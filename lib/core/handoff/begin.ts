@@ -33,10 +33,9 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
     );
   }
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
-  const { requests, when, force, drained = false, isGated = false } = pending;
+  const { requests, when, force, drained, isGated } = pending;
   const onTrial = needsBinaryTrial(b.settings, pending);
-  const how = { ...(drained ? { drained } : {}), ...(isGated ? { isGated } : {}) };
-  const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, ...how });
+  const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, drained, isGated });
   const attempt = b.nextAttempt();
   enterReplacing(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
   b.perform({
@@ -44,10 +43,10 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
     attempt,
     depth: "full",
     // A cold restart does not use the hot restart protocol, so the versions need not match.
-    ...(drained ? {} : { hotRestartVersion: phase.epoch.hotRestartVersion }),
+    hotRestartVersion: drained ? undefined : phase.epoch.hotRestartVersion,
     provenKeys: b.state.proven.map((plan) => plan.key),
     ...(force ? { force } : {}),
-    ...(phase.health.kind === "answering" ? { admin: phase.epoch.plan.admin } : {}),
+    admin: phase.health.kind === "answering" ? phase.epoch.plan.admin : undefined,
   });
 }
 
@@ -126,6 +125,6 @@ export function spawnSuccessor(
     attempt,
     epoch: child.number,
     plan,
-    ...(samePid === undefined ? {} : { sameBinaryAsPid: samePid }),
+    sameBinaryAsPid: samePid,
   });
 }

@@ -33,20 +33,26 @@ export type CheckedDigests = { readonly bootstrapDigest: string; readonly binary
 export function failBeforeSpawn(
   b: StepBuilder,
   phase: Replacing,
-  why: Refusal,
+  reason: Refusal,
   checked: CheckedDigests | undefined,
 ): void {
   const { health, handoff } = phase;
   const lost = lostAdminState(health);
   b.set({ refusals: b.state.refusals + 1 });
   const isRecovery = isRecoveryHandoff(handoff) && lost !== undefined && health.kind !== "hung";
-  finishFailedHandoff(b, phase, why, checked, isRecovery ? { ...lost, recoveries: lost.recoveries + 1 } : health);
+  finishFailedHandoff(b, phase, reason, checked, isRecovery ? { ...lost, recoveries: lost.recoveries + 1 } : health);
   scheduleAdminRecovery(b);
 }
 
 /** Kills a successor that failed. The serving epoch is checked after the successor has been reaped. */
-export function killSuccessor(b: StepBuilder, phase: Replacing, child: Child, why: Refusal, tookAdmin: boolean): void {
-  b.setPhase({ ...phase, step: { kind: "ending", child, refusal: why, tookAdmin } });
+export function killSuccessor(
+  b: StepBuilder,
+  phase: Replacing,
+  child: Child,
+  reason: Refusal,
+  tookAdmin: boolean,
+): void {
+  b.setPhase({ ...phase, step: { kind: "ending", child, refusal: reason, tookAdmin } });
   killChild(b, child);
 }
 
@@ -63,12 +69,15 @@ export function onSuccessorReaped(
   exit: Exit,
 ): void {
   const { child } = step;
-  const why = step.kind === "ending"
+  const reason = step.kind === "ending"
     ? step.refusal
     : refusal("child_died", `epoch ${child.number} exited before LIVE: ${formatExit(exit)}`);
   const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.lastResponse !== undefined;
   const { attempt, plan } = child;
-  b.setPhase({ ...phase, step: { kind: "repairing", attempt, plan, refusal: why, tookAdmin, sinceMs: b.nowMs, exit } });
+  b.setPhase({
+    ...phase,
+    step: { kind: "repairing", attempt, plan, refusal: reason, tookAdmin, sinceMs: b.nowMs, exit },
+  });
   b.perform({ kind: "repair_segment", attempt });
 }
 
@@ -155,17 +164,17 @@ export function onAdminChecked(
   onAdminLost(b, phase, step.plan, step.refusal);
 }
 
-function onAdminLost(b: StepBuilder, phase: Replacing, plan: Plan, why: Refusal): void {
+function onAdminLost(b: StepBuilder, phase: Replacing, plan: Plan, reason: Refusal): void {
   const { from, health, handoff } = phase;
   const before = lostAdminState(health);
   // An unresponsive control plane is not the plan's fault, so it never uses up the last recovery attempt.
-  const isLastLeft = why.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
+  const isLastLeft = reason.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
   const more = isRecoveryHandoff(handoff) && !isLastLeft ? 1 : 0;
   const lost: AdminLost = before === undefined
     ? { kind: "admin_lost", sinceMs: b.nowMs, recoveries: 0, unwellSinceMs: undefined }
     : { ...before, recoveries: before.recoveries + more };
   b.report({ kind: "admin_lost", epoch: from.number, policy: lostAdminPolicy(b, lost) });
-  finishFailedHandoff(b, phase, why, plan, health.kind === "hung" ? { ...health, by: "vitals", lost } : lost);
+  finishFailedHandoff(b, phase, reason, plan, health.kind === "hung" ? { ...health, by: "vitals", lost } : lost);
   scheduleAdminRecovery(b);
 }
 
@@ -195,13 +204,13 @@ export function scheduleAdminRecovery(b: StepBuilder): void {
 function finishFailedHandoff(
   b: StepBuilder,
   phase: Replacing,
-  why: Refusal,
+  reason: Refusal,
   checked: CheckedDigests | Plan | undefined,
   health: Health,
 ): void {
   const { handoff, from } = phase;
-  reportHandoffFailed(b, phase, why);
-  applyRefusalPolicy(b, handoff, why, checked, health);
+  reportHandoffFailed(b, phase, reason);
+  applyRefusalPolicy(b, handoff, reason, checked, health);
   const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
   const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
   // `on_hang: kill` was deferred during the handoff, because a successor may have been attached.
@@ -215,19 +224,19 @@ function finishFailedHandoff(
 function applyRefusalPolicy(
   b: StepBuilder,
   handoff: Handoff,
-  why: Refusal,
+  reason: Refusal,
   checked: CheckedDigests | undefined,
   health: Health,
 ): void {
   const earlier = checked && findEarlierRefusal(b.state, checked.bootstrapDigest, checked.binaryDigest);
-  if (why.name === "refused_before" && earlier !== undefined) {
+  if (reason.name === "refused_before" && earlier !== undefined) {
     // A new trigger cancelled the scheduled retry of this content. Resume its remaining attempts.
     return scheduleRetry(b, handoff, earlier.tries, earlier.refusal);
   }
-  const { blamesContent, retry } = refusalPolicy(why);
+  const { blamesContent, retry } = refusalPolicy(reason);
   if (blamesContent) {
     if (isRecoveryHandoff(handoff)) return;
-    recordRefusal(b, handoff, why, checked);
+    recordRefusal(b, handoff, reason, checked);
     // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and
     // each handoff closes the long-lived streams.
     if (health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff") return;
@@ -239,23 +248,23 @@ function applyRefusalPolicy(
   if (retry === "on_xds_update") {
     const isNeeded = !isSingleAttempt && b.state.pending === undefined;
     b.set({ retry: isNeeded ? { when, tries, isGated } : undefined });
-  } else if (!isSingleAttempt) scheduleRetry(b, handoff, tries, why);
+  } else if (!isSingleAttempt) scheduleRetry(b, handoff, tries, reason);
 }
 
-function recordRefusal(b: StepBuilder, handoff: Handoff, why: Refusal, checked: CheckedDigests | undefined): void {
+function recordRefusal(b: StepBuilder, handoff: Handoff, reason: Refusal, checked: CheckedDigests | undefined): void {
   // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
   // digests.
   const blamed = b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined;
   const { bootstrapDigest, binaryDigest } = blamed ?? {};
-  const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: handoff.tries };
+  const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: handoff.tries };
   const others = b.state.refused.filter((r) =>
     r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
   );
   b.set({ refused: [entry, ...others].slice(0, MAX_REFUSED) });
 }
 
-function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, why: Refusal): void {
-  const { retry } = refusalPolicy(why);
+function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, reason: Refusal): void {
+  const { retry } = refusalPolicy(reason);
   if (retry === "never") return;
   const isUnlimited = retry === "forever" || retry === "forever_slowly";
   const tries = isUnlimited ? 0 : tried;
@@ -263,7 +272,7 @@ function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number
   // A queued trigger makes the retry unnecessary.
   if (isOver || b.state.pending !== undefined) return b.set({ retry: undefined });
   const waitMs = retry === "forever_slowly" ? DISK_RETRY_MS : b.settings.retryBackoffMs * 2 ** tries;
-  b.set({ retry: { when, tries: tries + 1, ...(isGated ? { isGated } : {}) } });
+  b.set({ retry: { when, tries: tries + 1, isGated } });
   b.setTimer("retry", waitMs);
   b.report({ kind: "retry_planned", waitMs, tries: isUnlimited ? 0 : tries + 1, limit: b.settings.retryLimit });
 }

@@ -115,7 +115,7 @@ function handlePreflight(
   b.report({
     kind: "preflight_passed",
     cached: event.cached,
-    ...(event.known === undefined ? {} : { known: event.known }),
+    known: event.known,
     tookMs: b.nowMs - step.beganAtMs,
     bootstrapDigest,
     binaryDigest,
@@ -131,8 +131,8 @@ function handlePreflight(
     }
   }
   if (bootstrapChangedSinceApproval(b.state, phase.handoff, plan)) {
-    const why = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
-    return failBeforeSpawn(b, phase, refusal("gate_closed", why), undefined);
+    const reason = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
+    return failBeforeSpawn(b, phase, refusal("gate_closed", reason), undefined);
   }
   const { attempt } = step;
   if (phase.handoff.drained) return countConnections(b, phase, attempt, plan);
@@ -212,8 +212,8 @@ function handleControlPlaneWait(
 function handleLocking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     if (!event.taken) {
-      const why = event.problem ?? "another supervisor holds handoff.lock";
-      return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", why), undefined);
+      const reason = event.problem ?? "another supervisor holds handoff.lock";
+      return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", reason), undefined);
     }
     b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
     return b.perform({ kind: "observe_peers", probeLock: false });
@@ -277,11 +277,13 @@ function handleInitialising(
 function querySlowSuccessor(
   b: StepBuilder,
   { handoff }: Replacing,
-  { child, lastResponse: heard, before }: StepOf<"initialising">,
+  { child, lastResponse, before }: StepOf<"initialising">,
 ): void {
   const ageMs = b.nowMs - child.spawnedAtMs;
   const isAskedFor = handoff.force && !isRecoveryHandoff(handoff);
-  if (heard === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) return;
+  if (lastResponse === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
+    return;
+  }
   b.perform({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
 }
 
@@ -413,10 +415,10 @@ function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
 export function inferLiveFromParentExit(b: StepBuilder, parent: number, exit: Exit): void {
   const { phase } = b.state;
   if (phase.kind !== "replacing" || phase.from.attempt !== parent || phase.step.kind !== "initialising") return;
-  const { child, lastResponse: heard, before } = phase.step;
+  const { child, lastResponse, before } = phase.step;
   const liveAtMs = inferLiveAtMs(b, phase.step, exit);
-  if (heard === undefined || liveAtMs === undefined) return;
-  const { version, hotRestartVersion } = heard.identity;
+  if (lastResponse === undefined || liveAtMs === undefined) return;
+  const { version, hotRestartVersion } = lastResponse.identity;
   b.report({
     kind: "epoch_live",
     epoch: child.number,

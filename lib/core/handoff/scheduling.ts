@@ -69,7 +69,7 @@ function minGapObstacle({ state, settings: { minGapMs }, nowMs }: StepBuilder, p
 function deferTriggers(b: StepBuilder, pending: Pending, reason: WaitReason, waitMs?: number): void {
   if (dropIfRefusedEarly(b, pending) || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
-  b.report({ kind: "trigger_deferred", reason, ...(waitMs === undefined ? {} : { waitMs }) });
+  b.report({ kind: "trigger_deferred", reason, waitMs });
   if (waitMs !== undefined && (reason === "jitter" || reason === "min_gap")) b.setTimer(reason, waitMs);
 }
 

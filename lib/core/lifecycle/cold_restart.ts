@@ -84,13 +84,13 @@ export function reportColdRestartLive(
 }
 
 /** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */
-export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, why: Refusal, exit: Exit): boolean {
+export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason: Refusal, exit: Exit): boolean {
   const { from, plan } = drained;
-  reportColdRestartFailed(b, drained, why);
+  reportColdRestartFailed(b, drained, reason);
   const { bootstrapDigest, binaryDigest } = plan;
   if (plan.key === from.plan.key) return false;
   // Allow no retries: each one would close as many connections as this restart did.
-  const entry = { refusal: why, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
+  const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
   b.report({ kind: "newest_died", epoch: 0, exit, answer: "rollback" });
   const goal = { ...epochZeroGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
@@ -119,8 +119,8 @@ export function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
 export function abandonColdRestart(b: StepBuilder, phase: Phase, name: "stopping" | "superseded"): void {
   const drained = coldRestartInProgress(phase);
   if (drained === undefined) return;
-  const why = name === "stopping" ? "supervisor is stopping" : "another supervisor started an epoch first";
-  reportColdRestartFailed(b, drained, refusal(name, why));
+  const reason = name === "stopping" ? "supervisor is stopping" : "another supervisor started an epoch first";
+  reportColdRestartFailed(b, drained, refusal(name, reason));
 }
 
 /** Turns the drain of a cold restart into a real shutdown, after which nothing is started. */
@@ -129,17 +129,17 @@ export function convertToShutdown(phase: Stopping, reason: string): Stopping {
   return { ...rest, times: 1, reason };
 }
 
-function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart, why: Refusal): void {
+function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart, reason: Refusal): void {
   b.report({
     kind: "handoff_failed",
     handoff: handoff.id,
     from: from.number,
     to: 0,
     requests: handoff.requests,
-    refusal: why,
+    refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  revertFailedSwitch(b, handoff.requests, why, from.plan);
+  revertFailedSwitch(b, handoff.requests, reason, from.plan);
 }
 
 function epochZeroGoal(b: StepBuilder, plan: Plan): StartGoal {

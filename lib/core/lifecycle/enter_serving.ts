@@ -23,7 +23,7 @@ export interface ServingEntry {
   readonly epoch: Epoch;
   readonly rejoins?: number;
   readonly health?: Health;
-  readonly compare?: Inventory | undefined;
+  readonly compare?: Inventory;
   /** True if a trigger requested this epoch. False for a recovery or rollback, which only restores an earlier plan. */
   readonly isRequested?: boolean;
 }
@@ -35,7 +35,7 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
     epoch: entry.epoch,
     health: entry.health ?? { kind: "answering" },
     compare: entry.compare,
-    ...(entry.rejoins === undefined ? {} : { rejoins: entry.rejoins }),
+    rejoins: entry.rejoins,
   });
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   startInventoryPolling(b, entry.epoch);

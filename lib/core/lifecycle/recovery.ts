@@ -127,8 +127,8 @@ function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingClea
 export function resumeStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.cause !== "revival") return restartAtEpochZero(b, goal);
   if (b.state.envoys.predecessor !== undefined) return beginStart(b, goal);
-  const why = refusal("child_died", "the predecessor exited before its successor could be restarted");
-  onStartFailed(b, goal, why, { code: 1 });
+  const reason = refusal("child_died", "the predecessor exited before its successor could be restarted");
+  onStartFailed(b, goal, reason, { code: 1 });
 }
 
 /**
@@ -141,11 +141,11 @@ export function resumeStart(b: StepBuilder, goal: StartGoal): void {
  */
 export function inferLiveAtMs(
   b: StepBuilder,
-  { child, lastResponse: heard }: Initialising,
+  { child, lastResponse }: Initialising,
   exit: Exit,
 ): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
-  return mayBeCleanExit(exit) && atMs >= (heard?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
+  return mayBeCleanExit(exit) && atMs >= (lastResponse?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
 }
 
 /**
@@ -161,11 +161,11 @@ export function continueWithoutParent(
   const { child } = step;
   // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
   if (inferLiveAtMs(b, step, exit) !== undefined) {
-    const why = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
+    const reason = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
       addressText(child.plan.admin)
     }`;
     becomeThirdGeneration(b);
-    reportHandoffFailed(b, phase, refusal("admin_address_differs", why));
+    reportHandoffFailed(b, phase, refusal("admin_address_differs", reason));
     b.report(exitFact(b, phase.from, exit, "predecessor"), { kind: "admin_lost", epoch: child.number, policy: "keep" });
     const { version, hotRestartVersion } = phase.from;
     return enterServingAtLive(b, {
@@ -208,8 +208,8 @@ function refuseCrashedPlan(
   exit: Exit,
   back: Plan,
 ): void {
-  const why = refusal("child_died", `died soon after LIVE: ${formatExit(exit)}`);
-  refuseServedPlan(b, plan, why, `epoch ${number} died`, back);
+  const reason = refusal("child_died", `died soon after LIVE: ${formatExit(exit)}`);
+  refuseServedPlan(b, plan, reason, `epoch ${number} died`, back);
 }
 
 /** Starts the epoch that `goal` describes. A cross-pod revival acquires handoff.lock first. */
@@ -235,16 +235,16 @@ export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): vo
   b.report({ kind: "start_began", epoch: number, cause });
   wakePredecessor(b);
   b.setPhase({ kind: "starting", goal, step: startPollingChild(b, child) });
-  b.perform({ kind: "spawn", attempt, epoch: number, plan, ...(pid === undefined ? {} : { sameBinaryAsPid: pid }) });
+  b.perform({ kind: "spawn", attempt, epoch: number, plan, sameBinaryAsPid: pid });
 }
 
 /**
  * Retries, rolls back or exits after a start failed. The child must have been reaped and the shared memory repaired.
  */
-export function onStartFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exit: Exit): void {
+export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, exit: Exit): void {
   const { drained } = goal;
-  if (drained !== undefined && rollBackColdRestart(b, drained, why, exit)) return;
-  if (goal.cause !== "first" && goal.takeover !== undefined) return failTakeover(b, goal.takeover, why);
+  if (drained !== undefined && rollBackColdRestart(b, drained, reason, exit)) return;
+  if (goal.cause !== "first" && goal.takeover !== undefined) return failTakeover(b, goal.takeover, reason);
   const tries = goal.tries + 1;
   if (goal.cause === "revival" && b.state.envoys.predecessor !== undefined && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
@@ -257,7 +257,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, why: Refusal, exi
     return waitForBackoff(b, { ...goal, tries }, waitMs);
   }
   if (goal.cause === "first" || goal.cause === "join") {
-    return endService(b, why.name === "live_timeout" ? 4 : 1, `${why.name}: ${why.detail}`);
+    return endService(b, reason.name === "live_timeout" ? 4 : 1, `${reason.name}: ${reason.detail}`);
   }
   // Restart with a plan that has been LIVE before, if there is one.
   const { proven } = b.state;
@@ -305,7 +305,7 @@ export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
   }
   if (goal.defersToOtherSlot) {
     b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs + LOCK_YIELD_MS, gapSinceMs: goal.gapSinceMs });
-  } else if (b.settings.crossPod) b.requestPhase({ kind: "join", tries: 0, wish: goal });
+  } else if (b.settings.crossPod) b.requestPhase({ kind: "join", tries: 0, restartGoal: goal });
   else beginStart(b, goal);
 }
 
@@ -324,7 +324,7 @@ export function rejoinAfterCrash(
   const goal: StartGoal = peerEpoch === undefined
     ? { ...shared, cause: "crash", number: 0, peerEpoch }
     : { ...shared, cause: "join", number, peerEpoch };
-  b.requestPhase({ kind: "join", tries, wish: goal });
+  b.requestPhase({ kind: "join", tries, restartGoal: goal });
 }
 
 function waitForBackoff(b: StepBuilder, goal: StartGoal, waitMs: number): void {

@@ -279,7 +279,7 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, see
     const stop = phase.after === undefined ? { reason, times } : undefined;
     // Without a serving epoch, the peer's Envoy is the successor of our draining predecessor.
     const drained = newest === undefined ? releasePredecessor(b) : undefined;
-    return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, isDeaf: hasClosedListeners });
+    return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, hasClosedListeners });
   }
   if (step.kind === "verifying") {
     if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);

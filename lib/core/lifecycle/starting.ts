@@ -33,9 +33,9 @@ export type Pausing = Extract<Phase, { kind: "pausing" }>;
 export function beginFirstStart(
   b: StepBuilder,
   { snapshot, gapSinceMs, takeover }: Pick<StartGoal, "takeover"> & {
-    readonly gapSinceMs?: number | undefined;
+    readonly gapSinceMs?: number;
     /** The file name of the bootstrap snapshot that served last, to start instead of the configured bootstrap. */
-    readonly snapshot?: string | undefined;
+    readonly snapshot?: string;
   } = {},
 ): void {
   const attempt = b.nextAttempt();
@@ -56,7 +56,7 @@ export function beginFirstStart(
     attempt,
     depth: "first",
     provenKeys: [],
-    ...(from === undefined ? {} : { snapshot: from }),
+    snapshot: from,
   });
 }
 
@@ -118,7 +118,13 @@ function handleLocking(
   if (predecessor === undefined) return resumeStart(b, goal);
   const { epoch } = predecessor;
   if (hasPeerSuccessor(b.state, epoch, event.observation)) {
-    return b.requestPhase({ kind: "hand_over", epoch, drained: releasePredecessor(b), stop: undefined, isDeaf: true });
+    return b.requestPhase({
+      kind: "hand_over",
+      epoch,
+      drained: releasePredecessor(b),
+      stop: undefined,
+      hasClosedListeners: true,
+    });
   }
   const mayWait = b.nowMs - step.sinceMs < b.settings.liveTimeoutMs;
   if (b.state.handoffLock || !mayWait) return spawnEpoch(b, goal, step.attempt);
@@ -154,7 +160,7 @@ function handleInitialising(
       return enterServingAtLive(b, {
         epoch: outcome.epoch,
         isRequested: goal.cause === "drained" || goal.takeover !== undefined,
-        ...(goal.peerEpoch === undefined ? {} : { rejoins: goal.tries }),
+        rejoins: goal.peerEpoch === undefined ? undefined : goal.tries,
       });
     case "not_spawned":
       if (goal.cause === "first") return endService(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
@@ -177,17 +183,17 @@ function restartDrainDeadline(b: StepBuilder, { plan }: Epoch, revivals: number)
   if (predecessor !== undefined) beginDraining(b, { ...predecessor, revivals }, plan);
 }
 
-function onChildReaped(b: StepBuilder, phase: Starting, attempt: number, why: Refusal, exit: Exit): void {
+function onChildReaped(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
-  if (goal.cause === "first" && why.name === "child_died") {
+  if (goal.cause === "first" && reason.name === "child_died") {
     const diagnosis = b.nextAttempt();
     b.setPhase({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });
     return b.perform({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [] });
   }
   // Only an epoch with a parent needs the INITIALIZING flag cleared. Epoch 0 recreates the shared memory.
   const hasParent = goal.cause === "revival" || goal.cause === "join";
-  if (!hasParent) return onStartFailed(b, goal, why, exit);
-  b.setPhase({ ...phase, step: { kind: "repairing", attempt, refusal: why, exit } });
+  if (!hasParent) return onStartFailed(b, goal, reason, exit);
+  b.setPhase({ ...phase, step: { kind: "repairing", attempt, refusal: reason, exit } });
   b.perform({ kind: "repair_segment", attempt });
 }
 

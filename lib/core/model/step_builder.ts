@@ -85,7 +85,7 @@ export class StepBuilder {
  */
 export type PhaseChange =
   /** Look for a peer's epoch before starting Envoy. */
-  | { readonly kind: "join"; readonly tries: number; readonly wish?: StartGoal }
+  | { readonly kind: "join"; readonly tries: number; readonly restartGoal?: StartGoal }
   /** Start epoch 0 as soon as no other Envoy conflicts with it. */
   | { readonly kind: "start_afresh"; readonly goal: StartGoal }
   | { readonly kind: "stop"; readonly stopping: Stopping }
@@ -95,7 +95,7 @@ export type PhaseChange =
     readonly epoch: Epoch;
     readonly stop: HandingOver["stop"];
     readonly drained?: Predecessor;
-    readonly isDeaf?: boolean;
+    readonly hasClosedListeners?: boolean;
   }
   /** Put this slot on standby and leave serving to the other one. */
   | ({ readonly kind: "stand_by" } & StandbyEntry)

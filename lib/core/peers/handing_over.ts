@@ -43,9 +43,9 @@ import { markSlotFileHandled } from "../triggers/desired_slot.ts";
 /** Enters the `handing_over` phase, because a peer's successor has attached to `epoch`. */
 export function enterHandingOver(
   b: StepBuilder,
-  { epoch, stop, drained, isDeaf = false }: Pick<HandingOver, "epoch" | "stop"> & {
+  { epoch, stop, drained, hasClosedListeners = false }: Pick<HandingOver, "epoch" | "stop"> & {
     readonly drained?: Predecessor;
-    readonly isDeaf?: boolean;
+    readonly hasClosedListeners?: boolean;
   },
 ): void {
   const to = epoch.number + 1;
@@ -60,7 +60,7 @@ export function enterHandingOver(
     sinceMs: b.nowMs,
     presentSinceMs: b.nowMs,
     successorLive: false,
-    hasClosedListeners: isDeaf,
+    hasClosedListeners,
     closedSinceMs: undefined,
     vanishedSinceMs: undefined,
     stillHasAdmin: false,
@@ -117,21 +117,25 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
   // Allow a LIVE successor time to show itself, by its admin endpoint or heartbeat, before acting on closed listeners.
   const isClosed = phase.closedSinceMs !== undefined &&
     (!isPresent || b.nowMs - phase.closedSinceMs >= CLOSED_LISTENERS_WAIT_MS);
-  const isDeaf = phase.hasClosedListeners || successorLive || isClosed;
-  if (!isDeaf) b.perform({ kind: "ask_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
+  const hasClosedListeners = phase.hasClosedListeners || successorLive || isClosed;
+  if (!hasClosedListeners) {
+    b.perform({ kind: "ask_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
+  }
   if (!successorLive) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   const killAtMs = wakeOrKill(b, { ...phase, successorLive }, seen);
-  const now = { ...phase, presentSinceMs, successorLive, isDeaf, killAtMs };
+  const now = { ...phase, presentSinceMs, successorLive, hasClosedListeners, killAtMs };
   if (isPresent || seen.handoffUnderWay === true) return b.setPhase({ ...now, vanishedSinceMs: undefined });
   if (phase.repairStep !== undefined) return b.setPhase(now);
   const vanishedSinceMs = phase.vanishedSinceMs ?? b.nowMs;
-  const own = seen.identity?.epoch === epoch.number;
-  b.setPhase({ ...now, vanishedSinceMs, stillHasAdmin: own });
+  const stillHasAdmin = seen.identity?.epoch === epoch.number;
+  b.setPhase({ ...now, vanishedSinceMs, stillHasAdmin });
   // Give the peer time to restart its successor.
-  if (b.nowMs - vanishedSinceMs < (isDeaf ? VANISHED_LIVE_SUCCESSOR_WAIT_MS : VANISHED_SUCCESSOR_WAIT_MS)) return;
-  b.report({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: isDeaf });
+  if (b.nowMs - vanishedSinceMs < (hasClosedListeners ? VANISHED_LIVE_SUCCESSOR_WAIT_MS : VANISHED_SUCCESSOR_WAIT_MS)) {
+    return;
+  }
+  b.report({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: hasClosedListeners });
   markSlotFileHandled(b);
-  b.setPhase({ ...now, vanishedSinceMs, stillHasAdmin: own, repairStep: "locking" });
+  b.setPhase({ ...now, vanishedSinceMs, stillHasAdmin, repairStep: "locking" });
   b.perform({ kind: "take_handoff_lock", attempt: epoch.attempt, waitMs: 0 });
 }
 
@@ -140,9 +144,9 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
  * successor is started.
  */
 function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void {
-  const { epoch, stop, hasClosedListeners: isDeaf } = phase;
+  const { epoch, stop, hasClosedListeners } = phase;
   if (stop !== undefined) return resumeShutdown(b, { ...stop, newest: epoch });
-  if (!isDeaf) {
+  if (!hasClosedListeners) {
     enterServing(b, {
       epoch,
       health: phase.stillHasAdmin
@@ -261,8 +265,8 @@ function standbyChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange 
 }
 
 /** Whether a peer's owner.json says that it serves a later epoch. */
-function isLaterEpochPublished(epoch: Epoch, { owner, isOwnRecord: mine, sameBoot }: PeerObservation): boolean {
-  return owner !== undefined && !mine && sameBoot === true && owner.epoch > epoch.number;
+function isLaterEpochPublished(epoch: Epoch, { owner, isOwnRecord, sameBoot }: PeerObservation): boolean {
+  return owner !== undefined && !isOwnRecord && sameBoot === true && owner.epoch > epoch.number;
 }
 
 /**

@@ -42,7 +42,7 @@ export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "ga
 export function beginJoining(
   b: StepBuilder,
   tries: number,
-  { restartGoal: wish, takeover, gapSinceMs }: JoinPurpose = {},
+  { restartGoal, takeover, gapSinceMs }: JoinPurpose = {},
 ): void {
   const attempt = b.nextAttempt();
   b.setPhase({
@@ -52,7 +52,7 @@ export function beginJoining(
     tries,
     hasReportedWait: false,
     newestSocketIndex: undefined,
-    restartGoal: wish,
+    restartGoal,
     takeover,
     gapSinceMs,
     adopted: undefined,
@@ -112,8 +112,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     const { plan, cached, known } = event;
     const { bootstrapDigest, binaryDigest } = plan;
     const tookMs = b.nowMs - step.beganAtMs;
-    const how = known === undefined ? {} : { known };
-    b.report({ kind: "preflight_passed", cached, ...how, tookMs, bootstrapDigest, binaryDigest });
+    b.report({ kind: "preflight_passed", cached, known, tookMs, bootstrapDigest, binaryDigest });
     const now: Joining = { ...phase, sinceMs: b.nowMs };
     const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
     b.setPhase({ ...now, step: next });
@@ -160,7 +159,7 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
  * it.
  */
 function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
-  const { restartGoal: wish, tries, takeover } = phase;
+  const { restartGoal, tries, takeover } = phase;
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
     const todo = "a different base id needs its own state directory, or a rollout that deletes the old pod first";
@@ -177,16 +176,18 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
     return b.setTimer("observe_peers", PEER_POLL_MS);
   }
   if (decideJoin(seen) === "fresh_start") {
-    if (wish === undefined) return startWithoutPeer(b, phase, seen);
+    if (restartGoal === undefined) return startWithoutPeer(b, phase, seen);
     // The peer's epoch that we had joined has exited too, so start at epoch 0.
     return beginStart(
       b,
-      wish.peerEpoch === undefined ? wish : { ...wish, cause: "crash", number: 0, peerEpoch: undefined },
+      restartGoal.peerEpoch === undefined
+        ? restartGoal
+        : { ...restartGoal, cause: "crash", number: 0, peerEpoch: undefined },
     );
   }
-  const peerEpoch = wish?.peerEpoch;
-  if (wish !== undefined && peerEpoch !== undefined && isOnlyRunningEpoch(seen, peerEpoch.epoch)) {
-    return repairThenStart(b, phase, wish);
+  const peerEpoch = restartGoal?.peerEpoch;
+  if (restartGoal !== undefined && peerEpoch !== undefined && isOnlyRunningEpoch(seen, peerEpoch.epoch)) {
+    return repairThenStart(b, phase, restartGoal);
   }
   abandonColdRestart(b, phase, "superseded");
   // The other slot started Envoy first.
@@ -210,8 +211,8 @@ function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { o
   beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
 }
 
-function isOnlyRunningEpoch({ socketIndexes: slots }: PeerObservation, epoch: number): boolean {
-  return slots.length === 1 && slots[0] === epoch % 3;
+function isOnlyRunningEpoch({ socketIndexes }: PeerObservation, epoch: number): boolean {
+  return socketIndexes.length === 1 && socketIndexes[0] === epoch % 3;
 }
 
 /**
@@ -251,10 +252,10 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
     depth: "full",
     provenKeys: [],
     joining: true,
-    ...(snapshot === undefined ? {} : { snapshot }),
+    snapshot,
     ...(takeover?.handoff.force ? { force: true } : {}),
-    ...(hotRestartVersion === undefined ? {} : { hotRestartVersion }),
-    ...(proven === undefined ? {} : { proven }),
+    hotRestartVersion,
+    proven,
   });
 }
 
@@ -263,7 +264,7 @@ function floorToSeconds(ms: number): number {
 }
 
 function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
-  const how = decideJoin(seen);
+  const decision = decideJoin(seen);
   const { tries } = phase;
   const { plan } = step;
   const goal: StartGoal = {
@@ -275,15 +276,17 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
     tries,
     takeover: phase.takeover,
   };
-  if (how === "fresh_start") return startWithoutPeer(b, phase, seen);
+  if (decision === "fresh_start") return startWithoutPeer(b, phase, seen);
   if (phase.newestSocketIndex !== undefined && !seen.socketIndexes.includes(phase.newestSocketIndex)) {
     b.setPhase({ ...phase, step: { kind: "giving_way" } });
     return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
   const boundMs = searchTimeoutMs(b, seen);
-  const mayWait = how.startsWith("wait") && b.nowMs - phase.sinceMs < boundMs;
+  const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < boundMs;
   if (mayWait) {
-    if (!phase.hasReportedWait) b.report({ kind: "predecessor_sought", slots: seen.socketIndexes, boundMs, why: how });
+    if (!phase.hasReportedWait) {
+      b.report({ kind: "predecessor_sought", slots: seen.socketIndexes, boundMs, why: decision });
+    }
     b.setPhase({
       ...phase,
       hasReportedWait: true,
@@ -295,8 +298,8 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
   // Repeat the preflight with the peer's concurrency. Without owner.json, its admin address was unknown until the
   // bootstrap was read.
   if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
-  const epoch = epochToJoin(seen, how) ?? 0;
-  if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && evidenceFor(how) === "admin") {
+  const epoch = epochToJoin(seen, decision) ?? 0;
+  if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && evidenceFor(decision) === "admin") {
     const admin = seen.sameBoot === true && seen.owner !== undefined ? seen.owner.admin : plan.admin;
     const asking = {
       kind: "awaiting_control_plane",
@@ -313,10 +316,13 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
   if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {
     return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   }
-  const pod = seen.owner === undefined ? {} : { pod: seen.owner.pod };
-  b.report({ kind: "predecessor_found", epoch, by: evidenceFor(how), ...pod });
-  const orphaned = orphan === undefined ? {} : { orphanPid: orphan.pid };
-  const peerEpoch: PeerEpoch = { epoch, sinceMs: b.nowMs, overdueAfterMs: peerEpochOverdueMs(b, seen), ...orphaned };
+  b.report({ kind: "predecessor_found", epoch, by: evidenceFor(decision), pod: seen.owner?.pod });
+  const peerEpoch: PeerEpoch = {
+    epoch,
+    sinceMs: b.nowMs,
+    overdueAfterMs: peerEpochOverdueMs(b, seen),
+    orphanPid: orphan?.pid,
+  };
   repairThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
 }
 
@@ -325,8 +331,7 @@ function queryPeerControlPlane(
   attempt: number,
   { admin, plan: { controlPlaneClusters } }: StepOf<"awaiting_control_plane">,
 ): void {
-  const clusters = controlPlaneClusters === undefined ? {} : { controlPlaneClusters };
-  b.perform({ kind: "ask_inventory", attempt, admin, ...clusters });
+  b.perform({ kind: "ask_inventory", attempt, admin, controlPlaneClusters });
 }
 
 /**
@@ -361,8 +366,8 @@ function onControlPlaneStatus(
   b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
-function searchTimeoutMs(b: StepBuilder, { socketIndexes: slots, owner, identity }: PeerObservation): number {
-  if (slots.length > 1) {
+function searchTimeoutMs(b: StepBuilder, { socketIndexes, owner, identity }: PeerObservation): number {
+  if (socketIndexes.length > 1) {
     return (owner?.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) + PREDECESSOR_MARGIN_MS;
   }
   // An Envoy that is still starting belongs to a supervisor that does not use handoff.lock.
@@ -386,7 +391,7 @@ function peerEpochOverdueMs(b: StepBuilder, seen: PeerObservation): number {
   return (grace > 0 ? Math.min(ownMs, grace) : ownMs) + PREDECESSOR_MARGIN_MS;
 }
 
-function evidenceFor(how: JoinDecision): "admin" | "beat" | "sockets" {
-  if (how === "join_by_admin" || how === "wait_then_by_admin") return "admin";
-  return how === "join_by_beat" || how === "wait_then_by_beat" ? "beat" : "sockets";
+function evidenceFor(decision: JoinDecision): "admin" | "beat" | "sockets" {
+  if (decision === "join_by_admin" || decision === "wait_then_by_admin") return "admin";
+  return decision === "join_by_beat" || decision === "wait_then_by_beat" ? "beat" : "sockets";
 }

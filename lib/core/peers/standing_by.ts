@@ -42,15 +42,15 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
   const { mayStartAtMs, gapSinceMs, refusal, misses = 0 } = entry;
   if (refusal === undefined) b.set({ desiredSlot: { ...b.state.desiredSlot, isPending: undefined } });
   // After a failed start, repeating the preflight would wrongly report that this slot can take over.
-  const isKnown = refusal !== undefined && refusalPolicy(refusal).decidedBy === "start";
-  const check: StandbyCheck = isKnown
+  const failedAtStart = refusal !== undefined && refusalPolicy(refusal).decidedBy === "start";
+  const check: StandbyCheck = failedAtStart
     ? { kind: "unable", seenAtMs: b.state.seenChangedAtMs, refusal }
     : { kind: "due" };
   b.setPhase({
     kind: "standing_by",
     sinceMs: b.nowMs,
     // After a failed start, give the other slot a head start: its plan is known to work.
-    mayStartAtMs: isKnown && mayStartAtMs !== undefined ? mayStartAtMs + SLOT_PRECEDENCE_MS : mayStartAtMs,
+    mayStartAtMs: failedAtStart && mayStartAtMs !== undefined ? mayStartAtMs + SLOT_PRECEDENCE_MS : mayStartAtMs,
     epoch: undefined,
     hotRestartVersion: undefined,
     isServed: false,
@@ -115,11 +115,11 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
   if (asked !== undefined) return beginTakeover(b, now, { ...asked, source: "api", isPeerStopping: false, traffic });
   const byName = { source: "slot", requests: [], force: false, traffic } as const;
   if (isRequestedBySlotFile(b, owner)) return beginTakeover(b, now, { ...byName, isPeerStopping: false });
-  const leaves = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
+  const isPeerStopping = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
   // Back off after a failed takeover. An immediate retry would fail again and delay the other slot's shutdown.
   const mayTry = phase.misses === 0 || b.nowMs - phase.sinceMs >= backoffMs(phase.misses);
-  if (leaves && mayTry && slot.failover && phase.check.kind !== "unable") {
-    return beginTakeover(b, now, { ...byName, isPeerStopping: leaves });
+  if (isPeerStopping && mayTry && slot.failover && phase.check.kind !== "unable") {
+    return beginTakeover(b, now, { ...byName, isPeerStopping });
   }
   if (isCheckDue(b, now.check) || needsVersionCheck(phase, now.hotRestartVersion)) beginStandbyCheck(b, now);
 }
@@ -129,7 +129,7 @@ function onNoEnvoyRunning(
   b: StepBuilder,
   phase: StandingBy,
   slot: Slot,
-  { owner, isStopRequested: isToEnd }: PeerObservation,
+  { owner, isStopRequested }: PeerObservation,
 ): void {
   const { requested: asked } = b.state.desiredSlot;
   if (asked !== undefined) {
@@ -145,7 +145,7 @@ function onNoEnvoyRunning(
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.setPhase({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });
   // Do not start while the other slot's takeover by cold restart is in progress.
-  if (isToEnd || b.nowMs < mayStartAtMs) return;
+  if (isStopRequested || b.nowMs < mayStartAtMs) return;
   if (phase.isServed || phase.epoch !== undefined) {
     b.report({ kind: "fails_over", slot: slot.name, epoch: phase.epoch });
   }
@@ -164,7 +164,7 @@ type TakeoverCause = Pick<Takeover, "isPeerStopping" | "traffic"> & {
 function beginTakeover(
   b: StepBuilder,
   phase: StandingBy,
-  { isPeerStopping: leaves, traffic, ...asked }: TakeoverCause,
+  { isPeerStopping, traffic, ...asked }: TakeoverCause,
 ): void {
   markSlotFileHandled(b);
   cancelStandbyCheck(b, phase);
@@ -179,7 +179,7 @@ function beginTakeover(
     beganAtMs: b.nowMs,
   } as const;
   const from = phase.epoch ?? 0;
-  const takeover = { handoff, from, isPeerStopping: leaves, traffic };
+  const takeover = { handoff, from, isPeerStopping, traffic };
   const to = asked.drained ? 0 : from + 1;
   const slot = b.settings.slot?.name;
   b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot });

@@ -67,8 +67,8 @@ function onRecoveryLive(b: StepBuilder, last: Judgement, { number }: Judged): vo
   if (step.kind !== "going_back") return;
   const { verdict, atMs } = step;
   const terms = b.settings.verdict;
-  const review = terms === undefined ? {} : { reviewAtMs: b.nowMs + terms.windowMs };
-  b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, ...review } } });
+  const reviewAtMs = terms && b.nowMs + terms.windowMs;
+  b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, reviewAtMs } } });
 }
 
 function hasPassed({ step }: Judgement): boolean {
@@ -148,7 +148,7 @@ function reportVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, wait
     handoff,
     requests,
     ...spoken,
-    ...(goesBack ? { backInMs: waitMs } : {}),
+    backInMs: goesBack ? waitMs : undefined,
   });
   closeVerdict(b, verdict, spoken, b.nowMs);
   if (spoken.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", spoken.why));

@@ -41,7 +41,7 @@ export function queryTraffic(b: StepBuilder): void {
     attempt,
     admin,
     ...(hasParent(b.state) ? { withFlush: true } : {}),
-    ...(slowRequestMs > 0 ? { slowRequestMs } : {}),
+    slowRequestMs: slowRequestMs > 0 ? slowRequestMs : undefined,
   });
 }
 

@@ -58,7 +58,7 @@ export function updateReadiness(b: StepBuilder, before: State): void {
   if (is !== undefined && is.attempt !== was?.attempt) refreshMarker(b);
   const ready = isReady(b.state);
   if (ready !== isReady(before)) {
-    b.report({ kind: "ready_changed", ready, ...(is === undefined ? {} : { epoch: is.number }) });
+    b.report({ kind: "ready_changed", ready, epoch: is?.number });
   }
   if (is !== undefined || was === undefined) return;
   b.stopTimer("marker");

@@ -19,25 +19,25 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
   const note = statusNote(state);
   return {
     phase: phase.kind,
-    ...(step === undefined ? {} : { step }),
+    step,
     ready: isReady(state),
-    ...(note === undefined ? {} : { note }),
+    note,
     epochs: epochStatuses(state, nowMs),
     ...standInStatus(state, nowMs),
     ...drainStatus(state),
-    ...(state.verdict === undefined ? {} : { verdict: verdictStatus(state, state.verdict, nowMs) }),
+    verdict: state.verdict && verdictStatus(state, state.verdict, nowMs),
     ...gateStatus(state, nowMs),
     ...loadedStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
-    ...(pending === undefined ? {} : { waiting: waitingStatus(state, pending, nowMs) }),
+    waiting: pending && waitingStatus(state, pending, nowMs),
     refused: state.refused.map((refused) => ({
       refusal: refused.refusal,
-      ...(refused.bootstrapDigest === undefined ? {} : { bootstrapDigest: refused.bootstrapDigest }),
-      ...(refused.binaryDigest === undefined ? {} : { binaryDigest: refused.binaryDigest }),
-      ...(refused.mark === undefined ? {} : { mark: refused.mark }),
+      bootstrapDigest: refused.bootstrapDigest,
+      binaryDigest: refused.binaryDigest,
+      mark: refused.mark,
       agoMs: nowMs - refused.atMs,
-      ...(isRefusalCurrent(state, refused) ? {} : { stands: false as const }),
+      stands: isRefusalCurrent(state, refused) ? undefined : false,
     })),
     watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
       const mode = state.watch[subject];
@@ -46,7 +46,7 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
       const content = seen === undefined ? "not read yet" : seen.kind === "usable" ? seen.digest : seen.problem;
       return [{ subject, mode, content }];
     }),
-    ...(phase.kind === "ended" ? { exitCode: phase.exitCode } : {}),
+    exitCode: phase.kind === "ended" ? phase.exitCode : undefined,
   };
 }
 
@@ -54,12 +54,12 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
  * Whether a refusal is still current: no requested epoch has become LIVE since, and the watched files are unchanged.
  */
 function isRefusalCurrent(
-  { requestedLiveAtMs: wishedLiveAtMs, seen }: State,
+  { requestedLiveAtMs, seen }: State,
   { atMs, bootstrapDigest, binaryDigest }: Refused,
 ): boolean {
   const isGone = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
-  return atMs >= wishedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
+  return atMs >= requestedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
 }
 
 function currentStep({ phase, envoys }: State): string | undefined {
@@ -91,17 +91,17 @@ function waitingStatus(state: State, pending: Pending, nowMs: number): NonNullab
   const common = {
     sources,
     forMs: nowMs - sinceMs,
-    ...(reason === undefined ? {} : { reason }),
-    ...(untilMs === undefined ? {} : { startsInMs: Math.max(0, untilMs - nowMs) }),
-    ...(state.earlyRefusal === undefined ? {} : { refusal: state.earlyRefusal.refusal }),
+    reason,
+    startsInMs: untilMs === undefined ? undefined : Math.max(0, untilMs - nowMs),
+    refusal: state.earlyRefusal?.refusal,
   };
-  const trigger = state.gate?.request;
-  if (reason === "gate" && trigger !== undefined) {
-    const { why, proceedsAtMs: goesAtMs } = trigger;
+  const request = state.gate?.request;
+  if (reason === "gate" && request !== undefined) {
+    const { why, proceedsAtMs } = request;
     return {
       ...common,
-      ...(why === undefined ? {} : { why }),
-      ...(goesAtMs === undefined ? {} : { startsInMs: Math.max(0, goesAtMs - nowMs) }),
+      why,
+      startsInMs: proceedsAtMs === undefined ? undefined : Math.max(0, proceedsAtMs - nowMs),
     };
   }
   if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
@@ -111,8 +111,8 @@ function waitingStatus(state: State, pending: Pending, nowMs: number): NonNullab
   return {
     ...common,
     // This is an upper limit, since the predecessor may exit earlier.
-    ...(shutdownMs === undefined ? {} : { startsInMs: Math.max(0, liveAtMs + shutdownMs - nowMs) }),
-    ...(predecessor === undefined ? {} : { epoch: predecessor }),
+    startsInMs: shutdownMs === undefined ? undefined : Math.max(0, liveAtMs + shutdownMs - nowMs),
+    epoch: predecessor,
   };
 }
 
@@ -126,8 +126,7 @@ function drainStatus({ phase, envoys: { predecessor } }: State): Pick<ServiceSta
   const drains = phase.kind === "handing_over" ? phase : predecessor;
   if (drains?.emptying === undefined || drains.emptying.isFinishRequested) return {};
   const { heldBy, connections, problem } = drains.emptying;
-  const why = problem === undefined ? {} : { problem };
-  return { drain: { epoch: drains.epoch.number, heldBy, connections, ...why } };
+  return { drain: { epoch: drains.epoch.number, heldBy, connections, problem } };
 }
 
 function verdictStatus(
@@ -137,7 +136,7 @@ function verdictStatus(
 ): VerdictStatus {
   if (step.kind === "window") {
     const inMs = step.untilMs - nowMs;
-    return { epoch, handoff, outcome: "awaited", ...(inMs < 0 ? {} : { inMs }) };
+    return { epoch, handoff, outcome: "awaited", inMs: inMs < 0 ? undefined : inMs };
   }
   const { verdict: { outcome, why }, atMs } = step;
   const common = { epoch, handoff, outcome, why, agoMs: nowMs - atMs };
@@ -150,10 +149,10 @@ function verdictStatus(
 
 function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
   if (gate === undefined) return {};
-  const { lock: place } = gate;
-  if (!place?.isCertain) return { gate: { place: "none" } };
-  const forMs = nowMs - place.sinceMs;
-  const { keptFor: why } = place;
+  const { lock } = gate;
+  if (!lock?.isCertain) return { gate: { place: "none" } };
+  const forMs = nowMs - lock.sinceMs;
+  const { keptFor: why } = lock;
   return { gate: why === undefined ? { place: "held", forMs } : { place: "kept", forMs, why } };
 }
 
@@ -163,7 +162,7 @@ function loadedStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"
   if (known === undefined) return {};
   const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejected } = known;
   const controlPlane = connected === undefined ? undefined : { connected, forMs: nowMs - controlPlaneSinceMs };
-  return { loaded: { listeners, clusters, rejected, ...(controlPlane === undefined ? {} : { controlPlane }) } };
+  return { loaded: { listeners, clusters, rejected, controlPlane } };
 }
 
 function statusNote(state: State): string | undefined {
@@ -219,7 +218,7 @@ function epochStatuses(state: State, nowMs: number): readonly EpochStatus[] {
   const endsInMs = shutdownMs === undefined ? undefined : (serving as Epoch).liveAtMs + shutdownMs - nowMs;
   return all.map(([child, role]) => ({
     ...epochStatus(child, role, nowMs),
-    ...(role === "predecessor" && endsInMs !== undefined ? { endsInMs: Math.max(0, endsInMs) } : {}),
+    endsInMs: role === "predecessor" && endsInMs !== undefined ? Math.max(0, endsInMs) : undefined,
   }));
 }
 
@@ -229,7 +228,7 @@ function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStat
     epoch: child.number,
     attempt: child.attempt,
     role,
-    ...(child.pid === undefined ? {} : { pid: child.pid }),
+    pid: child.pid,
     ...("version" in child ? { version: envoyVersion(child.version), liveForMs: nowMs - child.liveAtMs } : {}),
     bootstrapDigest: plan.bootstrapDigest,
     binaryDigest: plan.binaryDigest,

@@ -13,59 +13,62 @@ import type { StepBuilder } from "../model/step_builder.ts";
 
 /** Records the slot that the watched slot file names, or undefined if it names none. */
 export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): void {
-  const { desiredSlot: slotWish, phase } = b.state;
-  if (named === slotWish.named) return;
+  const { desiredSlot, phase } = b.state;
+  if (named === desiredSlot.named) return;
   // The value found at startup may already have been acted on. owner.json decides that later.
-  const isOpen = phase.kind === "idle" ? undefined : true;
-  b.set({ desiredSlot: { ...slotWish, named, isPending: isOpen, settled: undefined } });
+  const isPending = phase.kind === "idle" ? undefined : true;
+  b.set({ desiredSlot: { ...desiredSlot, named, isPending, settled: undefined } });
 }
 
 /**
  * Queues a takeover requested through the API, or refuses it. It stays queued while this slot is still handing over.
  */
 export function queueTakeover(b: StepBuilder, { source, requests, force, drained }: Trigger): void {
-  const { phase, desiredSlot: slotWish } = b.state;
+  const { phase, desiredSlot } = b.state;
   const { slot } = b.settings;
   const drop = (why: ReturnType<typeof refusal>) =>
     b.report({ kind: "trigger_dropped", source, requests, refusal: why });
   if (slot === undefined) {
     return drop(refusal("no_other_slot", "this epochd is not a slot of a pod: expected `epochd run --slot a|b`"));
   }
-  const makesWay = phase.kind === "stopping" && phase.after === "stand_by";
-  if ((phase.kind === "stopping" && !makesWay) || phase.kind === "ended") {
+  const isStoppingForTakeover = phase.kind === "stopping" && phase.after === "stand_by";
+  if ((phase.kind === "stopping" && !isStoppingForTakeover) || phase.kind === "ended") {
     return drop(refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
-  if (!makesWay && phase.kind !== "standing_by" && phase.kind !== "handing_over" && phase.kind !== "superseded") {
+  if (
+    !isStoppingForTakeover && phase.kind !== "standing_by" && phase.kind !== "handing_over" &&
+    phase.kind !== "superseded"
+  ) {
     return drop(refusal("unchanged", `slot ${slot.name} is already serving, or is about to`));
   }
-  const before = slotWish.requested;
+  const before = desiredSlot.requested;
   b.report({ kind: "trigger_accepted", source, requests });
-  const asked: TakeoverRequest = {
+  const requested: TakeoverRequest = {
     requests: [...before?.requests ?? [], ...requests],
     force: force || before?.force === true,
-    ...(drained || before?.drained ? { drained: true } : {}),
+    drained: drained || before?.drained,
   };
-  b.set({ desiredSlot: { ...slotWish, requested: asked } });
+  b.set({ desiredSlot: { ...desiredSlot, requested } });
 }
 
 /** Whether the slot file names this slot and no takeover has been attempted for it yet. */
 export function isRequestedBySlotFile(b: StepBuilder, owner: Owner | undefined): boolean {
-  const { named, isPending: isOpen } = b.state.desiredSlot;
+  const { named, isPending } = b.state.desiredSlot;
   if (named === undefined || named !== b.settings.slot?.name) return false;
   // If owner.json still names this slot, it is out of date: the other slot has not written it yet.
-  return isOpen ?? (owner?.slot?.name !== named && owner?.slot?.settled !== named);
+  return isPending ?? (owner?.slot?.name !== named && owner?.slot?.settled !== named);
 }
 
 /** Returns the slot that starts first when no Envoy is serving: the requested one, else the last to serve, else `a`. */
-export function preferredSlot({ named, isPending: isOpen }: DesiredSlot, owner: Owner | undefined): PodSlot {
-  const isOver = !(isOpen ?? owner?.slot?.settled !== named);
+export function preferredSlot({ named, isPending }: DesiredSlot, owner: Owner | undefined): PodSlot {
+  const isOver = !(isPending ?? owner?.slot?.settled !== named);
   return (isOver ? undefined : named) ?? owner?.slot?.name ?? "a";
 }
 
 /** Marks the slot file's current value as handled, so that it causes no further takeover. */
 export function markSlotFileHandled(b: StepBuilder): void {
-  const { desiredSlot: slotWish } = b.state;
-  b.set({ desiredSlot: { ...slotWish, isPending: false, settled: slotWish.named } });
+  const { desiredSlot } = b.state;
+  b.set({ desiredSlot: { ...desiredSlot, isPending: false, settled: desiredSlot.named } });
 }
 
 /**
@@ -73,18 +76,18 @@ export function markSlotFileHandled(b: StepBuilder): void {
  * slot did serve.
  */
 export function onOtherSlotDied(b: StepBuilder, owner: Owner | undefined): void {
-  const { desiredSlot: slotWish } = b.state;
-  const { named } = slotWish;
+  const { desiredSlot } = b.state;
+  const { named } = desiredSlot;
   const settled = owner?.slot?.name === named ? named : owner?.slot?.settled;
-  b.set({ desiredSlot: { ...slotWish, isPending: false, settled } });
+  b.set({ desiredSlot: { ...desiredSlot, isPending: false, settled } });
 }
 
 /** Drops a queued takeover request once this slot is serving again. */
 export function dropFulfilledTakeover(b: StepBuilder): void {
-  const { phase, desiredSlot: slotWish } = b.state;
-  const { requested: asked } = slotWish;
-  if (asked === undefined || phase.kind !== "serving") return;
-  b.set({ desiredSlot: { ...slotWish, requested: undefined } });
+  const { phase, desiredSlot } = b.state;
+  const { requested } = desiredSlot;
+  if (requested === undefined || phase.kind !== "serving") return;
+  b.set({ desiredSlot: { ...desiredSlot, requested: undefined } });
   const why = refusal("unchanged", "this slot is still serving: the successor of its epoch has disappeared");
-  b.report({ kind: "trigger_dropped", source: "api", requests: asked.requests, refusal: why });
+  b.report({ kind: "trigger_dropped", source: "api", requests: requested.requests, refusal: why });
 }

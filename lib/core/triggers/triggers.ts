@@ -174,10 +174,10 @@ function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, strin
 /** Remembers that an early check refused the watched content, if a later preflight would certainly refuse it too. */
 export function onEarlyCheckRefused(
   b: StepBuilder,
-  why: Refusal,
+  reason: Refusal,
   looked: { readonly bootstrapDigest: string; readonly binaryDigest: string },
 ): void {
-  if (refusalPolicy(why).decidedBy === "content") b.set({ earlyRefusal: { refusal: why, ...looked } });
+  if (refusalPolicy(reason).decidedBy === "content") b.set({ earlyRefusal: { refusal: reason, ...looked } });
 }
 
 /**
@@ -226,17 +226,22 @@ function unchangedDetail(state: State): string {
 }
 
 /** Empties the trigger queue and reports the refusal to every request in it. */
-export function dropPending(b: StepBuilder, why: Refusal): void {
+export function dropPending(b: StepBuilder, reason: Refusal): void {
   const { pending } = b.state;
   if (pending === undefined) return;
   const { sources, requests } = dequeueTriggers(b, pending);
-  dropRequests(b, sources[0] ?? "signal", requests, why);
+  dropRequests(b, sources[0] ?? "signal", requests, reason);
 }
 
 /** Reports to these requests that their epoch will not start, and undoes a binary switch that one of them made. */
-export function dropRequests(b: StepBuilder, source: TriggerSource, requests: readonly string[], why: Refusal): void {
-  b.report({ kind: "trigger_dropped", source, requests, refusal: why });
-  revertFailedSwitch(b, requests, why, newestEpoch(b.state)?.plan);
+export function dropRequests(
+  b: StepBuilder,
+  source: TriggerSource,
+  requests: readonly string[],
+  reason: Refusal,
+): void {
+  b.report({ kind: "trigger_dropped", source, requests, refusal: reason });
+  revertFailedSwitch(b, requests, reason, newestEpoch(b.state)?.plan);
 }
 
 /** Queues a trigger, merges it into the one already queued, or refuses it if this supervisor cannot start an epoch. */
@@ -250,15 +255,15 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
   }
   if (phase.kind === "handing_over" || phase.kind === "superseded") {
     // The peer watches the same files and receives the same requests.
-    const why = refusal("superseded", `epoch ${phase.epoch.number + 1} of another supervisor takes over`);
-    return dropRequests(b, source, requests, why);
+    const reason = refusal("superseded", `epoch ${phase.epoch.number + 1} of another supervisor takes over`);
+    return dropRequests(b, source, requests, reason);
   }
   if (phase.kind === "standing_by" || (phase.kind === "stopping" && phase.after === "stand_by")) {
-    const why = refusal(
+    const reason = refusal(
       "superseded",
       "the other slot of this pod is serving: run this command there, or run `epochd takeover` here",
     );
-    return dropRequests(b, source, requests, why);
+    return dropRequests(b, source, requests, reason);
   }
   // A new request replaces a scheduled retry.
   if (trigger.source !== "retry") {
@@ -290,9 +295,9 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
         requests,
         when: pending.when === "always" ? "always" : trigger.when,
         force: pending.force || trigger.force,
-        ...(pending.drained || trigger.drained ? { drained: true } : {}),
+        drained: pending.drained || trigger.drained,
         // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
-        ...(trigger.source === "retry" ? {} : { isGated: pending.isGated === true && trigger.isGated === true }),
+        isGated: pending.isGated && (trigger.source === "retry" || trigger.isGated),
         // An explicit request cancels the jitter delay.
         notBeforeMs: byContent ? pending.notBeforeMs : Math.min(pending.notBeforeMs, b.nowMs),
       },
@@ -306,8 +311,8 @@ function createPending(b: StepBuilder, trigger: Trigger, jitterMs: number): Pend
     requests: trigger.requests,
     when: trigger.when,
     force: trigger.force,
-    ...(trigger.drained ? { drained: true } : {}),
-    ...(trigger.isGated ? { isGated: true } : {}),
+    drained: trigger.drained,
+    isGated: trigger.isGated,
     sinceMs: b.nowMs,
     notBeforeMs: b.nowMs + jitterMs,
     waitReason: undefined,

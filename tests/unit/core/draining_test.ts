@@ -55,7 +55,7 @@ Deno.test("the parent of a successor that was LIVE unseen + the bound of that su
 });
 
 Deno.test("an overdue third generation + the bound of its own handoff is told", () => {
-  const old = { ...predecessor(2, 0), boundMs: BOUND_MS };
+  const old = { ...predecessor(2, 0), overdueAfterMs: BOUND_MS };
   const state = serving({ epoch: epoch(4, 2) }, { thirdGenerations: [old] });
   const { told } = step(state, { kind: "timer", name: "third_generation" }, old.drainsSinceMs + BOUND_MS);
   assert.deepEqual(told, [BOUND_MS]);

@@ -5,8 +5,13 @@ import type { PeerEpoch } from "../../../lib/core/model/envoys.ts";
 import type { Pending, State } from "../../../lib/core/model/state.ts";
 import { at, epoch, plan, predecessor, serving } from "./states.ts";
 
+/** Returns the status as an API client sees it, without the fields that are undefined. */
+function statusAsJson(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
+  return JSON.parse(JSON.stringify(deriveStatus(state, nowMs)));
+}
+
 Deno.test("view + an epoch that serves, with all that is known of it", () => {
-  const { phase, ready, note, epochs } = deriveStatus(serving(), 11_500);
+  const { phase, ready, note, epochs } = statusAsJson(serving(), 11_500);
   assert.deepEqual({ phase, ready, note }, { phase: "serving", ready: true, note: undefined });
   assert.deepEqual(epochs, [{
     epoch: 0,
@@ -26,7 +31,7 @@ Deno.test("view + newest first, then who drains, then who was ended by a third g
   const state = {
     ...serving({ epoch: epoch(4, 2) }, { predecessor: predecessor(3, 1), thirdGenerations: [predecessor(2, 0)] }),
   };
-  const { step, epochs } = deriveStatus(state, 2_000);
+  const { step, epochs } = statusAsJson(state, 2_000);
   assert.equal(step, "predecessor_drains");
   assert.deepEqual(epochs.map(({ epoch, role }) => [epoch, role]), [
     [2, "newest"],
@@ -37,29 +42,29 @@ Deno.test("view + newest first, then who drains, then who was ended by a third g
 
 Deno.test("view + not ready, and why: hung", () => {
   const state = serving({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
-  const { ready, note } = deriveStatus(state, 2_000);
+  const { ready, note } = statusAsJson(state, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
 });
 
 Deno.test("view + ready, and what is odd: its admin was taken", () => {
   const state = serving({ health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined } });
-  const { ready, note } = deriveStatus(state, 2_000);
+  const { ready, note } = statusAsJson(state, 2_000);
   assert.equal(ready, true);
   assert.match(note ?? "", /took the admin/);
 });
 
 Deno.test("view + not ready without a marker that can be written", () => {
-  const { ready, note } = deriveStatus({ ...serving(), markerProblem: "no space left on device" }, 2_000);
+  const { ready, note } = statusAsJson({ ...serving(), markerProblem: "no space left on device" }, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "ready marker: no space left on device" });
 });
 
 Deno.test("view + what was refused, newest first, with its age", () => {
   const entry = { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", tries: 1 };
-  const { refused } = deriveStatus({ ...serving(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
+  const { refused } = statusAsJson({ ...serving(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
   assert.deepEqual(refused, [
     { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500 },
   ]);
-  const later = deriveStatus({ ...serving(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 }, 2_000);
+  const later = statusAsJson({ ...serving(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 }, 2_000);
   assert.equal(later.refused[0]?.stands, false);
 });
 
@@ -73,7 +78,7 @@ Deno.test("view + what a trigger waits for: the time of its own delay, the end o
     notBeforeMs: 0,
   } as const;
   const waiting = (state: State, told: Pending["waitReason"], untilMs?: number) =>
-    deriveStatus({ ...state, pending: { ...pending, waitReason: told, untilMs } }, 4_000).waiting;
+    statusAsJson({ ...state, pending: { ...pending, waitReason: told, untilMs } }, 4_000).waiting;
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(serving(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
   assert.deepEqual(waiting(serving(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
@@ -89,13 +94,13 @@ Deno.test("view + what a trigger waits for: the time of its own delay, the end o
 
 Deno.test("view + another supervisor's epoch drains: a step, and a note only while that keeps this one from being ready", () => {
   const foreign = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
-  const beside = deriveStatus(serving({}, { peerEpoch: foreign }), 2_000);
+  const beside = statusAsJson(serving({}, { peerEpoch: foreign }), 2_000);
   assert.deepEqual([beside.ready, beside.step, beside.note], [
     false,
     "predecessor_drains",
     "epoch 1 of another supervisor is draining; ready when it has exited",
   ]);
-  const takenOver = deriveStatus(serving({}, { peerEpoch: { ...foreign, orphanPid: 7 } }), 2_000);
+  const takenOver = statusAsJson(serving({}, { peerEpoch: { ...foreign, orphanPid: 7 } }), 2_000);
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 
@@ -103,28 +108,28 @@ Deno.test("view + a refusal stands until an epoch that was asked for is LIVE, or
   const why = refusal("bootstrap_invalid", "no_such_field");
   const refused = [{ refusal: why, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
   const stands = (more: Partial<State>) =>
-    deriveStatus({ ...serving(), refused, ...more }, 3_000).refused[0]!.stands !== false;
+    statusAsJson({ ...serving(), refused, ...more }, 3_000).refused[0]!.stands !== false;
   const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
   assert.deepEqual([stands({}), stands(seen("b1")), stands(seen("b0"))], [true, true, false]);
   assert.equal(stands({ requestedLiveAtMs: 2_500 }), false);
 });
 
 Deno.test("view + what was refused before a fork is no handoff", () => {
-  const { handoffs, refusals } = deriveStatus({ ...serving(), handoffs: 6, refusals: 2 }, 2_000);
+  const { handoffs, refusals } = statusAsJson({ ...serving(), handoffs: 6, refusals: 2 }, 2_000);
   assert.deepEqual([handoffs, refusals], [4, 2]);
 });
 
 Deno.test("view + what is watched: digest, problem, or not read yet", () => {
   const watch = { bootstrap: "events", binary: "polling" } as const;
   const seen = { bootstrap: { kind: "unusable", problem: "it is a directory" } } as const;
-  assert.deepEqual(deriveStatus({ ...serving(), watch, seen }, 2_000).watch, [
+  assert.deepEqual(statusAsJson({ ...serving(), watch, seen }, 2_000).watch, [
     { subject: "bootstrap", mode: "events", content: "it is a directory" },
     { subject: "binary", mode: "polling", content: "not read yet" },
   ]);
 });
 
 Deno.test("view + the end, with its code and its reason", () => {
-  const { phase, epochs, exitCode, note } = deriveStatus(
+  const { phase, epochs, exitCode, note } = statusAsJson(
     at({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }),
     2_000,
   );
