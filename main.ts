@@ -1,11 +1,18 @@
-// Owns: the process of `epochd`: from arguments to an exit code. Must not: know a command.
+/**
+ * Entry point of `epochd`.
+ *
+ * @module
+ */
 
 import { cleanSignals } from "./lib/adapters/system/inherited_signals.ts";
 import { ownArguments } from "./lib/adapters/system/own_arguments.ts";
 import { main } from "./lib/app/main.ts";
 import { trustSystemCas } from "./lib/base/system_cas.ts";
 
-/** A blocked stderr must not hold up the end, and a synchronous write would wait for the log's asynchronous one. */
+/**
+ * Timeout for writing a crash report, in case stderr is blocked. The write is asynchronous because a synchronous one
+ * would wait for the logger's pending write.
+ */
 const TELL_MS = 1_000;
 
 async function endByBug(error: unknown): Promise<never> {
@@ -15,7 +22,7 @@ async function endByBug(error: unknown): Promise<never> {
   Deno.exit(70);
 }
 
-// Prevented: the runtime would print it by itself, synchronously, and end with 1.
+// Without preventDefault, Deno would print the error synchronously and exit with 1.
 addEventListener("error", (event) => {
   event.preventDefault();
   void endByBug(event.error);

@@ -1,4 +1,8 @@
-// Owns: the process of `epochd-operator`. Must not: know fleets.
+/**
+ * Entry point of `epochd-operator`.
+ *
+ * @module
+ */
 
 import { trustSystemCas } from "./lib/base/system_cas.ts";
 import { main } from "./lib/operator/main.ts";

@@ -1,4 +1,8 @@
-// Owns: the process of `epochd-probe`. Must not: import more than lib/native/probe: it is started every 2 s.
+/**
+ * Entry point of `epochd-probe`. The probe runs every 2 s, so import nothing but lib/native/probe.
+ *
+ * @module
+ */
 
 import { probe } from "./lib/native/probe/main.ts";
 
@@ -11,5 +15,5 @@ if (holds) {
 try {
   if (stdout !== "") Deno.stdout.writeSync(new TextEncoder().encode(stdout));
   if (stderr !== "") Deno.stderr.writeSync(new TextEncoder().encode(stderr));
-} catch { /* The exit code is the answer. */ }
+} catch { /* Ignore write errors: kubelet needs only the exit code. */ }
 Deno.exit(exitCode);

@@ -1,4 +1,8 @@
-// Owns: which adapters a service gets, from its configuration. Must not: start anything, or hold state.
+/**
+ * Creates and connects the adapters of one service, according to its configuration.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";
@@ -47,45 +51,55 @@ import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 
 export interface Assembled {
   readonly ports: ServicePorts;
-  /** Absent where the fleet has none. */
+  /** The fleet gate. Undefined if none is configured. */
   readonly gate: RecordedGate | undefined;
   readonly refused: RefusedFile;
   readonly marker: FileReadyMarker | undefined;
-  /** Absent without `binary_dir`. */
+  /** The binary store. Undefined unless `binary_dir` is set. */
   readonly slots: BinarySlots | undefined;
   /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
   isBaseIdInUse(): Promise<boolean>;
-  /** A preflight by the settings of now, of this executable instead of theirs. */
+  /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
   preflightOf(executable: string): Preflight;
-  /** Of an epoch that serves, and of the one that it drains. `hasParent`: it has not told its parent, or a stand-in, to terminate yet. */
+  /**
+   * Counts the connections of the serving epoch and of its draining predecessor. `hasParent` is true until the epoch
+   * has told its parent, or a stand-in, to terminate.
+   */
   countConnections(epoch: Epoch, hasParent: boolean): Promise<ConnectionCount | undefined>;
   readonly staleCount: StaleCount;
   readonly envoyMetrics: EnvoyMetrics;
-  /** Of the epoch that serves, which will drain if all goes well. */
+  /** Called at the start of a handoff with the serving epoch, which drains if the handoff succeeds. */
   handoffBegins(epoch: Epoch): void;
-  /** Closes the executables that are held open, so that a removed one takes no room. */
+  /**
+   * Finishes hashing the binaries that are held open and closes them, so that a deleted binary frees its disk space.
+   */
   letGo(): Promise<void>;
-  /** The sha256 of an executable by the name that plans have for it, once it is known. */
+  /** Maps a plan's binary ID to the binary's SHA-256. Returns the ID unchanged until the hash has been computed. */
   shownDigest(digest: string): string;
-  /** A watch by the settings of now. */
+  /** Returns a file watcher for the bootstrap or the binary, using the current settings. */
   watchOf(subject: WatchedFile): WatchedContent;
-  /** A preflight by settings that are only asked about. */
+  /** Returns a preflight for a proposed configuration, without applying that configuration. */
   preflightBy(config: ServiceConfig): Preflight;
-  /** From the next preflight and the next watch on. */
+  /** Applies new settings to all later preflights and file watchers. */
   use(config: ServiceConfig): void;
 }
 
-/** What this supervisor is to others on the same base id. */
+/** How this supervisor identifies itself to peers on the same base ID and to the fleet gate. */
 export interface Self {
   readonly instance: string;
   readonly pod: string;
-  /** Who holds a place in the fleet. */
+  /** The default ID under which this node acquires the fleet lock. */
   readonly node: string;
   readonly bootId: string;
   readonly version: string;
 }
 
-/** `chosenConcurrency`: where no other pod's epoch says another. `checks`: of all services, an executable is asked once. */
+/**
+ * Creates the adapters of one service. Starts nothing.
+ *
+ * @param chosenConcurrency The number of Envoy workers, unless a peer's epoch with another number is joined.
+ * @param checks Shared by all services, so that each binary is checked only once.
+ */
 export function assemble(
   first: ServiceConfig,
   chosenConcurrency: number,
@@ -94,7 +108,7 @@ export function assemble(
   checks: EnvoyChecks,
 ): Assembled {
   let config = first;
-  // Those of another pod's epoch that was joined win.
+  // Settings adopted from a peer's epoch when joining it. They override the configured ones.
   let adopted: Parameters<ServicePorts["adopt"]>[0] = {};
   const concurrency = () => adopted.concurrency ?? chosenConcurrency;
   const parentShutdownTimeMs = (by: ServiceConfig) =>
@@ -133,7 +147,7 @@ export function assemble(
       snapshots,
       checks,
       obstacle: async (layout) => {
-        // None has an Envoy of this base id without its segment.
+        // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
         const ended = (await segment.look()).kind === "absent" ? [] : await orphans.end();
         if (ended.length > 0) tell({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
         const obstacle = await segment.startObstacle(layout);
@@ -149,7 +163,10 @@ export function assemble(
     });
     return { preflight, flags };
   };
-  /** Asked at each spawn: what lies there is loaded into Envoy. */
+  /**
+   * Writes the preload library and returns its path. It is loaded into Envoy, so the directories' permissions are
+   * checked again at each spawn.
+   */
   const preloadLibrary = () => {
     const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
     const directories = [config.stateDir, ...paths.map(dirname)];
@@ -185,7 +202,7 @@ export function assemble(
       ...(launches === undefined ? orphans.environment() : {}),
       ...preloadEnv(preloadLibrary(), {
         lastMessage: lastMessages.begin(epoch),
-        // Where it shares its base id, the death of this supervisor must not be that of another one's Envoy.
+        // On a shared base ID, this supervisor's death must not bring down a peer's Envoy.
         followsSupervisor: config.crossPod && launches === undefined,
       }),
     }),
@@ -193,7 +210,8 @@ export function assemble(
   });
   const admin = new EnvoyAdmin({
     holder,
-    // Questions follow each other, and the first silence wakes a predecessor that is stopped, before its successor counts as hung.
+    // Keep the timeout short. Requests are sequential, and the first timeout resumes a stopped predecessor before its
+    // successor is considered hung.
     timeoutMs: 1_000,
     pids: () => processes.living,
   });
@@ -260,7 +278,7 @@ export function assemble(
     staleCount,
     envoyMetrics,
     handoffBegins: (epoch) => {
-      // Without it the successor's next flush tells.
+      // If this fails, the successor's next stats flush provides the connection count.
       if (config.drain === "until_empty") idle.watch(epoch).catch(() => {});
     },
     letGo: () => binaries.settle(),
@@ -296,5 +314,5 @@ function launchRecords(stateDir: string, bootId: string, segment: SharedMemory):
 }
 
 function whyAdopted(asked: number): string {
-  return `as the epoch that is joined has it, not ${asked}: only a start without a predecessor can change it`;
+  return `adopted from the joined epoch instead of the configured ${asked}: only a start without a predecessor can change it`;
 }

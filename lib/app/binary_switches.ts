@@ -1,5 +1,3 @@
-// Owns: the switches of every service's executable, wired to its slots, its checks and its facts. Must not: decide any.
-
 import { runBounded } from "../adapters/processes/bounded_run.ts";
 import { headerProblem } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
@@ -15,12 +13,13 @@ import type { Assembled } from "./assemble.ts";
 export interface Switchable {
   readonly service: Service;
   readonly assembled: Assembled;
-  /** Absent without slots. */
+  /** Undefined if the service has no binary store. */
   readonly links: SwitchedLinks | undefined;
 }
 
 const VERSION_TIMEOUT_MS = 5_000;
 
+/** Implements binary push, rollback and listing for every service that has a binary store. */
 export class ServiceBinaries implements Binaries {
   readonly #switches = new Map<string, { readonly change: BinarySwitch; readonly links: SwitchedLinks }>();
 
@@ -39,7 +38,7 @@ export class ServiceBinaries implements Binaries {
       notNow: () => {
         const { phase, note } = service.status();
         if (phase === "serving" || phase === "replacing") return undefined;
-        return `it is ${phase}${note === undefined ? "" : `, ${note}`}: expected an epoch that serves`;
+        return `it is ${phase}${note === undefined ? "" : `, ${note}`}: expected a serving epoch`;
       },
       check: (path, options) => checkExecutable(service, assembled, path, options),
       trigger: (source, options) => supervisor.trigger(name, source, options)?.request,
@@ -48,7 +47,7 @@ export class ServiceBinaries implements Binaries {
     this.#switches.set(name, { change, links });
   }
 
-  /** Resolves when its links are on the disk. */
+  /** Unregisters a service. Resolves once its binary store's symlinks have been written to disk. */
   async remove(name: string): Promise<void> {
     const found = this.#switches.get(name);
     this.#switches.delete(name);
@@ -78,12 +77,15 @@ export class ServiceBinaries implements Binaries {
     const found = this.#switches.get(name);
     if (found !== undefined) return await act(found.change);
     if (!Object.hasOwn(this.supervisor.status().services, name)) return undefined;
-    const detail = `service ${name} has no binary_dir: start it with --binary-dir DIR to push executables to it`;
+    const detail = `service ${name} has no binary_dir: start it with --binary-dir DIR to push binaries to it`;
     return { kind: "refused", refusal: refusal("slots_off", detail) };
   }
 }
 
-/** What a handoff would ask of it, in the order in which the least is run first. */
+/**
+ * Checks that a handoff to the binary at `path` could succeed, and returns its Envoy version or a refusal. The checks
+ * that run the least of the binary come first.
+ */
 async function checkExecutable(
   service: Service,
   assembled: Assembled,
@@ -96,15 +98,15 @@ async function checkExecutable(
   const version = ran.kind === "ended" && ran.code === 0 ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
   if (version === undefined) {
     const why = ran.kind === "timeout"
-      ? `did not end within ${VERSION_TIMEOUT_MS} ms`
+      ? `did not exit within ${VERSION_TIMEOUT_MS} ms`
       : ran.kind === "ended"
-      ? `ended with ${ran.code} and named no version; is it Envoy?`
+      ? `exited with ${ran.code} and printed no version; is it Envoy?`
       : ran.kind === "aborted"
-      ? "ended before its answer"
+      ? "was aborted before it printed a version"
       : String(ran.error);
     return refusal(ran.kind === "timeout" ? "binary_hangs" : "spawn_failed", `run ${path} --version: ${why}`);
   }
-  // Without a handoff nothing has to fit.
+  // A drained restart has no handoff, so the hot restart versions need not match.
   const hotRestartVersion = drained ? undefined : service.newest?.hotRestartVersion;
   const outcome = await assembled.preflightOf(path).run({
     depth: "full",

@@ -1,5 +1,3 @@
-// Owns: noticing that epochd.yaml changed, once it rests. Must not: read its meaning.
-
 import { DISK_RETRY_MS } from "../core/model/timing.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
@@ -7,7 +5,7 @@ import type { Configuration } from "../runtime/configuration/configuration.ts";
 
 const REST_MS = 500;
 
-/** The result ends it. */
+/** Watches epochd.yaml and applies it once it has stopped changing. Returns a function that stops the watch. */
 export function watchConfig(
   path: string,
   configuration: Configuration,
@@ -18,9 +16,9 @@ export function watchConfig(
   const apply = async (digest: string, isRetry = false) => {
     const ownTimer = timer;
     const outcome = await configuration.fileChanged(digest, { isRetry }).catch((error) =>
-      bug("changed configuration", error)
+      bug("applying a changed epochd.yaml", error)
     );
-    // Unless the file has changed again, or the watch has ended.
+    // Retry after a disk error, unless the file has changed again or the watch was stopped.
     if (outcome?.kind === "refused" && outcome.refusal.refusal === "snapshot_failed" && timer === ownTimer) {
       timer = setTimeout(() => apply(digest, true), DISK_RETRY_MS);
     }

@@ -1,21 +1,19 @@
-// Owns: the command line: which command it is, and that misuse ends with 2 and a hint. Must not: hold a command's work.
-
 import { Command, CommanderError } from "commander";
 import { runtime, version } from "../base/version.ts";
 import { exitCode } from "../cli/exit_code.ts";
 import { openTerminal, OutputError, type Terminal } from "../cli/output/terminal.ts";
 
-/** The exit code; rejects only for a bug. */
+/** Parses the command line and runs the command. Resolves to the exit code, and rejects only on a bug. */
 export async function main(args: readonly string[], terminal: Terminal = openTerminal()): Promise<number> {
-  // Its options are Envoy's, --help and --version among them.
+  // `epochd envoy` takes Envoy's flags, including --help and --version, so it bypasses the parser.
   if (args[0] === "envoy") {
     return await (await import("./drop_in/envoy_command.ts")).envoyCommand(args.slice(1), terminal);
   }
   let code: number = exitCode.ok;
   const program = new Command("epochd")
-    .description("Keeps Envoy serving while its bootstrap, flags, executable or supervisor change.")
-    .version(`epochd ${version} (${runtime})`, "--version", "print the version and end")
-    .helpOption("-h, --help", "print help and end")
+    .description("epochd hot-restarts Envoy when its bootstrap, flags, binary or supervisor changes.")
+    .version(`epochd ${version} (${runtime})`, "--version", "print the version and exit")
+    .helpOption("-h, --help", "print help and exit")
     .exitOverride()
     .configureOutput({
       writeOut: (text) => terminal.out(text),
@@ -28,11 +26,11 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
     .addHelpText("after", programExamples);
   const end = (value: number) => void (code = value);
 
-  // Completions tell of all commands; a command is loaded alone.
+  // Load only the requested command's module, except for `completions`, which needs all of them.
   const wants = (name: string) => args.includes(name) || args[0] === "completions";
 
-  const run = program.command("run").description("supervise Envoy until told to stop");
-  // The schema is loaded for `run` alone: the other commands start without it.
+  const run = program.command("run").description("run and supervise Envoy in the foreground");
+  // Load the settings schema only for `run`, so that the other commands start faster.
   if (wants("run")) {
     const { addRunOptions } = await import("../cli/run_options.ts");
     const { runCommand, runExamples } = await import("./run_command.ts");
@@ -40,7 +38,7 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
     run.addHelpText("after", runExamples).action(async () => end(await runCommand(run, terminal)));
   }
 
-  // A supervisor starts without the code of the other commands.
+  // `run` does not load the other commands' code.
   if (args[0] !== "run") await (await import("../cli/command_list.ts")).addCommands(program, wants, terminal, end);
 
   try {
@@ -53,7 +51,7 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
     }
     if (!(error instanceof CommanderError)) throw error;
     if (error.exitCode === 0) return exitCode.ok;
-    if (error.code !== "commander.help") terminal.err("epochd --help and epochd COMMAND --help show what there is\n");
+    if (error.code !== "commander.help") terminal.err("run epochd --help or epochd COMMAND --help for usage\n");
     return exitCode.usage;
   }
 }

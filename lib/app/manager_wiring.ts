@@ -1,12 +1,13 @@
-// Owns: whether and where a service manager listens (NOTIFY_SOCKET), and what it is told by. Must not: hold up or end a start for it.
-
 import { openNotifySocket } from "../adapters/system/notify_socket.ts";
 import { Manager, watchdogMsOf } from "../observe/service_manager/manager.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeStatus } from "../runtime/upgrade/upgrade_status.ts";
 
-/** Undefined without NOTIFY_SOCKET; a socket that can't be used is told once. */
+/**
+ * Connects to systemd's notification socket. Returns undefined if NOTIFY_SOCKET is unset, or logs an error and returns
+ * undefined if the socket is unusable.
+ */
 export function openManager(
   supervisor: Supervisor,
   upgrade: () => UpgradeStatus | undefined,

@@ -1,4 +1,9 @@
-// Owns: the life of `epochd run`: prepare, start, wire signals, watches and API, wait for the end. Must not: decide anything.
+/**
+ * The life cycle of `epochd run`: prepares and starts the services, connects signals, file watches and the API, and
+ * waits for shutdown.
+ *
+ * @module
+ */
 
 import { socketProblem } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
@@ -28,15 +33,19 @@ import { openManager } from "./manager_wiring.ts";
 import { wireUpgrade } from "./upgrade_wiring.ts";
 import { reason } from "../base/errors.ts";
 
-/** A blocked stderr, or a file system that hangs, must not hold the exit longer than this. */
+/** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_MS = 1_000;
 
-/** The API comes up after this all the same, where no epoch is started yet (another pod's is looked for). */
+/** Maximum delay of the API's start while no epoch has been spawned, for example while searching for a peer's epoch. */
 const API_WAIT_MS = 1_000;
 
 type Given = Extract<Loaded, { kind: "loaded" }>;
 
-/** Resolves to the exit code of `epochd run`; 2 when a directory or a marker can't be used. `chosen`: by `--base-id auto`. */
+/**
+ * Runs the supervisor and resolves to its exit code. The code is 2 if a directory or ready marker is unusable.
+ *
+ * @param chosenBaseId The base ID selected by `--base-id auto`, if any.
+ */
 export async function run(loaded: Given, chosen?: number): Promise<number> {
   const { config } = loaded;
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, foreignLink);
@@ -64,7 +73,7 @@ export async function run(loaded: Given, chosen?: number): Promise<number> {
   return code;
 }
 
-/** A log whose facts others see as well: see `hearers`. */
+/** A log that also passes each supervisor event to the registered listeners. */
 interface HeardLog extends Log {
   readonly hearers: Set<(fact: SupervisorFact) => void>;
 }
@@ -161,10 +170,10 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
   };
   const reload = () => {
     if (config.configPath === undefined) return supervisor.triggerAll("signal");
-    configuration.reload({ who: "SIGHUP", source: "signal" }).catch((error) => bug("reload by SIGHUP", error));
+    configuration.reload({ who: "SIGHUP", source: "signal" }).catch((error) => bug("reload on SIGHUP", error));
   };
-  // Before the first epoch: a signal that comes early must not end epochd by its default action, and Envoy with it. For good,
-  // since one that comes late must not change the exit code.
+  // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
+  // a late signal would change the exit code.
   onSignals(hearing(supervisor, reload, stop, log, reopenLog));
   const turn = turnOf(supervisor, config);
   const ended = supervisor.run();
@@ -195,7 +204,10 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
   }
 }
 
-/** What a start does not need waits until its Envoy runs. */
+/**
+ * Resolves once an Envoy is spawned, the slot goes on standby, the supervisor stops or `API_WAIT_MS` passes. Work that
+ * Envoy's start does not need waits for this.
+ */
 function spawned(supervisor: Supervisor, ended: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const go = () => {
@@ -204,7 +216,7 @@ function spawned(supervisor: Supervisor, ended: Promise<unknown>): Promise<void>
       resolve();
     };
     const timer = setTimeout(go, API_WAIT_MS);
-    // A fact comes within a step, which must not wait for imports.
+    // Defer with a timer: facts are emitted during a state transition, which must not wait for imports.
     const unsubscribe = supervisor.subscribe(({ fact }) => {
       if (fact.kind === "epoch_spawned" || fact.kind === "stands_by") setTimeout(go);
     });
@@ -212,9 +224,12 @@ function spawned(supervisor: Supervisor, ended: Promise<unknown>): Promise<void>
   });
 }
 
-/** Where it shares its base id, when all it began with has been LIVE: until then commands must ask the other supervisor. */
+/**
+ * On a shared base ID, returns a promise that resolves once every initial service is LIVE. Until then, commands must
+ * reach the previous supervisor's API. Otherwise returns undefined.
+ */
 function turnOf(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
-  // A slot that stands by is asked to take over.
+  // A standby slot needs its API immediately, to receive the takeover request.
   if (!Object.values(services).some(({ crossPod, slot }) => crossPod && slot === undefined)) return undefined;
   const awaited = new Set(Object.keys(services));
   return new Promise((resolve) => {
@@ -244,7 +259,7 @@ function hearing(
     SIGTERM: hear("SIGTERM", () => stop("SIGTERM")),
     SIGINT: hear("SIGINT", () => stop("SIGINT")),
     SIGUSR1: () => {
-      // Before anything is logged: the line that tells of the signal is the new file's first.
+      // Reopen the log first, so that the line about the signal is the first in the new file.
       reopenLog();
       hear("SIGUSR1", () => supervisor.reopenLogs())();
     },
@@ -274,7 +289,7 @@ async function serveApi(
       ...(turn && { turn }),
     });
   } catch (error) {
-    // Serving matters more than being asked: without its API epochd still obeys signals and files.
+    // Keep serving without the API. epochd still reacts to signals and file changes.
     log.supervisor({ kind: "api_failed", path, problem: reason(error) });
     return undefined;
   }

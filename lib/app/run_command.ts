@@ -1,4 +1,8 @@
-// Owns: `epochd run` up to a checked configuration. Must not: supervise (run.ts does).
+/**
+ * The `epochd run` command: loads the configuration and starts the supervisor.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { exitCode } from "../cli/exit_code.ts";
@@ -10,18 +14,20 @@ import { oneLine } from "../observe/words.ts";
 export const runExamples = `
 Examples:
   epochd run --envoy-config envoy.yaml
-  epochd run --envoy-config /etc/envoy/envoy.yaml --ready-marker /run/epochd/ready --drain-time 10s --parent-shutdown-time 15s
+  epochd run --envoy-config /etc/envoy/envoy.yaml --drain-time 10s --parent-shutdown-time 15s
   epochd run --envoy-config envoy.yaml --envoy-arg --component-log-level --envoy-arg upstream:debug
   epochd run --config epochd.yaml
 
-While it runs: SIGHUP starts a new epoch, SIGTERM and SIGINT drain and end, SIGUSR1 makes Envoy reopen its logs, and epochd its --log-file.
-Exit codes: 0 stopped as asked, 1 the newest epoch died, 2 usage or configuration, 3 the first start failed preflight,
-4 no epoch became LIVE in time, 70 a bug in epochd.`;
+Signals: SIGHUP hot restarts Envoy. SIGTERM and SIGINT drain and exit. SIGUSR1 reopens the logs of Envoy and epochd.
+Exit codes: 0 stopped on request, 1 the serving epoch crashed, 2 usage or configuration error, 3 preflight failed at
+startup, 4 no epoch became LIVE in time, 70 internal error.`;
 
+/** Runs `epochd run` with the parsed flags and resolves to the exit code. */
 export async function runCommand(command: Command, terminal: Terminal): Promise<number> {
   return await runLoaded(await loadByFlags(flagValues(command), Deno.env.toObject()), terminal);
 }
 
+/** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
 export async function runLoaded({ loaded, chosen }: LoadedByFlags, terminal: Terminal): Promise<number> {
   if (loaded.kind === "refused") {
     for (const problem of loaded.problems) terminal.err(`error: ${oneLine(problemLine(problem))}\n`);

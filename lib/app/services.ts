@@ -1,6 +1,3 @@
-// Owns: the services of one supervisor with their adapters and watches, and how they take new settings while they run.
-// Must not: decide which settings are taken.
-
 import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrapes.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
@@ -32,8 +29,9 @@ interface Wired {
 }
 
 const HASH_AFTER_MS = 1_000;
-const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch serves" };
+const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch is serving" };
 
+/** The supervisor's services with their adapters and file watches. Adds, reconfigures and removes them at run time. */
 export class Services implements RunningServices {
   readonly #wired = new Map<string, Wired>();
   readonly #checks = new EnvoyChecks({ kept: 1_024 });
@@ -43,7 +41,10 @@ export class Services implements RunningServices {
     this.binaries = new ServiceBinaries(supervisor, (fact) => log.supervisor(fact));
   }
 
-  /** Before the supervisor runs: resolves to the problem where a directory or a marker can't be used. */
+  /**
+   * Creates a service and its adapters without starting it. Resolves to an error message if a directory or the ready
+   * marker is unusable.
+   */
   async prepare(name: string, config: ServiceConfig): Promise<string | undefined> {
     if (config.onSupervisorDeath === "serve") {
       const problem = servingProblem(thisPlace());
@@ -51,7 +52,7 @@ export class Services implements RunningServices {
     }
     const assembled = this.#assemble(name, config);
     const { marker } = assembled;
-    // The marker of the one that it takes over from speaks for what serves, and so does that of a pod with slots.
+    // Keep an existing ready marker during an epochd upgrade and in a pod with slots: it belongs to the serving Envoy.
     const stale = this.succeeds || config.slot !== undefined ? undefined : marker;
     const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale(() => {
       this.log.supervisor({ kind: "stale_marker_removed", path: stale.path });
@@ -65,7 +66,8 @@ export class Services implements RunningServices {
     const ports = { ...assembled.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
     this.#followEpochs(name, service, assembled);
-    // This start is about to be refused, and the state directory may be that of the supervisor that runs.
+    // If the base ID is in use, this start will be refused. Do not count it, because the state directory may belong to
+    // the running supervisor.
     const isCounted = config.crossPod || !await assembled.isBaseIdInUse();
     const { refused, instead } = await assembled.refused.begin(config.envoyConfig, { isCounted });
     if (instead !== undefined) this.#tellInstead(name, instead);
@@ -84,7 +86,7 @@ export class Services implements RunningServices {
     if (config.slotFile !== undefined) {
       const { first, close } = watchSlotFile(config.slotFile, (named) => this.#nameSlot(name, service, named));
       watches.add(close);
-      // Before its start: a slot that is not named leaves the first turn to the other one.
+      // Read the slot file before starting, so that the slot which it does not name lets the other one start first.
       await first;
     }
     this.binaries.add(name, { service, assembled, links });
@@ -106,7 +108,10 @@ export class Services implements RunningServices {
     this.log.supervisor({ kind: "started_unadmitted", service, why });
   }
 
-  /** A start does not wait for the sha256 of its executable; a moment later there is time. */
+  /**
+   * Updates the metrics adapters as the service's epochs change. Also hashes a new binary shortly after LIVE, so that
+   * hashing does not delay the start.
+   */
   #followEpochs(name: string, service: Service, assembled: Assembled): void {
     const { letGo, shownDigest, envoyMetrics, staleCount, handoffBegins } = assembled;
     const { supervisor, log } = this;
@@ -145,16 +150,16 @@ export class Services implements RunningServices {
     service.submit({ kind: "slot_named", slot: named.kind === "named" ? named.slot : undefined });
   }
 
-  /** Begins what is to be watched, of every service. */
+  /** Starts the file watches of every service. */
   watch(): void {
     for (const { watches } of this.#wired.values()) watches.begin();
   }
 
-  /** Ends the watches; resolves when the markers are gone. */
+  /** Stops the file watches and closes the adapters. Resolves once the ready markers are removed. */
   async close(): Promise<void> {
     const all = [...this.#wired.values()];
     for (const { watches } of all) watches.close();
-    // A marker's removal may still be on its way; what is asked now comes after it.
+    // A marker removal may still be pending. This one is queued behind it.
     await Promise.all([
       ...all.flatMap(({ assembled: { marker, gate } }) => [marker?.remove(), gate?.close()]),
       this.binaries.close(),
@@ -178,7 +183,7 @@ export class Services implements RunningServices {
       ...(newest === undefined ? {} : { hotRestartVersion: newest.hotRestartVersion }),
     }, signal);
     if (full.kind === "refused") return full.refusal;
-    // Its base id must be free as well, unless another pod's epoch is what it joins.
+    // A new service also needs a free base ID, unless it joins a peer's epoch.
     if (wired !== undefined || config.crossPod) return undefined;
     const first = await preflight.run({ depth: "first", provenKeys: [], joining: false }, signal);
     return first.kind === "refused" ? first.refusal : undefined;
@@ -191,7 +196,7 @@ export class Services implements RunningServices {
     return (await wired.assembled.ports.admin.connections(newest.plan.admin, newest.pid))?.active;
   }
 
-  /** Of the epoch that serves, and of the one that drains. */
+  /** Returns the connection counts of the serving and the draining epoch, or undefined if they are unavailable. */
   async connectionCount(name: string): Promise<ConnectionCount | undefined> {
     const wired = this.#wired.get(name);
     const newest = wired?.service.newest;
@@ -221,7 +226,7 @@ export class Services implements RunningServices {
     this.supervisor.begin(name);
     const wired = this.#wired.get(name)!;
     wired.watches.begin();
-    // Its watches end with it; another of the same name has its own.
+    // Stop these watches when this service stops. A later service with the same name has its own.
     void wired.service.ended.then(() => wired.watches.close());
     return undefined;
   }
@@ -248,7 +253,7 @@ export class Services implements RunningServices {
   #concurrencyOf(config: ServiceConfig): number {
     if (config.concurrency !== undefined) return config.concurrency;
     const concurrency = countUsableCpus();
-    this.log.supervisor({ kind: "concurrency_chosen", concurrency, why: "the CPUs this process may use" });
+    this.log.supervisor({ kind: "concurrency_chosen", concurrency, why: "the number of CPUs available to epochd" });
     return concurrency;
   }
 }

@@ -1,5 +1,3 @@
-// Owns: what an upgrade of epochd gets of this process: its services, its configuration, its API's sockets. Must not: decide.
-
 import { SystemClock } from "../adapters/system/clock.ts";
 import { checkEpochd } from "../adapters/peers/epochd_file.ts";
 import { unsigned } from "../adapters/peers/epochd_signature.ts";
@@ -15,9 +13,10 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 
-/** One that hangs must not hold up the next look for long. */
+/** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const ASK_MS = 2_000;
 
+/** Creates the controller for `epochd upgrade`, connected to this process's services, configuration and API socket. */
 export function wireUpgrade(
   supervisor: Supervisor,
   runningServices: RunningServices,
@@ -47,18 +46,24 @@ export function wireUpgrade(
   });
 }
 
-/** A supervisor that starts in the middle of a trial takes it for one that was cut short, and undoes it. */
+/**
+ * Refuses an upgrade while a pushed binary is on probation. The new supervisor would consider the probation interrupted
+ * and roll the binary back.
+ */
 async function onTrial(binaries: Binaries, services: readonly string[]): Promise<UpgradeRefusal | undefined> {
   for (const service of services) {
     const listed = await binaries.list(service);
     if (listed?.kind !== "listed" || listed.list.trial === undefined) continue;
-    const detail = `service ${service} has an executable on trial: wait for the end of its trial (epochd binaries)`;
+    const detail = `service ${service} has a binary on trial: wait until the trial is over (see epochd binaries)`;
     return { name: "busy", detail };
   }
   return undefined;
 }
 
-/** What the new supervisor would read and check first, while refusing it still costs nothing. */
+/**
+ * Runs the configuration and preflight checks that the new supervisor will run, so that the upgrade can be refused
+ * before anything changes.
+ */
 async function checkAhead(
   runningServices: RunningServices,
   configuration: Configuration,
@@ -68,7 +73,7 @@ async function checkAhead(
     const { name, detail } = outcome.refusal;
     return {
       name: "configuration_refused",
-      detail: `the new epochd would read a configuration that is refused (${name}): ${detail}`,
+      detail: `the new epochd would reject the configuration (${name}): ${detail}`,
     };
   }
   for (const [name, config] of Object.entries(configuration.running.config.services)) {

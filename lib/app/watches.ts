@@ -1,5 +1,3 @@
-// Owns: which files of a service are watched, and what it is told of them. Must not: decide what follows.
-
 import { NamedFilesWatch } from "../adapters/files/named_files_watch.ts";
 import type { ServiceConfig } from "../config/fields/service_config.ts";
 import { flagValue } from "../config/rules/envoy_args.ts";
@@ -9,10 +7,11 @@ import { EarlyPreflight } from "../runtime/service/early_preflight.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Assembled } from "./assemble.ts";
 
-/** `files`: those that the bootstrap names. */
+/** What is watched: the bootstrap, the binary, or the `files` that the bootstrap references. */
 type Watched = WatchedFile | "files";
 const WATCHED: readonly Watched[] = ["bootstrap", "binary", "files"];
 
+/** Watches one service's bootstrap, binary and referenced files, and submits their changes to the service. */
 export class Watches {
   readonly #open = new Map<Watched, () => void>();
   readonly #others: (() => void)[] = [];
@@ -24,7 +23,7 @@ export class Watches {
     private readonly tell: (fact: SupervisorFact) => void,
   ) {}
 
-  /** Another watch that ends with these. */
+  /** Registers the close function of another watch, to be called by `close`. */
   add(close: () => void): void {
     this.#others.push(close);
   }
@@ -33,7 +32,7 @@ export class Watches {
     for (const watched of WATCHED) this.#begin(watched);
   }
 
-  /** By new settings, where they differ for a watch. */
+  /** Applies new settings, restarting only the watches that they affect. */
   use(config: ServiceConfig): void {
     const before = this.config;
     this.config = config;
@@ -54,7 +53,7 @@ export class Watches {
     this.#open.clear();
   }
 
-  /** All that a watch depends on; undefined where there is none. */
+  /** Returns a key that changes whenever the watch must be restarted, or undefined if the watch is disabled. */
   #termsOf(watched: Watched, config: ServiceConfig): string | undefined {
     const path = this.#pathOf(watched, config);
     if (path === undefined) return undefined;

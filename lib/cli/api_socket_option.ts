@@ -1,4 +1,8 @@
-// Owns: --api-socket, the option of every command that asks a supervisor. Must not: ask.
+/**
+ * Options that several commands share.
+ *
+ * @module
+ */
 
 import { Option } from "commander";
 import { apiSocketOf, defaultApiSocket } from "../config/api_socket.ts";
@@ -6,10 +10,11 @@ import { apiSocketOf, defaultApiSocket } from "../config/api_socket.ts";
 export function apiSocketOption(): Option {
   return new Option(
     "--api-socket <FILE>",
-    `socket of the supervisor (default $EPOCHD_API_SOCKET or ${defaultApiSocket})`,
+    `path of the supervisor's API socket (default $EPOCHD_API_SOCKET or ${defaultApiSocket})`,
   );
 }
 
+/** Returns the API socket's path from --api-socket, EPOCHD_API_SOCKET or the default. */
 export function socketOf(options: { readonly apiSocket?: string }): string {
   return apiSocketOf(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
 }

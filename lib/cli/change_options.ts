@@ -1,4 +1,8 @@
-// Owns: the options that every command has which asks for another configuration. Must not: ask for it.
+/**
+ * Options and output shared by the commands that change the configuration.
+ *
+ * @module
+ */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { ChangeQuestion } from "../api/client/client.ts";
@@ -20,21 +24,26 @@ export interface ChangeFlags {
   readonly apiSocket?: string;
 }
 
+/** Adds --wait, --dry-run, --reason, --force, --json and optionally --persist to a command. */
 export function addChangeOptions(command: Command, withPersist: boolean): Command {
-  command.addOption(waitOption()).option("--dry-run", "run every check and print what would happen");
+  command.addOption(waitOption()).option(
+    "--dry-run",
+    "run all checks and print what would change, without changing anything",
+  );
   if (withPersist) {
-    command.option("--persist", "write the change into epochd.yaml (default: as api.persist says)")
-      .option("--no-persist", "keep epochd.yaml as it is");
+    command.option("--persist", "write the change to epochd.yaml (default: the api.persist setting)")
+      .option("--no-persist", "do not write the change to epochd.yaml");
   }
   return command.addOption(reasonOption()).option(
     "--force",
-    "even if the control plane is down, or a file that the bootstrap names is not accepted",
+    "proceed even if the control plane is unreachable or a file referenced by the bootstrap is rejected",
   ).option(
     "--json",
-    "print JSON",
+    "print the result as JSON",
   );
 }
 
+/** Converts a command's flags into the parameters of a configuration change request. */
 export function toQuestion({ wait, dryRun, force, persist }: ChangeFlags): ChangeQuestion {
   return {
     wait: wait === undefined ? "accepted" : wait === true ? "drained" : wait,
@@ -44,7 +53,7 @@ export function toQuestion({ wait, dryRun, force, persist }: ChangeFlags): Chang
   };
 }
 
-/** The exit code that belongs to it. */
+/** Prints the result of a configuration change and returns the exit code. */
 export function reportChange(answer: Answer<Changed>, json: boolean, terminal: Terminal): number {
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
   terminal.out(json ? `${JSON.stringify(answer.value)}\n` : changeText(answer.value, terminal));
@@ -53,7 +62,7 @@ export function reportChange(answer: Answer<Changed>, json: boolean, terminal: T
 
 export function waitOption(
   text =
-    "live: until the new epoch serves; drained: and the old one has ended (alone: drained); verdict: and its traffic is judged (--verdict-window)",
+    "wait until the new epoch is serving (live), the old epoch has exited (drained, the default), or the --verdict-window check is complete (verdict)",
 ): Option {
   return new Option("--wait [UNTIL]", text).argParser(toUntil);
 }

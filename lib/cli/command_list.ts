@@ -1,5 +1,3 @@
-// Owns: the list of all commands but `run`, as the command line has them. Must not: hold a command's work.
-
 import { type Command, Option } from "commander";
 import { apiSocketOption, socketOf } from "./api_socket_option.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
@@ -10,17 +8,22 @@ import type { InstallOptions } from "./commands/install_command.ts";
 import { addObserveCommands } from "./commands/observe_commands.ts";
 import type { Terminal } from "./output/terminal.ts";
 
-/** `wants`: whether the options of this command are needed. `end` takes the exit code. */
+/**
+ * Registers every command except `run`.
+ *
+ * @param wants Whether a command's options are needed. The modules of the other commands are not loaded.
+ * @param setExitCode Receives the exit code of the command that ran.
+ */
 export async function addCommands(
   program: Command,
   wants: (name: string) => boolean,
   terminal: Terminal,
   end: (code: number) => void,
 ): Promise<void> {
-  program.command("envoy").description("take the place of Envoy's executable, with Envoy's own command line")
+  program.command("envoy").description("run as a drop-in replacement for the Envoy binary, with Envoy's flags")
     .helpOption(false);
 
-  const install = program.command("install").description("copy epochd into a directory, for an image or a node");
+  const install = program.command("install").description("copy epochd into a directory of a container or a node");
   if (wants("install")) {
     const { addInstallOptions, installCommand, installExamples } = await import("./commands/install_command.ts");
     addInstallOptions(install);
@@ -28,15 +31,15 @@ export async function addCommands(
       .action(async (options: InstallOptions) => end(await installCommand(options, terminal)));
   }
 
-  program.command("status").description("show services and their epochs")
+  program.command("status").description("show the services and their epochs")
     .option(
       "--watch",
-      "show changes as they happen, with connections and the last handoffs; without a terminal, a line for each",
+      "update continuously, including connections and recent handoffs; prints one line per change if stdout is not a terminal",
     )
     .addOption(
-      new Option("--check", "for monitoring: print one line and exit with 0, 1 or 2").conflicts("watch"),
+      new Option("--check", "print one line and exit with 0, 1 or 2, like a Nagios plugin").conflicts("watch"),
     )
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", statusExamples)
     .action(async (options: { json?: true; watch?: true; check?: true; apiSocket?: string }) => {
@@ -45,19 +48,22 @@ export async function addCommands(
       end(await statusCommand({ socket: socketOf(options), json, watch, check }, terminal));
     });
 
-  program.command("restart").description("start a new epoch that takes over from the serving one")
+  program.command("restart").description("hot restart Envoy")
     .addOption(waitOption())
-    .option("--service <NAME>", "the service, if there are several")
-    .addOption(new Option("--all", "every service, all at once").conflicts("service"))
-    .option("--force", "even if the control plane is down, or a file that the bootstrap names is not accepted")
+    .option("--service <NAME>", "name of the service; required if there are several")
+    .addOption(new Option("--all", "restart all services in parallel").conflicts("service"))
+    .option(
+      "--force",
+      "proceed even if the control plane is unreachable or a file referenced by the bootstrap is rejected",
+    )
     .option(
       "--drained",
-      "no handoff: drain the serving epoch, end it, start the new one; prints first how many connections end",
+      "drain and stop Envoy, then start it again, instead of hot restarting; first prints how many connections this closes",
     )
-    .option("--dry-run", "with --drained: only print how many connections would end")
-    .option("--gated", "wait at the gate of the fleet, as a changed file does")
+    .option("--dry-run", "with --drained: only print how many connections would be closed")
+    .option("--gated", "wait for approval from the fleet gate, as a file change does")
     .addOption(reasonOption())
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", restartExamples)
     .action(async (options: RestartFlags) => {
@@ -78,19 +84,19 @@ export async function addCommands(
       );
     });
 
-  const takeover = program.command("takeover").description("serve in this slot of the pod instead of the other one");
+  const takeover = program.command("takeover").description("make this slot take over from the pod's other slot");
   if (wants("takeover")) {
     (await import("./commands/takeover_command.ts")).addTakeoverOptions(takeover, terminal, end);
   }
 
-  const drain = program.command("drain").description("end the epoch that drains before its time");
+  const drain = program.command("drain").description("terminate the draining epoch early");
   if (wants("drain")) {
     (await import("./commands/drain_command.ts")).addDrainOptions(drain, terminal, end);
   }
 
-  const reload = program.command("reload").description("read epochd.yaml again and start a new epoch of every service");
+  const reload = program.command("reload").description("reload epochd.yaml and hot restart every service");
   const rollback = program.command("rollback").description(
-    "go back to an earlier configuration, or with --binary to an earlier executable",
+    "roll back to an earlier configuration, or with --binary to an earlier Envoy binary",
   );
   if (wants("reload") || wants("rollback")) {
     const { addReloadOptions, addRollbackOptions } = await import("./commands/reload_command.ts");
@@ -100,23 +106,27 @@ export async function addCommands(
 
   addBinaryCommands(program, terminal, end);
 
-  const upgrade = program.command("upgrade").description("let another executable of epochd take over every service");
+  const upgrade = program.command("upgrade").description("replace the running epochd with another epochd binary");
   if (wants("upgrade")) (await import("./commands/upgrade_command.ts")).addUpgradeOptions(upgrade, terminal, end);
 
-  const config = program.command("config").description("show, change, compare and check the configuration");
+  const config = program.command("config").description("show, change, compare or validate the configuration");
   if (wants("config")) (await import("./commands/config_commands.ts")).addConfigCommands(config, terminal, end);
 
-  const versionOf = program.command("version").description("show version, commit, Deno and processor of this epochd");
+  const versionOf = program.command("version").description(
+    "print epochd's version, commit, Deno version and architecture",
+  );
   if (wants("version")) {
     (await import("./commands/version_command.ts")).addVersionOptions(versionOf, terminal, end);
   }
 
-  const fleet = program.command("fleet").description("show a fleet, node by node, and hold or resume its changes");
+  const fleet = program.command("fleet").description(
+    "show the nodes of a fleet, or pause, resume or abort its rollout",
+  );
   if (wants("fleet")) (await import("./fleet/fleet_command.ts")).addFleetCommands(fleet, terminal, end);
-  const gate = program.command("gate").description("show, or give back, this node's place in its fleet");
+  const gate = program.command("gate").description("show or release this node's fleet lock");
   if (wants("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, end);
 
-  const key = program.command("key").description("make, list and revoke keys of the API over TCP");
+  const key = program.command("key").description("create, list or revoke keys for the TCP API");
   if (wants("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, end);
 
   await addObserveCommands(program, wants, terminal, end);
@@ -140,20 +150,20 @@ Examples:
   epochd status
   epochd status --watch
   epochd status --json --api-socket /run/epochd/api.sock
-  epochd status --check           OK, WARNING or CRITICAL, as Nagios and its kin read it
+  epochd status --check           print OK, WARNING or CRITICAL for Nagios-compatible monitoring
 
-Exit codes: 0 shown, 1 no supervisor, 2 usage.
-With --check: 0 every service is ready, 1 ready with something to look at (a refused change, a note), 2 a service is not ready or there
-is no supervisor.`;
+Exit codes: 0 success, 1 no supervisor, 2 usage error.
+With --check: 0 all services are ready, 1 ready with a warning (such as a refused change), 2 a service is not ready or
+no supervisor is running.`;
 
 const restartExamples = `
 Examples:
-  epochd restart                  ask for it and return
-  epochd restart --wait           return when the old epoch has ended
-  epochd restart --wait=live      return when the new epoch serves
-  epochd restart --wait=verdict   return when its traffic was compared with the old one's (--verdict-window)
+  epochd restart                  request a hot restart and return immediately
+  epochd restart --wait           wait until the old epoch has exited
+  epochd restart --wait=live      wait until the new epoch is serving
+  epochd restart --wait=verdict   wait until the new epoch's error rate is checked (--verdict-window)
   epochd restart --service edge --json
-  epochd restart --all --wait     every service, and return when the last old epoch has ended
-  epochd restart --drained --dry-run    how many connections a restart without a handoff would end
+  epochd restart --all --wait     restart every service and wait until all old epochs have exited
+  epochd restart --drained --dry-run    print how many connections a drained restart would close
 
-Exit codes: 0 done, 1 refused, a bad verdict or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused, a bad verdict or no supervisor, 2 usage error.`;

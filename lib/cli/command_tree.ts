@@ -1,14 +1,17 @@
-// Owns: the commands with their options and what may stand after each, as completions need them, read from the command line's own tree.
-// Must not: know a shell.
+/**
+ * Extracts a shell-independent tree of commands, options and values from the parser, for shell completion.
+ *
+ * @module
+ */
 
 import type { Command, Option } from "commander";
 import { runFlags } from "../config/fields/flags.ts";
 
 export interface TreeOption {
-  /** `--follow`, and `-f` where there is one. */
+  /** The long name and, if there is one, the short name: `--follow` and `-f`. */
   readonly names: readonly string[];
   readonly description: string;
-  /** Absent: it takes no value. */
+  /** The kind of value that the option takes. Undefined if it takes none. */
   readonly value?: Value;
 }
 
@@ -18,23 +21,24 @@ export type Value = { readonly kind: "file" | "directory" | "any" } | {
 };
 
 export interface TreeCommand {
-  /** From the root: `config get`; empty for the root. */
+  /** The command's full name, such as `config get`. Empty for the root. */
   readonly path: string;
   readonly name: string;
   readonly description: string;
   readonly options: readonly TreeOption[];
   readonly commands: readonly TreeCommand[];
-  /** What the first argument may be. */
+  /** The kind of value that the first positional argument takes. */
   readonly argument?: Value;
 }
 
 const shells = ["bash", "zsh", "fish"];
-/** Choices that the command line checks by itself. */
+/** Valid values of the options that use a custom parser, which commander therefore cannot list. */
 const known: Readonly<Record<string, readonly string[]>> = {
   "--wait": ["live", "drained", "verdict"],
   "--role": ["read", "operate", "admin"],
 };
 
+/** Builds the completion tree of a command. `parents` holds the names of its parent commands. */
 export function commandTree(command: Command, above: readonly string[] = []): TreeCommand {
   const path = above.length === 0 && command.parent === null ? [] : [...above, command.name()];
   const options = command.options.filter(({ hidden }) => !hidden).map(toOption);
@@ -43,13 +47,13 @@ export function commandTree(command: Command, above: readonly string[] = []): Tr
     path: path.join(" "),
     name: command.name(),
     description: firstLine(command.description()),
-    options: [...options, { names: ["--help", "-h"], description: "print help and end" }],
+    options: [...options, { names: ["--help", "-h"], description: "print help and exit" }],
     commands: command.commands.map((inner) => commandTree(inner, path)),
     ...(argument === undefined ? {} : { argument }),
   };
 }
 
-/** The command itself and all below it. */
+/** Returns the command and all its subcommands, recursively. */
 export function allCommands(tree: TreeCommand): readonly TreeCommand[] {
   return [tree, ...tree.commands.flatMap(allCommands)];
 }

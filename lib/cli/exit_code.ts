@@ -1,10 +1,10 @@
-// Owns: what the exit codes of the commands mean (`run` has more: lib/core/model/fact.ts). Must not: exit.
+/** Exit codes of all commands. The core defines additional ones for `epochd run`. */
 
 export const exitCode = {
   ok: 0,
-  /** The supervisor said no, or there is none. */
+  /** The supervisor refused the request or is not running. */
   refused: 1,
-  /** The command line or the configuration is wrong. */
+  /** The command line or the configuration is invalid. */
   usage: 2,
   bug: 70,
 } as const;

@@ -1,13 +1,12 @@
-// Owns: the end of a command that runs until Ctrl-C. Must not: exit.
-
 export interface Interrupt {
-  /** Resolves at Ctrl-C or SIGTERM. */
+  /** Resolves on SIGINT or SIGTERM. */
   readonly asked: Promise<void>;
   readonly wasAsked: boolean;
-  /** Signals do again what they did before. */
+  /** Removes the signal handlers. */
   end(): void;
 }
 
+/** Handles SIGINT and SIGTERM for a command that runs until it is interrupted. Either signal calls `stop`. */
 export function onInterrupt(stop: () => void = () => {}): Interrupt {
   let wasAsked = false;
   let resolve: () => void;

@@ -1,14 +1,12 @@
-// Owns: --reason, the option of every command that changes something. Must not: ask for the change.
-
 import { InvalidArgumentError, Option } from "commander";
 import { type Client, connectTo } from "../api/client/client.ts";
 import { socketOf } from "./api_socket_option.ts";
 
 export function reasonOption(): Option {
-  return new Option("--reason <TEXT>", "why, for the audit log and the history").argParser(toReason);
+  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(toReason);
 }
 
-/** A client that says why. */
+/** Returns an API client for --api-socket that sends the --reason text with its requests. */
 export function askerOf(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
   return connectTo(socketOf(flags), { reason: flags.reason });
 }

@@ -1,4 +1,8 @@
-// Owns: the flags of `epochd run`, made from the schema, and what they describe. Must not: supervise.
+/**
+ * Builds the flags of `epochd run` from the settings schema, and loads the configuration that they describe.
+ *
+ * @module
+ */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { FieldDescription } from "../config/fields/field.ts";
@@ -7,25 +11,28 @@ import { type Dialect, type Loaded, loadRunConfig } from "../config/load.ts";
 import type { Problem } from "../config/rules/problem.ts";
 
 export function addRunOptions(command: Command): void {
-  command.addOption(once(new Option("--config <FILE>", "epochd.yaml; flags win over it")));
+  command.addOption(
+    once(new Option("--config <FILE>", "Path of epochd.yaml. Flags and environment variables override its settings")),
+  );
   command.option(
     "--no-watch-epochd-yaml",
-    "with --config: take a changed file by SIGHUP, `epochd reload` and the API alone",
+    "Do not reload the --config file when it changes, only on SIGHUP, `epochd reload` or an API request",
   );
   for (const { field } of runFlags) for (const option of toOptions(field)) command.addOption(option);
 }
 
 export interface LoadedByFlags {
   readonly loaded: Loaded;
-  /** By `--base-id auto`: it was found free. */
+  /** The unused base ID that `--base-id auto` selected. */
   readonly chosen?: number | undefined;
 }
 
-/** What these flags and their file describe. */
+/** Loads the configuration from flags, environment variables and epochd.yaml, resolving `--base-id auto` first. */
 export async function loadByFlags(given: FlagValues, variables: Variables): Promise<LoadedByFlags> {
   return await loadChosen(given, variables, await chooseBaseId(given, variables));
 }
 
+/** Loads the configuration, using `chosenBaseId` (if defined) in place of `--base-id auto`. */
 export async function loadChosen(
   given: FlagValues,
   variables: Variables,
@@ -38,7 +45,7 @@ export async function loadChosen(
   return { loaded: problems.length > 0 ? { kind: "refused", problems } : loaded, chosen };
 }
 
-/** Undefined where the user names one. */
+/** Returns an unused base ID if the base ID is set to `auto`, and otherwise undefined. */
 export async function chooseBaseId(given: FlagValues, variables: Variables): Promise<number | undefined> {
   if ((given["base-id"] ?? variables[variableOf("base-id")]) !== "auto") return undefined;
   const { findFreeBaseId } = await import("../adapters/envoy/free_base_id.ts");
@@ -48,7 +55,7 @@ export async function chooseBaseId(given: FlagValues, variables: Variables): Pro
 function checkChosen({ config }: Extract<Loaded, { kind: "loaded" }>): readonly Problem[] {
   if (Object.values(config.services).every(({ crossPod }) => !crossPod)) return [];
   const expected =
-    "expected a number: with --cross-pod or --on-supervisor-death serve every supervisor must have the same";
+    "expected a number: with --cross-pod or --on-supervisor-death serve, all supervisors must use the same base ID";
   return [{ where: "--base-id", value: "auto", expected }];
 }
 
@@ -67,25 +74,31 @@ function describe(field: FieldDescription): string {
     ...(field.form === "list" ? ["repeatable"] : []),
     ...(field.default === undefined ? [] : [`default ${field.default}`]),
     ...(field.defaultText === undefined ? [] : [`default ${field.defaultText}`]),
-    ...(field.form === "switch" && field.default === true ? [`--no-${field.flag} turns it off`] : []),
+    ...(field.form === "switch" && field.default === true ? [`disable with --no-${field.flag}`] : []),
   ];
   return notes.length === 0 ? field.description : `${field.description} (${notes.join("; ")})`;
 }
 
-/** A second value would silently win; repeatable flags collect instead. */
+/**
+ * Makes an option reject a second value, which would otherwise silently replace the first. A list setting collects its
+ * values instead.
+ */
 function once(option: Option, field?: FieldDescription): Option {
   return option.argParser((value: string, previous: unknown) => {
     if (field?.form === "list") return [...(previous as string[] | undefined ?? []), value];
-    if (previous !== undefined) throw new InvalidArgumentError(`It stands there twice, before with ${previous}.`);
+    if (previous !== undefined) {
+      throw new InvalidArgumentError(`The option was already given with the value ${previous}.`);
+    }
     return value;
   });
 }
 
+/** Returns the flags that the user gave, by name without leading dashes. */
 export function flagValues(command: Command): FlagValues {
   const values: Record<string, string | boolean | readonly string[]> = {};
   for (const option of command.options) {
     const value: unknown = command.getOptionValue(option.attributeName());
-    // A `--no-` option alone has the default true, which no user gave.
+    // Skip commander's implicit default of true for a `--no-` option.
     if (value === undefined || command.getOptionValueSource(option.attributeName()) === "default") continue;
     values[option.name().replace(/^no-/, "")] = value as string | boolean | readonly string[];
   }

@@ -1,14 +1,20 @@
-// Owns: --since, the option of the commands that show the past: a time, or how long ago. Must not: show anything.
-
 import { InvalidArgumentError, Option } from "commander";
 import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
 export function sinceOption(): Option {
-  return new Option("--since <TIME>", "only what came after a time (2026-05-01T08:00:00Z), or in the last 2h30m")
+  return new Option(
+    "--since <TIME>",
+    "show only entries newer than a timestamp (2026-05-01T08:00:00Z) or a duration (2h30m)",
+  )
     .argParser((value) => toSince(value, Date.now()));
 }
 
-/** Milliseconds since 1970. A time without a zone would mean another moment on another host. */
+/**
+ * Parses the value of --since into Unix milliseconds. A time of day needs a time zone, so that it means the same on
+ * every host.
+ *
+ * @throws {InvalidArgumentError} If the value is neither a duration nor a timestamp.
+ */
 export function toSince(value: string, nowMs: number): number {
   const agoMs = parseDurationMs(value);
   if (agoMs !== undefined) return nowMs - agoMs;

@@ -1,29 +1,38 @@
-// Owns: the names of the API's unix socket: a socket of each process's own name, and the link that clients use. Must not: touch files.
+/**
+ * Paths of the API's unix socket. Each supervisor binds a socket named after its pid, and clients connect through a
+ * symlink to it. Every command loads this module, so it must not import a library.
+ *
+ * @module
+ */
 
-/** `sun_path` has 108 bytes, the last one is zero. */
+/** Maximum length of a unix socket path: `sun_path` has 108 bytes, including the terminating NUL. */
 const LONGEST_BYTES = 107;
 const encoder = new TextEncoder();
 
 export interface SocketPlace {
   readonly directory: string;
-  /** What clients use: a link, `api.sock`. */
+  /** The symlink that clients connect to, such as `/run/epochd/api.sock`. */
   readonly link: string;
-  /** `api`: the sockets beside it are `api-PID.sock`. */
+  /** The symlink's name without `.sock`. The supervisors' sockets are named `STEM-PID.sock`. */
   readonly stem: string;
 }
 
+/** Splits the API socket's symlink path into the parts from which the supervisors' socket paths are built. */
 export function socketPlace(link: string): SocketPlace {
   const slash = link.lastIndexOf("/");
   const directory = slash < 0 ? "." : slash === 0 ? "/" : link.slice(0, slash);
   return { directory, link, stem: link.slice(slash + 1).replace(/\.sock$/, "") };
 }
 
-/** The n-th name that a process may take; the pid alone is not enough where two pods share the directory. */
+/**
+ * Returns the path of the socket that the supervisor with this pid binds. `attempt` counts from 0 and adds a suffix,
+ * because two pods that share the directory can have the same pid.
+ */
 export function ownSocket(place: SocketPlace, pid: number, attempt: number): string {
   return `${place.directory}/${place.stem}-${pid}${attempt === 0 ? "" : `-${attempt}`}.sock`;
 }
 
-/** Whose socket it is, by its name; undefined where the name is none of epochd's. */
+/** Returns the pid in a supervisor's socket path, or undefined if the path does not follow epochd's naming scheme. */
 export function ownerOf(place: SocketPlace, socket: string): number | undefined {
   const prefix = `${place.directory}/${place.stem}-`;
   const pid = socket.startsWith(prefix)
@@ -32,13 +41,13 @@ export function ownerOf(place: SocketPlace, socket: string): number | undefined 
   return pid === undefined ? undefined : Number(pid);
 }
 
-/** What is wrong with the path as a text, before anything is touched. */
+/** Returns why `link` cannot be the API socket's path, or undefined if it can. Does not access the file system. */
 export function checkSocketPath(link: string): string | undefined {
   const place = socketPlace(link);
-  if (place.stem === "") return "expected the path of a socket, this is a directory";
+  if (place.stem === "") return "expected the path of a socket, not a directory";
   const longest = ownSocket(place, 4_194_304, 9);
   const over = encoder.encode(longest).length - LONGEST_BYTES;
   return over <= 0
     ? undefined
-    : `too long for a unix socket by ${over} bytes, with the name of the process in it: expected a shorter directory`;
+    : `too long for a unix socket by ${over} bytes once the pid is added: expected a shorter directory`;
 }

@@ -1,5 +1,9 @@
-// Owns: the way from flags and epochd.yaml to a RunConfig, or to the list of everything that is wrong with them; the same at
-// start and for every later change. Must not: start, write or remember anything.
+/**
+ * Merges flags, environment variables and epochd.yaml into a validated `RunConfig`, or lists every problem with them.
+ * It is used both at startup and for later changes, and has no side effects.
+ *
+ * @module
+ */
 
 import { absolutePath } from "../base/start_directory.ts";
 import { checkEnvoyArgs } from "./rules/envoy_args.ts";
@@ -26,15 +30,15 @@ import { onlyService, serviceFieldDescriptions, type ServiceFields, serviceField
 
 export type Sections = Readonly<Record<string, unknown>>;
 
-/** What this supervisor was started with and keeps: it stands over whatever epochd.yaml says. */
+/** The inputs that are fixed when the supervisor starts. Its flags override epochd.yaml on every reload. */
 export interface ConfigOrigin {
   readonly configPath?: string;
   readonly flags: readonly GivenFlag[];
-  /** Of this way to start epochd, where they are others than the schema's. */
+  /** Defaults that replace the schema's, as set by `epochd envoy`. */
   readonly defaults?: readonly GivenFlag[];
-  /** PATH, where it finds Envoy. */
+  /** The value of PATH, used to find the Envoy binary. */
   readonly searchPath: string;
-  /** The service that flags describe, from the start on; absent where the file had several. */
+  /** The service to which per-service flags apply. Undefined if epochd.yaml defined several services at startup. */
   readonly flagService?: string;
 }
 
@@ -43,7 +47,7 @@ export type Checked =
     readonly kind: "checked";
     readonly config: RunConfig;
     readonly fields: ConfigFields;
-    /** Fields (joined paths) whose value came from a flag or the environment, and its name there. */
+    /** Maps the dotted path of each setting that a flag or environment variable overrides to that flag or variable. */
     readonly pinned: ReadonlyMap<string, string>;
   }
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
@@ -54,21 +58,25 @@ export type Loaded =
     readonly config: RunConfig;
     readonly fields: ConfigFields;
     readonly origin: ConfigOrigin;
-    /** As the file says it, without flags; empty where there is no file. */
+    /** The content of epochd.yaml without flags applied. Empty if there is no file. */
     readonly sections: Sections;
-    /** Of the file's text. */
+    /** SHA-256 of epochd.yaml. */
     readonly fileDigest?: string;
-    /** A changed file is taken by itself. */
+    /** Whether epochd.yaml is reloaded automatically when it changes. */
     readonly watchesFile: boolean;
   }
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
-/** How another command line than that of `epochd run` says the same. */
+/** The flag spellings and defaults of another command line than `epochd run`, such as that of `epochd envoy`. */
 export interface Dialect {
   readonly names: Readonly<Record<string, string>>;
   readonly defaults: FlagValues;
 }
 
+/**
+ * Loads and validates the configuration at startup. Flags override environment variables, which override epochd.yaml.
+ * Returns invalid input as problems instead of throwing.
+ */
 export async function loadRunConfig(values: FlagValues, variables: Variables, dialect?: Dialect): Promise<Loaded> {
   const mistyped = mistypedVariables(variables);
   if (mistyped.length > 0) {
@@ -80,7 +88,7 @@ export async function loadRunConfig(values: FlagValues, variables: Variables, di
   }
   const givenPath = typeof values.config === "string" ? values.config : variables[CONFIG_VARIABLE] ?? "";
   const configPath = givenPath === "" ? undefined : absolutePath(givenPath);
-  // Loaded only where a file is used: yaml costs the start 20 ms and more.
+  // Import lazily, because loading the YAML library adds at least 20 ms to startup.
   const file = configPath === undefined ? undefined : await (await import("./file/file.ts")).readConfigFile(configPath);
   if (file?.kind === "refused") return file;
   const sections = file?.sections ?? {};
@@ -106,24 +114,31 @@ export async function loadRunConfig(values: FlagValues, variables: Variables, di
   };
 }
 
-/** `where` stands for the file's name in messages, where the sections come from elsewhere. */
+/**
+ * Applies the supervisor's flags to the sections of a configuration and validates the result.
+ *
+ * @param where The name of the configuration's source in error messages. Defaults to the path of epochd.yaml.
+ */
 export function checkSections(sections: Sections, origin: ConfigOrigin, where = origin.configPath): Checked {
   const taken = reservedKey(sections);
   if (taken !== undefined) {
     const name = taken.join(".");
-    const problem = { where: where === undefined ? name : `${where}: ${name}`, expected: "__proto__ is no name" };
+    const problem = {
+      where: where === undefined ? name : `${where}: ${name}`,
+      expected: "__proto__ is not allowed as a key",
+    };
     return { kind: "refused", problems: [problem] };
   }
   const merged = mergeFlags(sections, origin);
   const context = issueContext(merged, where);
-  // zod would generate code for each object first, which costs a start more than it saves (4.6.7).
+  // Zod's code generation costs more at startup than it saves (zod 4.6.7).
   const parsed = configSchema.safeParse(merged.raw, { jitless: true });
   const problems = [...merged.problems, ...(parsed.success ? [] : toProblems(parsed.error.issues, context))];
   if (problems.length > 0 || !parsed.success) return { kind: "refused", problems };
   return finish(parsed.data, context.nameOf, origin, merged.given);
 }
 
-/** Where `__proto__` stands as a key: zod drops it without a word, and so would the configuration that runs. */
+/** Returns the path of the first `__proto__` key, if any. Zod would drop such a key silently. */
 function reservedKey(value: unknown, path: readonly string[] = []): readonly string[] | undefined {
   if (typeof value !== "object" || value === null || path.length > DEEPEST_KEY) return undefined;
   if (Object.hasOwn(value, "__proto__")) return [...path, "__proto__"];
@@ -134,7 +149,7 @@ function reservedKey(value: unknown, path: readonly string[] = []): readonly str
   return undefined;
 }
 
-/** Section, service, field: what is deeper is of a wrong kind already. */
+/** Depth of section, service and setting. The schema rejects any deeper mapping. */
 const DEEPEST_KEY = 3;
 
 function finish(
@@ -191,7 +206,7 @@ function finish(
   };
 }
 
-/** The directory that they are relative to may be removed while epochd runs, or be another one by the next reload. */
+/** Makes a service's paths absolute, because the working directory may be removed or replaced while epochd runs. */
 function absoluteService(service: ServiceFields, envoyPath: string | undefined): ServiceFields {
   const {
     envoy_path,
@@ -243,9 +258,9 @@ function listenConfig(api: ConfigFields["api"]): ListenConfig | undefined {
 }
 
 interface Merged {
-  /** What the schema is asked about: the file's values with the flags' over them. */
+  /** The input for the schema: the file's values, overridden by flags. */
   readonly raw: Sections;
-  /** Paths (joined) whose value came from a flag or the environment, and its name there. */
+  /** Maps the dotted path of each setting that a flag or environment variable overrides to that flag or variable. */
   readonly given: ReadonlyMap<string, string>;
   readonly problems: readonly Problem[];
 }
@@ -274,7 +289,7 @@ function mergeFlags(
   }
   const under = (section: Section) =>
     Object.fromEntries(defaults.filter((one) => one.section === section).map(({ field, value }) => [field.key, value]));
-  // A section of a wrong kind stays as it is, so that the schema says so.
+  // Pass a malformed section through unchanged, so that the schema reports it.
   const services = described === undefined || flagService === undefined
     ? sections.services
     : { ...described, ...overOne(described, flagService, [under("service"), overService], configPath === undefined) };
@@ -292,14 +307,17 @@ function mergeFlags(
   };
 }
 
-/** Without a file the flags alone make a service; a file that has services, and this one no more, has removed it. */
+/**
+ * Applies defaults and flags to the service `name`. Without a file (`always`), the flags alone define the service. If
+ * the file defines only other services, this one was removed and is not recreated.
+ */
 function overOne(services: Sections, name: string, values: Around, always: boolean): Sections {
   const isThere = Object.hasOwn(services, name);
   if (!isThere && !always && Object.keys(services).length > 0) return {};
   return over(isThere ? services[name] : undefined, values, always, name);
 }
 
-/** What stands under the file's fields, and what stands over them. */
+/** The defaults that the file's values override, and the flags that override the file's values. */
 type Around = readonly [under: Sections, over: Sections];
 
 function over(section: unknown, [under, above]: Around, always: boolean, name: string): Sections {
@@ -308,7 +326,7 @@ function over(section: unknown, [under, above]: Around, always: boolean, name: s
   return { [name]: { ...under, ...fields, ...above } };
 }
 
-/** A mapping, an empty one where nothing stands, undefined where something else does. */
+/** Returns `value` if it is a mapping, an empty mapping if it is null or undefined, and otherwise undefined. */
 function sectionOf(value: unknown): Readonly<Record<string, unknown>> | undefined {
   if (value === undefined || value === null) return {};
   return typeof value === "object" && !Array.isArray(value) ? value as Readonly<Record<string, unknown>> : undefined;

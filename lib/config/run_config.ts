@@ -1,17 +1,21 @@
-// Owns: what `epochd run` was told, checked and complete. Must not: parse.
+/**
+ * The validated configuration of `epochd run`, with all defaults applied.
+ *
+ * @module
+ */
 
 import type { ClientRole } from "./fields/client_role.ts";
 import type { ListenAddress } from "./fields/listen_address.ts";
 import type { ServiceConfig } from "./fields/service_config.ts";
 
 export interface LogConfig {
-  /** Absent: stderr. */
+  /** The log file. If undefined, epochd logs to stderr. */
   readonly file?: string | undefined;
   readonly format: "auto" | "text" | "json";
   readonly level: "debug" | "info" | "warn" | "error";
 }
 
-/** The API over TCP. */
+/** The settings of the API's TCP listener. */
 export interface ListenConfig {
   readonly address: ListenAddress;
   readonly tls?: { readonly certPath: string; readonly keyPath: string; readonly clientCaPath?: string };
@@ -19,21 +23,21 @@ export interface ListenConfig {
 }
 
 export interface RunConfig {
-  /** At least one. */
+  /** The services by name. There is always at least one. */
   readonly services: Readonly<Record<string, ServiceConfig>>;
   readonly apiSocket: string;
-  /** A socket that can't be made is told, and no reason not to start. */
+  /** Whether epochd logs the error and starts anyway if the API socket cannot be created. */
   readonly apiOptional: boolean;
-  /** Absent: the socket alone. */
+  /** The API's TCP listener. If undefined, the API listens only on its unix socket. */
   readonly apiListen?: ListenConfig;
-  /** Absent: metrics are asked of the API alone. */
+  /** The address of the unauthenticated metrics listener. If undefined, only the API serves metrics. */
   readonly metricsListen?: ListenAddress;
   readonly apiClientRoles: readonly ClientRole[];
-  /** Changes by the API are written back into the file. */
+  /** Whether changes made through the API are written back to epochd.yaml. */
   readonly persist: boolean;
-  /** With any, only an epochd that one of them has signed may take over. */
+  /** Minisign public keys. If there are any, `epochd upgrade` accepts only a binary signed by one of them. */
   readonly upgradePublicKeys: readonly string[];
   readonly log: LogConfig;
-  /** The epochd.yaml that was read; absent where flags alone describe the service. */
+  /** The path of epochd.yaml. Undefined if epochd is configured only by flags and environment variables. */
   readonly configPath?: string;
 }

@@ -1,18 +1,19 @@
-// Owns: an admin for a bootstrap that has none that epochd can ask. Must not: touch an admin that it can.
-
 import { parseBootstrap } from "../../adapters/envoy/bootstrap.ts";
 import { readBootstrapYaml } from "../../adapters/envoy/bootstrap_yaml.ts";
 import { asTree } from "../../base/proto_json.ts";
 
 export interface BootstrapTexts {
-  /** `--config-path`. */
+  /** The bootstrap file given with `--config-path`. */
   readonly file?: { readonly path: string; readonly text: string };
   readonly configYaml?: string | undefined;
 }
 
 /**
- * What Envoy shall merge over the file in place of `configYaml`; undefined where the bootstrap has an admin, or can't be read. A launcher may ask
- * for port 0 and read the port from `--admin-address-path`: it gets a port that every epoch has, else the admin is on `socketPath`.
+ * Returns a replacement for `--config-yaml` that adds an admin address which epochd can query. Returns undefined if the
+ * bootstrap already has one or cannot be parsed.
+ *
+ * A launcher may request port 0 and read the port from `--admin-address-path`. In that case all epochs use one free
+ * port. Otherwise the admin listens on `socketPath`.
  */
 export function withAdmin({ file, configYaml }: BootstrapTexts, socketPath: string): string | undefined {
   const bootstrap = parseBootstrap(file?.text ?? "{}", file?.path ?? "", configYaml);
@@ -23,7 +24,7 @@ export function withAdmin({ file, configYaml }: BootstrapTexts, socketPath: stri
     : { socket_address: { address: anyPortOf, port_value: freePort(anyPortOf) } };
   const extra = readBootstrapYaml(configYaml ?? "");
   const tree = extra.kind === "read" ? asTree(extra.value) : undefined;
-  // JSON is YAML, and no text in it can be taken for something else.
+  // JSON is valid YAML, and its quoted strings cannot be misread as other types.
   return JSON.stringify({ ...tree, admin: { ...asTree(tree?.admin), address } });
 }
 

@@ -1,4 +1,9 @@
-// Owns: where epochd finds the bootstrap that Envoy's command line gives, in a file, in itself, or in both. Must not: merge the two: Envoy does.
+/**
+ * Translates Envoy's `--config-path` and `--config-yaml` into flags of `epochd run`. If both are given, Envoy merges
+ * them.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { FileLock } from "../../adapters/files/flock.ts";
@@ -8,11 +13,11 @@ import type { FlagValues } from "../../config/fields/flags.ts";
 import { withAdmin } from "./admin.ts";
 import type { Supervised } from "./command_line.ts";
 
-/** Registers something to do when the drop-in exits. */
+/** Registers a cleanup function that runs when `epochd envoy` exits. */
 export type OnExit = (cleanUp: () => Promise<void>) => void;
 
 const INLINE_PREFIX = "config-yaml-";
-/** A younger file may belong to a process that has not locked it yet. */
+/** Minimum age of an unlocked bootstrap file before it is removed. A newer file's owner may not have locked it yet. */
 const LOCKED_WITHIN_MS = 60_000;
 
 /**
@@ -32,7 +37,7 @@ export async function bootstrapFlags(
 ): Promise<FlagValues> {
   const socket = join(stateDir, "admin.sock");
   if (path !== undefined) {
-    // One that can't be read is refused in a moment.
+    // Ignore a read error here. Loading the configuration reports it.
     const text = await readText(absolutePath(path)).catch(() => "");
     const yaml = withAdmin({ file: { path, text }, configYaml }, socket) ?? configYaml;
     return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
@@ -43,8 +48,8 @@ export async function bootstrapFlags(
 }
 
 /**
- * Writes the bootstrap to a file of this process alone. Another drop-in may use the same state directory, and a shared
- * name would make it hot restart into this bootstrap. The lock marks the file as in use.
+ * Writes an inline bootstrap to a uniquely named file and locks it to mark it as in use. Another `epochd envoy` may
+ * share the state directory, and with a common name it would hot restart into this bootstrap.
  */
 async function writeInlineBootstrap(stateDir: string, text: string, onExit: OnExit): Promise<string> {
   await removeAbandonedBootstraps(stateDir);
@@ -56,7 +61,9 @@ async function writeInlineBootstrap(stateDir: string, text: string, onExit: OnEx
   return path;
 }
 
-/** Removes the files of drop-ins that were killed. They may contain secrets. */
+/**
+ * Removes the inline bootstrap files left behind by killed `epochd envoy` processes, because they may contain secrets.
+ */
 async function removeAbandonedBootstraps(stateDir: string): Promise<void> {
   for await (const { name } of Deno.readDir(stateDir)) {
     if (!name.startsWith(INLINE_PREFIX)) continue;

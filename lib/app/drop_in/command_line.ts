@@ -1,4 +1,8 @@
-// Owns: what Envoy's own command line asks of epochd, as epochd's flags. Must not: look at files or the environment, or start anything.
+/**
+ * Translates Envoy's command line into flags of `epochd run`, without reading files or the environment.
+ *
+ * @module
+ */
 
 import { formatDuration } from "../../base/duration.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
@@ -7,39 +11,46 @@ import { ENVOY_FLAGS } from "../../config/rules/envoy_flags.ts";
 import { type Problem, shown } from "../../config/rules/problem.ts";
 
 export type Translated =
-  /** Envoy answers alone; `why` where a user may have expected epochd. */
+  /** Run Envoy directly, unsupervised. `why` is a notice for cases in which the user may have expected supervision. */
   | { readonly kind: "envoy_alone"; readonly why?: string }
   | { readonly kind: "refused"; readonly problem: Problem }
   | ({ readonly kind: "supervised" } & Supervised);
 
 export interface Supervised {
   readonly flags: Readonly<Record<string, string>>;
-  /** What goes to Envoy as it is. */
+  /** The arguments that are passed to Envoy unchanged. */
   readonly passed: readonly string[];
-  /** How the user gave a flag: `drain-time` as `--drain-time-s`. */
+  /** Maps each epochd flag to the Envoy flag that set it, for error messages: `drain-time` to `--drain-time-s`. */
   readonly names: Readonly<Record<string, string>>;
-  /** What epochd's settings are where neither a file nor a variable says it. */
+  /** Defaults for settings that neither epochd.yaml nor an environment variable sets. */
   readonly defaults: FlagValues;
   readonly configYaml?: string | undefined;
 }
 
-/** The flag of epochd that has the same meaning and the same value. */
+/** Maps command-line flags to the `epochd run` flags that have the same meaning and value syntax. */
 const SAME: Readonly<Record<string, string>> = {
   "--config": "config",
   "--config-path": "envoy-config",
   "--base-id": "base-id",
 };
 
-/** Besides what `epochd run` takes from its users. epochd counts CPUs as --cpuset-threads does. */
+/**
+ * Envoy flags that epochd consumes in addition to the reserved ones. epochd already counts CPUs as --cpuset-threads
+ * does.
+ */
 const TAKEN = ["--config-yaml", "--cpuset-threads"];
 
-/** `hasBaseId`: the user gave epochd a base id, whatever the launcher thinks. */
+/**
+ * Decides whether to supervise Envoy, run it directly or reject its command line, and translates the flags.
+ *
+ * @param hasBaseId Whether EPOCHD_BASE_ID is set, which overrides the launcher's `--disable-hot-restart`.
+ */
 export function translate(args: readonly string[], hasBaseId = false): Translated {
   const given = new Map<string, string | undefined>();
   const passed: string[] = [];
   for (const { flag, value, items } of splitArgs(args)) {
     if (flag === "--" || flag === "--ignore_rest") break;
-    // Envoy's parser obeys these as it meets them, whatever follows.
+    // Envoy's parser acts on these flags immediately and ignores the remaining arguments.
     if (flag === "--version" || flag === "--help" || flag === "-h") return { kind: "envoy_alone" };
     const name = flag === "-c" ? "--config-path" : ENVOY_FLAGS[flag]?.alias ?? flag;
     const known = ENVOY_FLAGS[name];
@@ -61,7 +72,7 @@ export function translate(args: readonly string[], hasBaseId = false): Translate
   if (mode !== "serve") return { kind: "envoy_alone" };
   if (given.has("--disable-hot-restart") && !hasBaseId) {
     const why =
-      "--disable-hot-restart: Envoy runs without epochd, and no restart hands over; EPOCHD_BASE_ID=auto overrules it";
+      "--disable-hot-restart: running Envoy without epochd, so hot restart is unavailable; set EPOCHD_BASE_ID=auto to override";
     return { kind: "envoy_alone", why };
   }
   return supervised(given, passed);
@@ -89,7 +100,7 @@ function supervised(given: ReadonlyMap<string, string | undefined>, passed: read
   };
   for (const [name, flag] of Object.entries(SAME)) take(flag, given.get(name), name);
   const concurrency = given.get("--concurrency");
-  // Envoy makes one worker of none.
+  // Envoy treats a concurrency of 0 as 1.
   take("concurrency", concurrency === "0" ? "1" : concurrency, "--concurrency");
   take("drain-time", times.drain, "--drain-time-s");
   take("parent-shutdown-time", times.parent, "--parent-shutdown-time-s");
@@ -99,7 +110,7 @@ function supervised(given: ReadonlyMap<string, string | undefined>, passed: read
     flags,
     passed,
     names,
-    // A launcher that has its own way to drain waits for the end alone, and kills what does not end soon.
+    // Do not drain on SIGTERM: a launcher drains Envoy itself, and kills it if it does not exit promptly.
     defaults: { "on-stop": "end", "api-optional": true, "log-level": logLevel(given.get("--log-level")) },
     configYaml: given.get("--config-yaml"),
   };
@@ -111,8 +122,9 @@ interface Times {
 }
 
 /**
- * Where one is given the other follows it, 2 to 3 as Envoy's own defaults (600 s and 900 s) and epochd's (30 s and 45 s) are. Envoy takes a
- * drain time that is not the shorter one, and ends the predecessor in the middle of its drain: here it drains until just before.
+ * Converts Envoy's drain and parent shutdown times into epochd's. A missing one is derived with a ratio of 2 to 3, as
+ * in the defaults of Envoy (600 s and 900 s) and epochd (30 s and 45 s). Envoy accepts a drain time that is not the
+ * shorter of the two, so such a value is clamped instead of rejected.
  */
 function timesOf(drainText: string | undefined, parentText: string | undefined): Times | Refused {
   const [drain, parent] = [drainText, parentText].map((text) => text === undefined ? undefined : seconds(text));
@@ -128,7 +140,7 @@ function seconds(text: string): number {
   return /^\d{1,10}$/.test(text) ? Number(text) : NaN;
 }
 
-/** Of epochd's own log: a launcher that wants Envoy quiet wants it of both. */
+/** Maps Envoy's log level to epochd's, so that a launcher that silences Envoy also silences epochd. */
 function logLevel(envoys = "info"): string {
   if (envoys === "warn" || envoys === "warning") return "warn";
   return envoys === "error" || envoys === "critical" || envoys === "off" ? "error" : "info";

@@ -1,5 +1,5 @@
 /**
- * The state directory and API socket of a drop-in whose launcher names none.
+ * Default state directory and API socket of `epochd envoy`.
  *
  * @module
  */
@@ -11,16 +11,17 @@ import { reason } from "../../base/errors.ts";
 export interface DefaultPaths {
   readonly stateDir: string;
   readonly apiSocket: string;
-  /** Why the usual places are not used. */
+  /** Explains why the standard directories could not be used. */
   readonly warning?: string;
   /** A directory with a random name that holds both paths. The caller removes it at exit. */
   readonly temporaryDir?: string;
 }
 
 /**
- * Creates a state directory in the first usable place: /run/epochd, $TMPDIR/epochd-UID, or a new directory in $TMPDIR.
- * The last one is needed because any user can take the name epochd-UID first. Each base id gets its own names, since a
- * launcher may start several Envoys. If no place is usable, returns the first: settings may name other paths.
+ * Creates a state directory in the first usable location: /run/epochd, $TMPDIR/epochd-UID, or a new directory in
+ * $TMPDIR. The last is needed because any user can create epochd-UID first. Each base ID gets its own paths, since a
+ * launcher may start several Envoys. If no location is usable, returns the first, because the settings may still
+ * override it.
  */
 export async function findDefaultPaths(
   baseId: string,

@@ -1,4 +1,8 @@
-// Owns: `epochd envoy`: from Envoy's command line to a supervised Envoy, or to Envoy itself. Must not: supervise.
+/**
+ * `epochd envoy`, a drop-in replacement for the Envoy binary.
+ *
+ * @module
+ */
 
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { predecessor } from "../../adapters/peers/successor_supervisor.ts";
@@ -16,12 +20,18 @@ import { bootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type Supervised, translate } from "./command_line.ts";
 import { type DefaultPaths, findDefaultPaths } from "./default_paths.ts";
 
-/** As Envoy ends where it does not start. */
+/** The exit code with which Envoy reports a failed start. */
 const FAILED = 1;
 
-/** Inherited by everything that is started as Envoy: one that finds it is an epochd in the place of Envoy. */
+/**
+ * An environment variable inherited by the process started as Envoy. If it is already set, that process is epochd
+ * itself, which would recurse.
+ */
 const INSIDE = "EPOCHD_INSIDE";
 
+/**
+ * Runs Envoy with the given arguments, under a supervisor or directly (as for `--version`). Resolves to the exit code.
+ */
 export async function envoyCommand(args: readonly string[], terminal: Terminal): Promise<number> {
   const refuse = (problem: Problem) => {
     terminal.err(`error: ${oneLine(problemLine(problem))}\n`);
@@ -50,22 +60,25 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
   }
   if (envoyPath === undefined) return refuseEnvoy("is not in PATH");
   if (translated.why !== undefined) terminal.err(`epochd: ${translated.why}\n`);
-  return refuseEnvoy(`can't be run (errno ${exec(envoyPath, args)})`, envoyPath);
+  return refuseEnvoy(`cannot be executed (errno ${exec(envoyPath, args)})`, envoyPath);
 }
 
-/** Empty is unset, as everywhere. */
+/** Returns the value of the EPOCHD_* variable for a flag. An empty variable counts as unset. */
 function variable(flag: string): string | undefined {
   return Deno.env.get(variableOf(flag)) || undefined;
 }
 
-/** Without `envoyPath` the file of settings has to say it. */
+/**
+ * Runs Envoy under a supervisor. Resolves to the exit code, or to the problem that prevented the start. If `envoyPath`
+ * is undefined, epochd.yaml must set it.
+ */
 async function supervise(
   asked: Supervised,
   envoyPath: string | undefined,
   terminal: Terminal,
   onExit: OnExit,
 ): Promise<number | Problem> {
-  // A user sets variables knowing of epochd; the launcher's command line is as it is.
+  // Environment variables override flags here: the user sets them for epochd, but cannot change the launcher's flags.
   const flags: Supervised["flags"] = Object.fromEntries(
     Object.entries(asked.flags).filter(([flag]) => variable(flag) === undefined),
   );
@@ -77,7 +90,7 @@ async function supervise(
   const chosen = await chooseBaseId(flags, variables);
   const baseId = String(chosen ?? flags["base-id"] ?? variable("base-id") ?? 0);
   const [given, socket] = [variable("state-dir"), variable("api-socket")];
-  // Only if one is missing, because the search creates a directory.
+  // Look for default paths only if one is needed, because the search creates a directory.
   const paths: DefaultPaths = given !== undefined && socket !== undefined
     ? { stateDir: given, apiSocket: socket }
     : await findDefaultPaths(baseId);
@@ -85,7 +98,7 @@ async function supervise(
   if (warning !== undefined) terminal.err(`epochd: ${oneLine(warning)}\n`);
   if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
   const stateDir = given === undefined ? paths.stateDir : absolutePath(given);
-  // No later run has this base id.
+  // The base ID was chosen automatically, so no later run will reuse this state directory.
   if (chosen !== undefined && given === undefined && warning === undefined) {
     onExit(() => Deno.remove(stateDir, { recursive: true }));
   }

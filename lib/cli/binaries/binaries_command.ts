@@ -1,5 +1,3 @@
-// Owns: `epochd binaries`: what was pushed, and which of it runs. Must not: change any.
-
 import { connectTo } from "../../api/client/client.ts";
 import type { SlotInfo } from "../../runtime/binaries/binaries.ts";
 import { exitCode } from "../exit_code.ts";
@@ -14,6 +12,7 @@ export interface BinariesOptions {
   readonly json: boolean;
 }
 
+/** Runs `epochd binaries`, which lists a service's stored binaries. Resolves to the exit code. */
 export async function binariesCommand(options: BinariesOptions, terminal: Terminal): Promise<number> {
   const client = connectTo(options.socket);
   const chosen = await chooseService(client, options, terminal);
@@ -33,7 +32,7 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
     slot.signed ? "yes" : "no",
     rolesOf(slot, trial?.to).join(", "),
   ]);
-  for (const line of alignedRows([["DIGEST", "VERSION", "MB", "CAME (UTC)", "SIGNED", ""], ...rows])) {
+  for (const line of alignedRows([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
   }
   const current = slots.some((slot) => slot.current);

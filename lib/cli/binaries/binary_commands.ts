@@ -1,4 +1,8 @@
-// Owns: the commands about executables - push, binaries, rollback --binary - as the command line has them. Must not: hold their work.
+/**
+ * Command-line definitions of `epochd push` and `epochd binaries`.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import type { Waited } from "../../api/routes/outcome.ts";
@@ -26,19 +30,19 @@ interface PushFlags extends SwitchFlags {
 }
 
 export function addBinaryCommands(program: Command, terminal: Terminal, end: End): void {
-  program.command("push").description("send a service another Envoy executable and hot restart into it")
-    .argument("<FILE>", "Envoy's executable; - reads it from standard input")
-    .option("--sha256 <HEX>", "its expected digest (default: computed from FILE)")
-    .option("--signature <FILE>", "its minisign signature (default: FILE.minisig, if it exists)")
+  program.command("push").description("upload an Envoy binary and hot restart into it")
+    .argument("<FILE>", "path of the Envoy binary, or - to read it from standard input")
+    .option("--sha256 <HEX>", "expected SHA-256 of the binary (default: computed from FILE)")
+    .option("--signature <FILE>", "minisign signature of the binary (default: FILE.minisig, if it exists)")
     .addOption(waitOption())
-    .option("--service <NAME>", "the service, if there are several")
-    .option("--force", "even if it already runs, or the serving epoch's control plane is down")
+    .option("--service <NAME>", "name of the service; required if there are several")
+    .option("--force", "proceed even if this binary is already running or the control plane is unreachable")
     .option(
       "--drained",
-      "no handoff, for an Envoy that can't take over: drain the serving epoch, end it, start the new one",
+      "drain and stop Envoy, then start the new binary; for binaries that cannot hot restart from the running one",
     )
     .addOption(reasonOption())
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", pushExamples)
     .action(async (file: string, flags: PushFlags) => {
@@ -53,9 +57,9 @@ export function addBinaryCommands(program: Command, terminal: Terminal, end: End
         }, terminal),
       );
     });
-  program.command("binaries").description("show the executables that were pushed, and which of them runs")
-    .option("--service <NAME>", "the service, if there are several")
-    .option("--json", "print JSON")
+  program.command("binaries").description("list the stored Envoy binaries and show which one is running")
+    .option("--service <NAME>", "name of the service; required if there are several")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", binariesExamples)
     .action(async (flags: SwitchFlags) => {
@@ -65,6 +69,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, end: End
     });
 }
 
+/** Converts the flags shared by `push` and `rollback --binary` into command options. */
 export function toSwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
   const { wait, service, force, drained, json, reason } = flags;
   return {
@@ -84,12 +89,12 @@ Examples:
   epochd push ./envoy --signature ./envoy.minisig --wait=live
   kubectl exec -i POD -c envoy -- epochd push - --sha256 HEX --wait < envoy
 
-The service must run with --binary-dir. Give --sha256 with -: a stream that breaks looks like the file's end.
-Exit codes: 0 done, or current already; 1 refused or no supervisor; 2 usage.`;
+The service must run with --binary-dir. With -, pass --sha256 to detect truncated input.
+Exit codes: 0 success or already current, 1 refused or no supervisor, 2 usage error.`;
 
 const binariesExamples = `
 Examples:
   epochd binaries
   epochd binaries --service edge --json
 
-Exit codes: 0 shown, 1 refused or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

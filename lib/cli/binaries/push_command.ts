@@ -1,4 +1,8 @@
-// Owns: `epochd push` and `epochd rollback --binary`: another executable for a service that runs. Must not: judge it.
+/**
+ * `epochd push` and `epochd rollback --binary`, which switch a running service to another Envoy binary.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { type Client, connectTo, type EventStream, type SwitchAnswer } from "../../api/client/client.ts";
@@ -14,22 +18,22 @@ import { waitingText } from "../output/waiting_text.ts";
 import { reason } from "../../base/errors.ts";
 
 export interface SwitchCommandOptions {
-  /** Absent: none was given. */
+  /** The text of --reason, for the audit log. */
   readonly reason?: string;
   readonly socket: string;
   readonly service?: string;
   readonly wait?: Waited;
   readonly force: boolean;
-  /** Without a handoff: connections end. */
+  /** Drain and restart instead of hot restarting, which closes all connections. */
   readonly drained: boolean;
   readonly json: boolean;
 }
 
 export interface PushOptions extends SwitchCommandOptions {
-  /** `-`: standard input. */
+  /** The binary's path, or `-` for standard input. */
   readonly file: string;
   readonly sha256?: string;
-  /** Of a file; absent: FILE.minisig where that is there. */
+  /** The signature file's path. Defaults to FILE.minisig if that exists. */
   readonly signature?: string;
 }
 
@@ -42,9 +46,10 @@ interface Source {
 }
 
 const BUFFER_BYTES = 262_144;
-/** More is no signature file. */
+/** Size limit of a minisign signature file. */
 const MOST_SIGNATURE_BYTES = 4_096;
 
+/** Runs `epochd push` and resolves to the exit code. */
 export async function pushCommand(options: PushOptions, terminal: Terminal): Promise<number> {
   const source = await openSource(options);
   if (typeof source === "string") {
@@ -66,7 +71,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
       return answer;
     }, `push ${options.file}`);
   } catch (error) {
-    // Of reading, since a connection's are answers.
+    // Only reading the file can throw. The client returns connection errors as results.
     terminal.err(`error: read ${options.file}: ${oneLine(reason(error))}\n`);
     return exitCode.refused;
   } finally {
@@ -74,13 +79,14 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
   }
 }
 
+/** Runs `epochd rollback --binary` and resolves to the exit code. */
 export async function rollBackBinaryCommand(
   options: SwitchCommandOptions & { readonly to?: string },
   terminal: Terminal,
 ): Promise<number> {
   const { to, force, drained } = options;
   if (to !== undefined && !/^([0-9a-f]{4,64}|installed)$/.test(to)) {
-    terminal.err(`error: --to ${oneLine(to)}: expected 4 to 64 digits of a sha256 in lower case, or installed\n`);
+    terminal.err(`error: --to ${oneLine(to)}: expected 4 to 64 lower-case hex digits of a sha256, or installed\n`);
     return exitCode.usage;
   }
   return await withService(
@@ -101,7 +107,7 @@ async function withService(
   if (typeof chosen === "number") return chosen;
   const no = options.drained ? await tellPlan(client, chosen.service, options, terminal) : undefined;
   if (no !== undefined) return no;
-  // Subscribed before the request, or its first steps would be missed.
+  // Subscribe before sending the request, so that no event is missed.
   const events = options.wait === undefined ? undefined : await client.events();
   if (events !== undefined && events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
@@ -120,7 +126,7 @@ async function report(
   terminal: Terminal,
 ): Promise<number> {
   const { service, outcome, request, digest, version, waiting } = answer;
-  const what = `${digest === undefined ? "the installed executable" : shortDigest(digest)}${
+  const what = `${digest === undefined ? "the installed binary" : shortDigest(digest)}${
     version === undefined ? "" : ` (${version})`
   }`;
   if (request === undefined || outcome === "unchanged" || wait === undefined || events === undefined) {
@@ -137,7 +143,7 @@ async function report(
   return await seeThrough([{ service, request }], wait, { socket, json, drained, events, also }, terminal);
 }
 
-/** Or what is wrong with what was given. */
+/** Opens the binary to upload and reads its signature. Returns an error message if an input is invalid. */
 async function openSource(options: PushOptions): Promise<Source | string> {
   const { file: path, sha256 } = options;
   if (sha256 !== undefined && !/^[0-9a-fA-F]{64}$/.test(sha256)) {
@@ -156,7 +162,7 @@ async function openSource(options: PushOptions): Promise<Source | string> {
   let file: Deno.FsFile;
   let sizeBytes: number;
   try {
-    // Before the open, which would wait for the writer of a FIFO.
+    // Check the file type first, because opening a FIFO would block until it has a writer.
     if (!(await Deno.stat(path)).isFile) return `push ${path}: is not a regular file, expected Envoy's executable`;
     file = await Deno.open(path);
     sizeBytes = (await file.stat()).size;
@@ -205,7 +211,7 @@ async function* piecesOf(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** Bytes on their way, on a terminal. */
+/** Returns a wrapper for the upload's chunks that shows the progress on an interactive terminal. */
 function showSent(terminal: Terminal, json: boolean, sizeBytes: number | undefined) {
   const shows = terminal.interactive && !json;
   const megabytes = (bytes: number) => (bytes / 1_000_000).toFixed(1);

@@ -1,4 +1,8 @@
-// Owns: `epochd config get|set|diff|schema|validate`. Must not: decide what may change.
+/**
+ * `epochd config get|set|diff|schema|validate`.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { type ChangeQuestion, connectTo } from "../../api/client/client.ts";
@@ -19,29 +23,34 @@ type End = (code: number) => void;
 
 export function addConfigCommands(parent: Command, terminal: Terminal, end: End): void {
   parent.addHelpText("after", examples);
-  parent.command("get").description("show what runs: the whole configuration, or one field of it")
-    .argument("[FIELD]", "for example services.edge.drain_time, or services.edge")
-    .option("--json", "print JSON").addOption(apiSocketOption()).addHelpText("after", examples)
+  parent.command("get").description("print the running configuration or one of its fields")
+    .argument("[FIELD]", "dotted path, such as services.edge.drain_time or services.edge")
+    .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (field: string | undefined, flags: ChangeFlags) => end(await get(field, flags, terminal)));
   addChangeOptions(
-    parent.command("set").description("change fields: dynamic ones at once, others with a new epoch of their service")
-      .argument("<FIELD=VALUE...>", "for example services.edge.drain_time=20s; without a value (FIELD=) its default"),
+    parent.command("set").description(
+      "change settings; dynamic settings apply immediately, others trigger a hot restart",
+    )
+      .argument(
+        "<FIELD=VALUE...>",
+        "assignment such as services.edge.drain_time=20s; an empty value (FIELD=) restores the default",
+      ),
     true,
   ).addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (fields: readonly string[], flags: ChangeFlags) => end(await set(fields, flags, terminal)));
-  parent.command("diff").description("show what would change if epochd.yaml, or another file, was applied")
-    .argument("[FILE]", "default: the epochd.yaml of the supervisor")
-    .option("--json", "print JSON").addOption(apiSocketOption()).addHelpText("after", diffExamples)
+  parent.command("diff").description("show what would change if epochd.yaml or another file were applied")
+    .argument("[FILE]", "file to compare with (default: the supervisor's epochd.yaml)")
+    .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", diffExamples)
     .action(async (file: string | undefined, flags: ChangeFlags) => end(await diff(file, flags, terminal)));
-  parent.command("schema").description("print the JSON Schema of epochd.yaml, for editors and programs")
+  parent.command("schema").description("print the JSON Schema of epochd.yaml")
     .addHelpText("after", examples)
     .action(async () => {
       const { configJsonSchema } = await import("../../config/fields/json_schema.ts");
       terminal.out(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
       end(exitCode.ok);
     });
-  parent.command("validate").description("check a file, without a supervisor")
-    .argument("<FILE>").option("--json", "print JSON").addHelpText("after", validateExamples)
+  parent.command("validate").description("validate a configuration file; does not need a running supervisor")
+    .argument("<FILE>").option("--json", "print the result as JSON").addHelpText("after", validateExamples)
     .action(async (file: string, flags: ChangeFlags) => end(await validate(file, flags, terminal)));
 }
 
@@ -60,7 +69,7 @@ function unknownField(field: string, config: WrittenConfig, terminal: Terminal):
   const parts = field.split(".");
   const known = fieldsOf(config, parts.length);
   const meant = nearest(field, known);
-  const hint = meant === undefined ? "epochd config get shows all" : `did you mean ${meant}?`;
+  const hint = meant === undefined ? "epochd config get shows all fields" : `did you mean ${meant}?`;
   terminal.err(`error: ${oneLine(field)}: no such field, or it has no value; ${hint}\n`);
   return exitCode.usage;
 }
@@ -91,7 +100,7 @@ async function set(fields: readonly string[], flags: ChangeFlags, terminal: Term
   );
 }
 
-/** Nulls are part of the patch, so they are no removal here. */
+/** Combines two JSON merge patches. Nulls are kept, because the server needs them to delete fields. */
 function mergePatchKeepingNull(target: unknown, patch: unknown): unknown {
   if (typeof patch !== "object" || patch === null || Array.isArray(patch)) return patch;
   const merged = { ...target as Record<string, unknown> };
@@ -99,7 +108,10 @@ function mergePatchKeepingNull(target: unknown, patch: unknown): unknown {
   return merged;
 }
 
-/** JSON where it is JSON that a field may hold; else the text as it stands. */
+/**
+ * Parses the VALUE of FIELD=VALUE: null if empty, JSON if it is a boolean, integer, list or quoted string, and
+ * otherwise the text itself.
+ */
 function toValue(text: string): unknown {
   if (text === "") return null;
   if (!/^(?:true|false|-?\d{1,15}|\[.*\]|".*")$/s.test(text)) return text;
@@ -143,7 +155,7 @@ async function diff(file: string | undefined, flags: ChangeFlags, terminal: Term
   const named = Object.entries(services).filter(([, { action }]) => action === "add" || action === "remove");
   if (json) terminal.out(`${JSON.stringify(answer.value)}\n`);
   else {
-    if (changes.length + named.length === 0) terminal.out("nothing differs\n");
+    if (changes.length + named.length === 0) terminal.out("no differences\n");
     for (const { field, running, asked, lifecycle } of changes) {
       terminal.out(`${field}: ${shown(running)} -> ${shown(asked)} (${lifecycle})\n`);
     }
@@ -161,7 +173,7 @@ async function validate(file: string, flags: ChangeFlags, terminal: Terminal): P
   ]);
   const loaded = await loadRunConfig({ config: file }, { PATH: Deno.env.get("PATH") });
   if (loaded.kind === "refused") {
-    // By the name that the user gave it.
+    // Show the path as the user typed it.
     const given = (text: string) => text.replace(absolutePath(file), file);
     const problems = loaded.problems.map(aboutFile).map((problem) => ({ ...problem, where: given(problem.where) }));
     if (flags.json === true) terminal.out(`${JSON.stringify({ valid: false, problems })}\n`);
@@ -172,7 +184,7 @@ async function validate(file: string, flags: ChangeFlags, terminal: Terminal): P
   terminal.out(
     flags.json === true
       ? `${JSON.stringify({ valid: true, services })}\n`
-      : `valid: ${file} describes service ${services.join(", ")}\n`,
+      : `valid: ${file} defines service ${services.join(", ")}\n`,
   );
   return exitCode.ok;
 }
@@ -186,17 +198,17 @@ Examples:
   epochd config set services.edge.watchdog= --dry-run
   epochd config schema > epochd.schema.json
 
-Exit codes: 0 done, 1 refused or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;
 
 const diffExamples = `
 Examples:
-  epochd config diff                  running against the supervisor's epochd.yaml
-  epochd config diff new.yaml --json  running against another file
+  epochd config diff                  compare the running configuration with epochd.yaml
+  epochd config diff new.yaml --json  compare it with another file
 
-Exit codes: 0 nothing differs, 1 something differs, or it would be refused, or no supervisor, 2 usage.`;
+Exit codes: 0 no differences, 1 differences found, change refused or no supervisor, 2 usage error.`;
 
 const validateExamples = `
 Examples:
   epochd config validate /etc/epochd/epochd.yaml
 
-Exit codes: 0 valid, 1 not valid, 2 usage.`;
+Exit codes: 0 valid, 1 invalid, 2 usage error.`;

@@ -1,4 +1,8 @@
-// Owns: `epochd doctor`: of the running supervisor's services, or of what the flags of `run` describe. Must not: change anything.
+/**
+ * `epochd doctor`: checks the running supervisor's services, or a configuration given by the flags of `run`.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { dropPrivilegesTo, findSocketOwner } from "../../adapters/system/socket_owner.ts";
@@ -26,12 +30,12 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
-/** Flags of `run` that say nothing about a service. */
-// `--no-watch-epochd-yaml` has a value (true) when it was not given.
+/** Flags that do not describe a service, and so do not switch doctor to checking a configuration given by flags. */
+// `--no-watch-epochd-yaml` is listed because it has the value true even if it was not given.
 const own = new Set(["service", "json", "api-socket", "watch-epochd-yaml"]);
 
 export function addDoctorOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
-  command.option("--service <NAME>", "of this service only").option("--json", "print JSON");
+  command.option("--service <NAME>", "check only this service").option("--json", "print the result as JSON");
   addRunOptions(command);
   command.addHelpText("after", examples)
     .action(async () => end(await doctorCommand(command, command.opts<Flags>(), terminal)));
@@ -60,7 +64,7 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
     check: "configuration",
     verdict: "fail",
     found: problemLine(problem),
-    todo: "mend it: `epochd run` would not start with it",
+    todo: "fix the configuration: `epochd run` would not start with it",
   }));
   const all = [...wrong, ...examined.flatMap(({ findings }) => findings)];
   const fails = all.some(({ verdict }) => verdict === "fail");
@@ -74,7 +78,7 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
 }
 
 interface Given {
-  /** Absent where it is refused. */
+  /** Undefined if the configuration is invalid. */
   readonly config?: RunConfig;
   readonly problems: readonly Problem[];
   readonly status?: SupervisorStatus;
@@ -91,11 +95,11 @@ async function settings(command: Command, flags: Flags, terminal: Terminal): Pro
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
     const code = reportFailure(status, terminal, flags.json === true);
-    terminal.err("without a supervisor, doctor takes the flags of `epochd run`\n");
+    terminal.err("to check without a running supervisor, pass doctor the flags of `epochd run`\n");
     return code;
   }
   if (config.kind !== "ok") return reportFailure(config, terminal, flags.json === true);
-  // These settings name what the checks read, write and execute.
+  // Drop privileges first: the supervisor's settings determine which files the checks read, write and execute.
   const untrusted = dropPrivilegesTo(socketOwner, status.value.pid);
   if (untrusted !== undefined) {
     const detail = `${untrusted}: run doctor as the supervisor's user, or give it the flags of \`epochd run\``;
@@ -153,7 +157,7 @@ function textOf(
 ): string {
   const paint = painter(terminal.colour);
   const of = status === undefined
-    ? "no supervisor, by flags and file"
+    ? "no supervisor, checking flags and file"
     : `supervisor ${status.version}, pid ${status.pid}`;
   const line = ({ check, verdict, found, todo }: Finding) => {
     const mark = paint(colours[verdict], (verdict === "unknown" ? "?" : verdict).padEnd(4));
@@ -175,9 +179,9 @@ function textOf(
 
 const examples = `
 Examples:
-  epochd doctor                                    the services of the running supervisor
+  epochd doctor                                    check the running supervisor's services
   epochd doctor --json | jq '.services[].findings[] | select(.verdict != "ok")'
-  epochd doctor --envoy-config envoy.yaml --base-id 1      what \`epochd run\` with these flags would find
+  epochd doctor --envoy-config envoy.yaml --base-id 1      check these flags of \`epochd run\`
   epochd doctor --config epochd.yaml
 
-Exit codes: 0 nothing failed, 1 something would break a hot restart (or no supervisor), 2 usage.`;
+Exit codes: 0 no check failed, 1 a check failed or no supervisor, 2 usage error.`;

@@ -1,4 +1,8 @@
-// Owns: `epochd drain`: end the epoch that drains before its time. Must not: decide whether it may end.
+/**
+ * `epochd drain`: terminates the draining epoch early.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
@@ -18,10 +22,10 @@ interface DrainFlags {
 }
 
 export function addDrainOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
-  command.requiredOption("--finish", "end it now, with the connections that it still holds")
-    .option("--service <NAME>", "the service, if there are several")
+  command.requiredOption("--finish", "terminate the draining epoch now and close its remaining connections")
+    .option("--service <NAME>", "name of the service; required if there are several")
     .addOption(reasonOption())
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", drainExamples)
     .action(async (flags: DrainFlags) => end(await finishDrain(flags, terminal)));
@@ -35,14 +39,14 @@ async function finishDrain(flags: DrainFlags, terminal: Terminal): Promise<numbe
   const answer = await client.finishDrain(chosen.service);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
   const { service, epoch } = answer.value;
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${service}: epoch ${epoch} ends\n`);
+  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${service}: terminating epoch ${epoch}\n`);
   return exitCode.ok;
 }
 
 const drainExamples = `
-After a handoff the epoch before drains until parent_shutdown_time, and the next handoff waits for its end:
-  epochd status                   what drains, for how long, and what holds it
-  epochd drain --finish           end it
-Between pods or slots, run it in the one that took over.
+After a hot restart, the old epoch drains until parent_shutdown_time, and the next hot restart waits for it to exit:
+  epochd status                   show the draining epoch and its remaining time
+  epochd drain --finish           terminate it now
+After a handoff between pods or slots, run this command in the one that took over.
 
-Exit codes: 0 it ends; 1 nothing drains, it can't be ended now, or no supervisor; 2 usage.`;
+Exit codes: 0 terminating; 1 no epoch is draining, it cannot be terminated now, or no supervisor; 2 usage error.`;

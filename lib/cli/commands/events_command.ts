@@ -1,5 +1,3 @@
-// Owns: `epochd events`: what happened, and with --follow what happens. Must not: interpret it.
-
 import { type Client, connectTo } from "../../api/client/client.ts";
 import { describe } from "../../observe/log/describe.ts";
 import { formatLine } from "../../observe/log/line.ts";
@@ -13,14 +11,15 @@ export interface EventsOptions {
   readonly socket: string;
   readonly follow: boolean;
   readonly json: boolean;
-  /** Absent: of all. */
+  /** Show only this service's events. If undefined, show all. */
   readonly service?: string;
-  /** At most so many of the past. */
+  /** Maximum number of past events to show. */
   readonly last: number;
-  /** Not older, in milliseconds since 1970. Absent: however old. */
+  /** Omit events before this time, in Unix milliseconds. */
   readonly sinceMs?: number;
 }
 
+/** Runs `epochd events`, which prints past events and with --follow new ones. Resolves to the exit code. */
 export async function eventsCommand(options: EventsOptions, terminal: Terminal): Promise<number> {
   const client = connectTo(options.socket);
   const status = await client.status();
@@ -37,9 +36,9 @@ export async function eventsCommand(options: EventsOptions, terminal: Terminal):
   const shown = held.filter((record) => isWanted(record, options) && record.wallMs >= (options.sinceMs ?? 0));
   const oldest = held[0];
   if (oldest !== undefined && oldest.seq > 1 && options.sinceMs !== undefined && oldest.wallMs > options.sinceMs) {
-    terminal.err(`epochd holds no events from before ${new Date(oldest.wallMs).toISOString()}, its log does\n`);
+    terminal.err(`epochd no longer has events from before ${new Date(oldest.wallMs).toISOString()}; see its log\n`);
   }
-  // `slice(-0)` would be all of them.
+  // `slice(-last)` would return every event if `last` is 0.
   for (const record of shown.slice(Math.max(0, shown.length - options.last))) {
     terminal.out(lineOf(record, options, terminal));
   }
@@ -62,7 +61,7 @@ async function follow(
       const events = await client.events({ afterSeq });
       if (interrupt.wasAsked) break;
       if (events.kind !== "ok") {
-        // What was followed has ended: that is how following ends, and no failure.
+        // The supervisor has exited, which is the normal end of --follow.
         if (events.kind === "absent") return over(terminal);
         return reportFailure(events, terminal, options.json);
       }
@@ -74,7 +73,7 @@ async function follow(
       }
       close();
       if (interrupt.wasAsked || terminal.isGone === true) break;
-      // A reader that was too slow is cut off and goes on; another supervisor is another story.
+      // The server disconnects slow readers, so resume the stream, but only if the same supervisor is still running.
       const status = await client.status();
       if (status.kind !== "ok" || status.value.pid !== pid) return over(terminal);
       await new Promise((resolve) => setTimeout(resolve, RESUME_MS));
@@ -85,11 +84,11 @@ async function follow(
   }
 }
 
-/** A supervisor that stops has closed its API before its process ends. */
+/** Delay before reconnecting to the event stream. A stopping supervisor closes its API before it exits. */
 const RESUME_MS = 250;
 
 function over(terminal: Terminal): number {
-  terminal.err("the supervisor has ended\n");
+  terminal.err("the supervisor has exited\n");
   return exitCode.ok;
 }
 
@@ -97,11 +96,11 @@ function isWanted(record: RecordedFact, { service }: EventsOptions): boolean {
   return service === undefined || record.service === service;
 }
 
-/** The same as the supervisor's own log says; for programs with the number of the event. */
+/** Formats an event like a line of the supervisor's log. The JSON form adds the sequence number. */
 function lineOf({ seq, service, wallMs, fact }: RecordedFact, { json }: EventsOptions, { colour }: Terminal): string {
   const described = describe(fact);
   if (!json) {
-    // The message of one that is the supervisor's own names the service where there is one.
+    // A supervisor event that concerns a service already names it in the message.
     const of = service === "" || "service" in fact ? {} : { service };
     return formatLine({ wallMs, event: fact.kind, ...of, described }, { form: "text", colour });
   }

@@ -1,5 +1,8 @@
-// Owns: `epochd history`: handoffs and configurations of the past, of a supervisor or, where there is none, of its state directory.
-// Must not: change anything.
+/**
+ * `epochd history`: lists past handoffs and configurations, from a running supervisor or a state directory.
+ *
+ * @module
+ */
 
 import { reason } from "../../base/errors.ts";
 import {
@@ -24,9 +27,9 @@ export interface HistoryOptions {
   readonly kind: typeof historyKinds[number];
   readonly service?: string;
   readonly last: number;
-  /** Not older, in milliseconds since 1970. Absent: however old. */
+  /** Omit entries before this time, in Unix milliseconds. */
   readonly sinceMs?: number;
-  /** Read the ledger there instead of asking a supervisor. */
+  /** Read the handoff history from this directory instead of querying a supervisor. */
   readonly stateDir?: string;
 }
 
@@ -37,7 +40,7 @@ export async function historyCommand(options: HistoryOptions, terminal: Terminal
   if (typeof found === "number") return found;
   const past = merged(found, options);
   if (options.json) terminal.out(`${JSON.stringify(past)}\n`);
-  else if (past.length === 0) terminal.out("nothing yet\n");
+  else if (past.length === 0) terminal.out("no history yet\n");
   else for (const row of alignedRows([head, ...past.map(rowOf)])) terminal.out(`${row}\n`);
   return exitCode.ok;
 }
@@ -60,7 +63,7 @@ async function read(options: HistoryOptions, terminal: Terminal): Promise<Histor
   return { handoffs: entries.map((entry) => ({ kind: "handoff", ...entry })), configurations: [], refusals: [] };
 }
 
-/** Newest first; what is under way began last. */
+/** Filters handoffs, configurations and refusals and merges them into one list, newest first. */
 function merged({ handoffs, configurations, refusals }: History, options: HistoryOptions): readonly Past[] {
   const { kind, service, last, sinceMs = 0 } = options;
   const all: readonly Past[] = [
@@ -128,7 +131,7 @@ function detailsOf(entry: PastHandoff): string {
   return parts.join(", ");
 }
 
-/** What an epoch holds at its end is cut by it. */
+/** Describes how many connections a handoff drained and how many remained. Those remaining at its end were cut. */
 function connectionsOf(atDrain: number | undefined, atEnd: number | undefined, isOver: boolean): readonly string[] {
   if (atDrain === undefined && atEnd === undefined) return [];
   const held = atDrain === undefined ? "" : `${plural(atDrain, "connection")} drained, `;

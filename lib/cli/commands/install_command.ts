@@ -1,4 +1,8 @@
-// Owns: `epochd install`. Must not: know how files get to their place (lib/install does).
+/**
+ * `epochd install`: validates the options and prints the result. lib/install copies the files.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { parseOwner, prepareHostDir } from "../../install/host_dir.ts";
@@ -20,17 +24,17 @@ Examples:
   epochd install --to /opt/epochd
   epochd install --host-dir /host/state --host-dir /host/shm --owner 65532:65532
 
-An initContainer runs the first, so that Envoy's own image gets epochd, its probe and the library they need. The second, as root,
-makes directories of the node and hands them to the user that the pod runs as.
+Run the first in an init container to add epochd, its probe and their library to an unmodified Envoy image. Run the
+second as root to create host directories that are owned by the pod's user.
 
-Exit codes: 0 done, 1 failed (what was in --to before is as it was), 2 usage.`;
+Exit codes: 0 success, 1 failed (the --to directory is unchanged), 2 usage error.`;
 
 export function addInstallOptions(command: Command): void {
   command
-    .option("--to <DIR>", "copy epochd, its three helpers and their library there, whole or not at all")
-    .option("--host-dir <DIR>", "make this directory, for --owner only (repeatable)", collect)
-    .option("--owner <UID:GID>", "the owner of the host directories")
-    .option("--json", "print JSON");
+    .option("--to <DIR>", "directory into which epochd, its three helpers and their library are copied, all or nothing")
+    .option("--host-dir <DIR>", "directory to create, accessible only to --owner (repeatable)", collect)
+    .option("--owner <UID:GID>", "owner of the directories given with --host-dir")
+    .option("--json", "print the result as JSON");
 }
 
 function collect(value: string, previous: readonly string[] | undefined): readonly string[] {
@@ -46,7 +50,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
   if (to === undefined && hostDir.length === 0) {
     return misuse("install: nothing to do, expected --to DIR or --host-dir DIR");
   }
-  if (to === "" || hostDir.includes("")) return misuse("install: the directory is empty, expected a path");
+  if (to === "" || hostDir.includes("")) return misuse("install: the directory name is empty, expected a path");
   const owner = parseOwner(options.owner ?? "");
   if (hostDir.length > 0 && owner === undefined) {
     return misuse(`--owner ${options.owner ?? "is missing"}: expected numbers such as 65532:65532, for --host-dir`);
@@ -63,7 +67,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
   for (const path of hostDir) {
     const prepared = await prepareHostDir(path, owner!);
     if (prepared.kind === "failed") return fail(prepared.problem);
-    lines.push(`${path} ${prepared.changed ? "now belongs" : "belongs"} to ${options.owner} alone`);
+    lines.push(`${path} ${prepared.changed ? "now belongs" : "belongs"} to ${options.owner} only`);
     report.host_dirs = [...(report.host_dirs as unknown[] ?? []), { path, changed: prepared.changed }];
   }
   if (to !== undefined) {
@@ -76,7 +80,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
     const changed = installation.files.filter(({ action }) => action !== "current");
     lines.push(
       changed.length === 0
-        ? `epochd ${version} is in ${to} already`
+        ? `epochd ${version} is already in ${to}`
         : `epochd ${version} is in ${to}: ${plural(changed.length, "file")} written, checksums verified`,
     );
     report.to = to;

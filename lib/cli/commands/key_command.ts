@@ -1,5 +1,8 @@
-// Owns: `epochd key create|list|revoke`: the keys file of the API. Must not: ask a supervisor (it reads the file itself), or
-// keep a key.
+/**
+ * `epochd key create|list|revoke`: edits the API keys file directly. A running supervisor reloads the file itself.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { createKey, formatEntry, isKeyId, type KeyEntry, parseKeys } from "../../api/auth/keys.ts";
@@ -25,20 +28,24 @@ type Read = { readonly text: string; readonly entries: readonly KeyEntry[] };
 
 export function addKeyCommands(parent: Command, terminal: Terminal, end: End): void {
   parent.addHelpText("after", examples);
-  parent.command("create").description("make a key; it is printed once, the file keeps its hash")
-    .argument("<ID>", "names it in the audit log: lower case letters, digits and -")
+  parent.command("create").description("create a key and print it once; only its hash is stored")
+    .argument("<ID>", "name of the key in the audit log: lower case letters, digits and -")
     .requiredOption("--role <ROLE>", roles.join(" | "))
-    .option("--file <FILE>", "the file that --api-keys-file names; without it, the entry is printed")
-    .option("--note <TEXT>", "a note, for example who has the key").option("--json", "print JSON").addHelpText(
+    .option("--file <FILE>", "keys file (see --api-keys-file) to add the key to; if omitted, the entry is printed")
+    .option("--note <TEXT>", "free-form note, such as the key's owner").option("--json", "print the result as JSON")
+    .addHelpText(
       "after",
       examples,
     )
     .action(async (id: string, flags: KeyFlags) => end(await create(id, flags, terminal)));
-  parent.command("list").description("list the keys of a file, without secrets")
-    .requiredOption("--file <FILE>").option("--json", "print JSON").addHelpText("after", examples)
+  parent.command("list").description("list the keys in a keys file, without secrets")
+    .requiredOption("--file <FILE>").option("--json", "print the result as JSON").addHelpText("after", examples)
     .action(async (flags: KeyFlags) => end(await list(flags, terminal)));
-  parent.command("revoke").description("remove a key; a running supervisor notices")
-    .argument("<ID>").requiredOption("--file <FILE>").option("--json", "print JSON").addHelpText("after", examples)
+  parent.command("revoke").description("remove a key from a keys file; a running supervisor stops accepting it")
+    .argument("<ID>").requiredOption("--file <FILE>").option("--json", "print the result as JSON").addHelpText(
+      "after",
+      examples,
+    )
     .action(async (id: string, flags: KeyFlags) => end(await revoke(id, flags, terminal)));
 }
 
@@ -63,12 +70,12 @@ async function create(id: string, flags: KeyFlags, terminal: Terminal): Promise<
     );
     return exitCode.ok;
   }
-  // The key alone on stdout, for a pipe into a secret store; the rest is for people.
+  // Print only the key on stdout, so that it can be piped into a secret store.
   terminal.out(`${key}\n`);
   terminal.err(
     flags.file === undefined
-      ? `this key is not shown again; the line for the file of --api-keys-file:\n${line}\n`
-      : `this key is not shown again; ${flags.file} has its hash\n`,
+      ? `this key is not shown again; add this line to the file given by --api-keys-file:\n${line}\n`
+      : `this key is not shown again; its hash is stored in ${flags.file}\n`,
   );
   return exitCode.ok;
 }
@@ -85,7 +92,7 @@ async function append(file: string, { id }: KeyEntry, line: string): Promise<str
     }
   }
   if (read.entries.some((entry) => entry.id === id)) {
-    return `${file} has a key ${id} already: revoke it, or choose another id`;
+    return `${file} already has a key ${id}: revoke it, or choose another id`;
   }
   const gap = read.text === "" || read.text.endsWith("\n") ? "" : "\n";
   return await rewrite(file, read, `${read.text}${gap}${line}\n`);
@@ -118,7 +125,9 @@ async function revoke(id: string, flags: KeyFlags, terminal: Terminal): Promise<
 async function rewrite(file: string, { text }: Read, next: string): Promise<string | undefined> {
   const done = await replaceConfigFile(file, next, sha256(text));
   if (done.kind === "written") return undefined;
-  return done.name === "config_file_changed" ? `${file} was changed meanwhile: try again` : done.detail.split(";")[0];
+  return done.name === "config_file_changed"
+    ? `${file} was modified concurrently: try again`
+    : done.detail.split(";")[0];
 }
 
 async function readKeys(file: string): Promise<Read | { readonly problem: string; readonly isMissing: boolean }> {
@@ -147,9 +156,10 @@ function fail(text: string, terminal: Terminal): number {
 const examples = `
 Examples:
   epochd key create ci --role operate --file /etc/epochd/keys --note "deploys of the edge team"
-  epochd key create prometheus --role read          prints the key, and the line for a Secret
+  epochd key create prometheus --role read          print the key and its entry for a Secret
   epochd key list --file /etc/epochd/keys
   epochd key revoke ci --file /etc/epochd/keys
 
-Roles: read looks, operate starts new epochs and reloads, admin changes the configuration. A supervisor reads a changed file at once.
-Exit codes: 0 done, 1 refused, 2 usage.`;
+Roles: read can query, operate can also restart and reload, admin can also change the configuration.
+A running supervisor reloads the keys file as soon as it changes.
+Exit codes: 0 success, 1 refused, 2 usage error.`;

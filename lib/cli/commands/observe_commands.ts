@@ -1,5 +1,8 @@
-// Owns: the commands that look and change nothing - events, history, doctor - and completions, as the command line has them.
-// Must not: hold a command's work.
+/**
+ * Command-line definitions of the read-only commands `events`, `history`, `doctor` and `completions`.
+ *
+ * @module
+ */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { apiSocketOption, socketOf } from "../api_socket_option.ts";
@@ -28,12 +31,12 @@ export async function addObserveCommands(
 ): Promise<void> {
   addEvents(program, terminal, end);
   addHistory(program, terminal, end);
-  const doctor = program.command("doctor").description("check for what would break the next hot restart");
+  const doctor = program.command("doctor").description("check for problems that would break the next hot restart");
   if (wants("doctor")) {
     const { addDoctorOptions } = await import("./doctor_command.ts");
     addDoctorOptions(doctor, terminal, end);
   }
-  program.command("completions").description("print completions for a shell")
+  program.command("completions").description("print a shell completion script")
     .argument("<SHELL>", "bash, zsh or fish", toShell)
     .addHelpText("after", completionsExamples)
     .action(async (shell: "bash" | "zsh" | "fish") => {
@@ -45,11 +48,11 @@ export async function addObserveCommands(
 
 function addEvents(program: Command, terminal: Terminal, end: End): void {
   program.command("events").description("show past events, and new ones with --follow")
-    .option("-f, --follow", "keep printing until Ctrl-C or the end of the supervisor")
-    .option("--service <NAME>", "of this service only")
+    .option("-f, --follow", "keep printing new events until interrupted or the supervisor exits")
+    .option("--service <NAME>", "show only this service's events")
     .addOption(sinceOption())
-    .addOption(lastOption("at most this many past events (default 50; with --since all)"))
-    .option("--json", "print JSON, one object a line")
+    .addOption(lastOption("maximum number of past events to show (default 50, or all with --since)"))
+    .option("--json", "print JSON, one object per line")
     .addOption(apiSocketOption())
     .addHelpText("after", eventsExamples)
     .action(async (flags: Flags) => {
@@ -70,16 +73,16 @@ function addEvents(program: Command, terminal: Terminal, end: End): void {
 
 function addHistory(program: Command, terminal: Terminal, end: End): void {
   program.command("history").description(
-    "show the last handoffs and configurations, also of a supervisor that has ended",
+    "show recent handoffs and configuration changes",
   )
     .addOption(
-      new Option("--kind <KIND>", "what to show").choices(["all", "handoff", "configuration"]).default("all"),
+      new Option("--kind <KIND>", "type of entry to show").choices(["all", "handoff", "configuration"]).default("all"),
     )
-    .option("--service <NAME>", "handoffs of this service only")
+    .option("--service <NAME>", "show only this service's handoffs")
     .addOption(sinceOption())
-    .addOption(lastOption("at most this many (default 30; with --since all)"))
-    .option("--state-dir <DIR>", "read the handoffs of a service there, without a supervisor")
-    .option("--json", "print JSON")
+    .addOption(lastOption("maximum number of entries to show (default 30, or all with --since)"))
+    .option("--state-dir <DIR>", "read the handoff history from this state directory instead of a running supervisor")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", historyExamples)
     .action(async (flags: Flags) => {
@@ -114,23 +117,23 @@ function toShell(value: string): string {
 
 const eventsExamples = `
 Examples:
-  epochd events                       what the supervisor still holds, at most 50 of it
-  epochd events --follow --last 0     only what happens from now on
+  epochd events                       show the last 50 events
+  epochd events --follow --last 0     show only new events
   epochd events -f --service edge
   epochd events --since 10m
   epochd events --json | jq 'select(.level == "error")'
 
-Exit codes: 0 shown, also when the supervisor ends; 1 no supervisor; 2 usage.`;
+Exit codes: 0 success (also if the supervisor exits during --follow), 1 no supervisor, 2 usage error.`;
 
 const historyExamples = `
 Examples:
   epochd history
   epochd history --kind handoff --service edge --last 5
   epochd history --since 2026-05-01T08:00:00Z
-  epochd history --state-dir /run/epochd/state      when no supervisor runs any more
+  epochd history --state-dir /run/epochd/state      read the history without a supervisor
   epochd history --json
 
-Exit codes: 0 shown, 1 no supervisor or no such directory, 2 usage.`;
+Exit codes: 0 success, 1 no supervisor or no such directory, 2 usage error.`;
 
 const completionsExamples = `
 Examples:

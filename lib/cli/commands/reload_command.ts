@@ -1,4 +1,8 @@
-// Owns: `epochd reload` and `epochd rollback`. Must not: decide what may change.
+/**
+ * `epochd reload` and `epochd rollback`.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
@@ -22,12 +26,15 @@ export function addReloadOptions(command: Command, terminal: Terminal, end: End)
 }
 
 export function addRollbackOptions(command: Command, terminal: Terminal, end: End): void {
-  command.argument("[TO]", "number or beginning of the digest; default: the one before")
-    .option("--list", "list the configurations to go back to")
-    .option("--binary", "the executable instead: the one before, see `epochd binaries`")
-    .option("--to <DIGEST>", "with --binary: the beginning of its digest, or installed for --envoy-path")
-    .option("--drained", "with --binary: no handoff, for an Envoy that can't take over; connections end")
-    .option("--service <NAME>", "with --binary: the service, if there are several");
+  command.argument("[TO]", "ID or digest prefix of the configuration (default: the previous one)")
+    .option("--list", "list the configurations available for rollback")
+    .option("--binary", "roll back the Envoy binary instead of the configuration (see `epochd binaries`)")
+    .option(
+      "--to <DIGEST>",
+      "with --binary: digest prefix of the binary, or installed for --envoy-path (default: the previous binary)",
+    )
+    .option("--drained", "with --binary: drain and restart instead of hot restarting, which closes all connections")
+    .option("--service <NAME>", "with --binary: name of the service; required if there are several");
   addChangeOptions(command, true).addOption(apiSocketOption()).addHelpText("after", rollbackExamples)
     .action(async (to: string | undefined, flags: ChangeFlags & RollbackFlags) => {
       const wrong = misuse(to, flags);
@@ -55,16 +62,16 @@ interface RollbackFlags {
   readonly service?: string;
 }
 
-/** What does not go together. */
+/** Returns an error message if the arguments of `epochd rollback` conflict, or undefined. */
 function misuse(to: string | undefined, flags: ChangeFlags & RollbackFlags): string | undefined {
   if (flags.binary !== true) {
     const alone = (["to", "service", "drained"] as const).find((name) => flags[name] !== undefined);
-    return alone === undefined ? undefined : `--${alone}: expected --binary beside it`;
+    return alone === undefined ? undefined : `--${alone}: requires --binary`;
   }
   if (to !== undefined) return `${to}: expected --to ${to} with --binary`;
-  if (flags.list === true) return "--list: expected no --binary beside it; `epochd binaries` lists executables";
-  if (flags.dryRun === true) return "--dry-run: expected no --binary beside it";
-  return flags.persist === undefined ? undefined : "--persist: expected no --binary beside it";
+  if (flags.list === true) return "--list: cannot be used with --binary; `epochd binaries` lists the binaries";
+  if (flags.dryRun === true) return "--dry-run: cannot be used with --binary";
+  return flags.persist === undefined ? undefined : "--persist: cannot be used with --binary";
 }
 
 async function list(flags: ChangeFlags, terminal: Terminal): Promise<number> {
@@ -82,7 +89,7 @@ async function list(flags: ChangeFlags, terminal: Terminal): Promise<number> {
     oneLine(who),
     oneLine(reason === undefined ? why : `${why} (${reason})`),
   ]);
-  for (const line of alignedRows([["ID", "ACCEPTED (UTC)", "DIGEST", "BY", "WHO", "WHY"], ...rows])) {
+  for (const line of alignedRows([["ID", "ACCEPTED (UTC)", "DIGEST", "BY", "WHO", "CHANGES"], ...rows])) {
     terminal.out(`${line}\n`);
   }
   return exitCode.ok;
@@ -90,18 +97,18 @@ async function list(flags: ChangeFlags, terminal: Terminal): Promise<number> {
 
 const reloadExamples = `
 Examples:
-  epochd reload                  read epochd.yaml again and start a new epoch of every service: what SIGHUP does
+  epochd reload                  reload epochd.yaml and hot restart every service, like SIGHUP
   epochd reload --wait=live
-  epochd reload --dry-run        say what would change, and how
+  epochd reload --dry-run        print what would change
 
-Exit codes: 0 done, 1 refused or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;
 
 const rollbackExamples = `
 Examples:
   epochd rollback --list
-  epochd rollback                to the configuration before this one
-  epochd rollback 12 --wait      to number 12; returns when the old epochs have ended
-  epochd rollback --binary --wait              to the executable before this one
-  epochd rollback --binary --to 3f9c0a1b2c3d   to one of \`epochd binaries\`
+  epochd rollback                roll back to the previous configuration
+  epochd rollback 12 --wait      roll back to ID 12 and wait until the old epochs have exited
+  epochd rollback --binary --wait              roll back to the previous binary
+  epochd rollback --binary --to 3f9c0a1b2c3d   roll back to a binary listed by \`epochd binaries\`
 
-Exit codes: 0 done, 1 refused or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

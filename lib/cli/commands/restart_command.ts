@@ -1,5 +1,3 @@
-// Owns: `epochd restart`: ask for a new epoch, and with --wait see it through. Must not: decide what may be restarted.
-
 import { type Client, connectTo, type EventStream, type Restarted } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
 import { plural, showMs } from "../../observe/words.ts";
@@ -11,27 +9,28 @@ import type { Terminal } from "../output/terminal.ts";
 import { waitingText } from "../output/waiting_text.ts";
 
 export interface RestartOptions {
-  /** Absent: none was given. */
+  /** The text of --reason, for the audit log. */
   readonly reason?: string;
   readonly socket: string;
-  /** Absent: the only one there is. */
+  /** The service to restart. May be omitted if there is only one. */
   readonly service?: string;
-  /** Every service, side by side. */
+  /** Restart all services in parallel. */
   readonly all?: boolean;
   readonly wait?: Waited;
   readonly force: boolean;
-  /** Without a handoff. */
+  /** Drain and restart instead of hot restarting, which closes all connections. */
   readonly drained: boolean;
-  /** It waits at the gate of the fleet. */
+  /** Wait for approval from the fleet gate. */
   readonly gated?: boolean;
-  /** Only with `drained`: what it would cut. */
+  /** With `drained`: only print how many connections the restart would close. */
   readonly dryRun: boolean;
   readonly json: boolean;
 }
 
+/** Runs `epochd restart`, which requests a new epoch and with --wait follows it. Resolves to the exit code. */
 export async function restartCommand(options: RestartOptions, terminal: Terminal): Promise<number> {
   if (options.dryRun && !options.drained) {
-    terminal.err("error: --dry-run is for --drained, a hot restart ends no connection\n");
+    terminal.err("error: --dry-run requires --drained, because a hot restart closes no connections\n");
     return exitCode.usage;
   }
   const client = connectTo(options.socket, { reason: options.reason });
@@ -45,7 +44,7 @@ export async function restartCommand(options: RestartOptions, terminal: Terminal
     if (options.dryRun) return exitCode.ok;
   }
   if (options.wait === undefined) return await ask(client, services, options, terminal);
-  // Subscribed before the request, or its first steps would be missed.
+  // Subscribe before sending the request, so that no event is missed.
   const events = await client.events();
   if (events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
@@ -69,7 +68,7 @@ async function servicesOf(
   return Object.keys(status.value.services);
 }
 
-/** Printed before the restart is asked for: how many connections it ends. */
+/** Prints how many connections a drained restart would close. Returns an exit code if the query fails, or undefined. */
 export async function tellPlan(
   client: Client,
   service: string,
@@ -86,7 +85,7 @@ export async function tellPlan(
   const held = connections === undefined ? "an unknown number of connections" : plural(connections, "connection");
   const given = drainTimeMs === undefined ? "the drain time" : showMs(drainTimeMs);
   terminal.out(
-    `a drained restart of ${service} ends ${held}, given ${given} to leave; connections are refused until the new Envoy is LIVE\n`,
+    `a drained restart of ${service} closes ${held} after draining for ${given}; new connections are refused until the new Envoy is LIVE\n`,
   );
   return undefined;
 }

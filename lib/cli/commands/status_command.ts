@@ -1,5 +1,3 @@
-// Owns: `epochd status`. Must not: change anything.
-
 import { type Answer, connectTo } from "../../api/client/client.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
@@ -13,10 +11,11 @@ export interface StatusOptions {
   readonly socket: string;
   readonly json: boolean;
   readonly watch?: boolean;
-  /** One line and the exit code of a monitoring plugin. */
+  /** Print one line and exit like a Nagios plugin. */
   readonly check?: boolean;
 }
 
+/** Runs `epochd status` and resolves to the exit code. */
 export async function statusCommand(options: StatusOptions, terminal: Terminal): Promise<number> {
   if (options.watch === true) return await (await import("../output/status_watch.ts")).watchStatus(options, terminal);
   const answer = await connectTo(options.socket).status();
@@ -30,7 +29,10 @@ export async function statusCommand(options: StatusOptions, terminal: Terminal):
   return exitCode.ok;
 }
 
-/** Monitoring reads the first line of stdout, also of what went wrong. */
+/**
+ * Prints the result of `status --check` and returns its exit code. Errors also go to stdout, where monitoring reads
+ * them.
+ */
 function check(answer: Answer<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
   const { code, text } = answer.kind === "ok" ? checkOf(answer.value) : {
     code: CHECK_FAILED,

@@ -1,4 +1,8 @@
-// Owns: `epochd takeover`: ask that this slot of the pod serves, and with --wait see it through. Must not: decide whether it may.
+/**
+ * `epochd takeover`: makes this slot take over from the pod's other slot.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
@@ -23,13 +27,16 @@ interface TakeoverFlags {
 }
 
 export function addTakeoverOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
-  const until = "live: until this slot serves; drained: and the other one's epoch has ended (alone: drained)";
+  const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
   command.addOption(waitOption(until))
-    .option("--service <NAME>", "the service, if there are several")
-    .option("--force", "even if a file that the bootstrap names is not accepted")
-    .option("--drained", "no handoff: the other slot's Envoy drains and ends, then this one's starts; connections end")
+    .option("--service <NAME>", "name of the service; required if there are several")
+    .option("--force", "proceed even if a file referenced by the bootstrap is rejected")
+    .option(
+      "--drained",
+      "drain and stop the other slot's Envoy, then start this one, instead of hot restarting; closes all connections",
+    )
     .addOption(reasonOption())
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", takeoverExamples)
     .action(async (flags: TakeoverFlags) => end(await takeover(flags, terminal)));
@@ -41,7 +48,7 @@ async function takeover(flags: TakeoverFlags, terminal: Terminal): Promise<numbe
   const client = connectTo(socket, { reason: flags.reason });
   const service = await chooseService(client, { ...flags, json }, terminal);
   if (typeof service === "number") return service;
-  // Subscribed before the request, or its first steps would be missed.
+  // Subscribe before sending the request, so that no event is missed.
   const events = await client.events();
   if (events.kind !== "ok") return reportFailure(events, terminal, json);
   try {
@@ -70,10 +77,10 @@ async function takeover(flags: TakeoverFlags, terminal: Terminal): Promise<numbe
 }
 
 const takeoverExamples = `
-Examples, in the container of the slot that is to serve:
-  epochd takeover                 ask for it and return
-  epochd takeover --wait          return when the other slot's epoch has ended
-  epochd takeover --wait=live     return when this slot serves
-  epochd takeover --drained       for an Envoy that can't hand over, by its hot restart version
+Examples, run in the container of the slot that should serve:
+  epochd takeover                 request the takeover and return immediately
+  epochd takeover --wait          wait until the other slot's epoch has exited
+  epochd takeover --wait=live     wait until this slot is serving
+  epochd takeover --drained       take over from an Envoy with an incompatible hot restart version
 
-Exit codes: 0 done, or it serves already; 1 refused or no supervisor; 2 usage.`;
+Exit codes: 0 success or already serving, 1 refused or no supervisor, 2 usage error.`;

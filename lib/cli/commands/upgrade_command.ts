@@ -1,5 +1,9 @@
-// Owns: `epochd upgrade`: check the file, stage it, ask for the change, see it through, and put it in place.
-// Must not: start a supervisor (the one that runs does), or replace a file before its successor serves.
+/**
+ * `epochd upgrade`: checks and stages the new binary, requests that the running supervisor start it, and follows the
+ * takeover. The installed file is replaced only after the new supervisor is serving.
+ *
+ * @module
+ */
 
 import { resolve } from "node:path";
 import type { Command } from "commander";
@@ -25,7 +29,7 @@ import { type End, followUpgrade } from "../output/upgrade_follow.ts";
 
 interface Flags {
   readonly to: string;
-  /** `--no-install` makes it false. */
+  /** False if `--no-install` is given. */
   readonly install: boolean;
   readonly dryRun?: true;
   readonly reason?: string;
@@ -34,22 +38,23 @@ interface Flags {
 }
 
 export function addUpgradeOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
-  command.requiredOption("--to <FILE>", "the executable of epochd that takes over")
-    .option("--no-install", "keep the installed file: the next start runs the old version")
-    .option("--dry-run", "run every check, start nothing")
+  command.requiredOption("--to <FILE>", "path of the new epochd binary")
+    .option("--no-install", "do not replace the installed binary; the next start runs the old version")
+    .option("--dry-run", "run all checks without starting the new epochd")
     .addOption(reasonOption())
-    .option("--json", "print JSON")
+    .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", upgradeExamples)
     .action(async (flags: Flags) => end(await upgradeCommand(flags, terminal)));
 }
 
-/** Where the installed file is, where one is to be replaced. */
+/** The installed epochd binary, and the staged copy that will replace it. */
 interface Place {
   readonly installed: string;
   readonly staged: string;
 }
 
+/** Runs `epochd upgrade` and resolves to the exit code. */
 export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
   if (flags.to === "") {
@@ -68,8 +73,8 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   if (status.kind !== "ok") return reportFailure(status, terminal, json);
   const { pid, version, executable = "" } = status.value;
 
-  // The supervisor's user controls the socket, and this command often runs as root. So the reported path can only
-  // prevent a write: the one file that is ever replaced is this command's own executable.
+  // The supervisor's user controls the socket, and this command often runs as root. The reported path can therefore
+  // only prevent a write: this command never replaces any file but its own executable.
   const reported = installedPath(String(executable));
   const installed = installedPath(runningExecutable());
   const isThere = !flags.install || reported === "" || await isSameFile(file, reported);
@@ -98,7 +103,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     const staged = await stage(file, installed);
     if (typeof staged === "string") {
       progress?.end();
-      return refuse("install_failed", `${staged}; --no-install leaves the installed file alone`);
+      return refuse("install_failed", `${staged}; use --no-install to upgrade without replacing the installed file`);
     }
     place = { installed, staged: staged.path };
     progress?.step(`copied to ${staged.path}`, "checks");
@@ -106,12 +111,12 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   const answer = await client.upgrade(place?.staged ?? file, { dryRun: false });
   if (answer.kind !== "ok") {
     progress?.end();
-    // Without an answer it may have been started all the same.
+    // If there was no response, the staged binary may be running, so keep it.
     if (answer.kind === "problem" && place !== undefined) await discard(place.staged);
     return reportFailure(answer, terminal, json);
   }
   const newPid = answer.value.pid ?? 0;
-  progress?.step(`epochd ${answer.value.version} started with pid ${newPid}`, "it takes over");
+  progress?.step(`epochd ${answer.value.version} started with pid ${newPid}`, "taking over");
   const ended = await followUpgrade({ socket: socketOf(flags), oldPid: pid, newPid, progress });
   if (ended.kind === "failed") {
     progress?.end();
@@ -143,7 +148,10 @@ async function conclude(
 ): Promise<number> {
   const problem = place === undefined ? undefined : await putInPlace(place.staged, place.installed);
   if (place !== undefined && problem === undefined) {
-    progress?.step(`installed as ${place.installed}, before: ${previousPath(place.installed)}`, undefined);
+    progress?.step(
+      `installed as ${place.installed}, previous version saved as ${previousPath(place.installed)}`,
+      undefined,
+    );
   }
   progress?.end();
   const files = place === undefined || problem !== undefined
@@ -156,13 +164,13 @@ async function conclude(
   }
   if (problem !== undefined) {
     const text =
-      `epochd ${to.version} serves with pid ${to.pid}, and a later start is one of ${from.version}: ${problem}`;
+      `epochd ${to.version} is serving with pid ${to.pid}, but the next start will run ${from.version}: ${problem}`;
     terminal.err(`error: ${oneLine(text)}\n`);
     return exitCode.refused;
   }
   if (!json) {
     const paint = painter(terminal.colour);
-    const text = `epochd ${to.version} (pid ${to.pid}) serves, ${from.version} (pid ${from.pid}) has ended`;
+    const text = `epochd ${to.version} (pid ${to.pid}) is serving, ${from.version} (pid ${from.pid}) has exited`;
     terminal.out(`${paint("green", "done")}: ${text}\n`);
   }
   return exitCode.ok;
@@ -170,12 +178,12 @@ async function conclude(
 
 const upgradeExamples = `
 Examples:
-  epochd upgrade --to ./epochd                          this file takes over, and becomes the installed one
-  epochd upgrade --to /usr/local/bin/epochd.previous    back to the one before
+  epochd upgrade --to ./epochd                          upgrade to this binary and install it
+  epochd upgrade --to /usr/local/bin/epochd.previous    roll back to the previous version
   epochd upgrade --to ./epochd --dry-run
 
-The installed file is this command's own executable, so run the installed epochd and not FILE.
-The supervisor that runs starts FILE with its own arguments; every service is handed over epoch by epoch, as between two pods, so
-each needs cross_pod. If the new one fails, the old one serves on. This is epochd ${ownVersion}.
+Run the installed epochd, not FILE: the command replaces its own executable.
+The running supervisor starts FILE with the same arguments and hands over each service as between two pods, so every
+service needs cross_pod. If the new supervisor fails, the old one keeps serving. This is epochd ${ownVersion}.
 
-Exit codes: 0 the new one serves and the old one has ended, 1 refused or failed, 2 usage.`;
+Exit codes: 0 the new supervisor is serving and the old one has exited, 1 refused or failed, 2 usage error.`;

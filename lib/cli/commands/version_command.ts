@@ -1,13 +1,12 @@
-// Owns: `epochd version`: which epochd this is, built from what, for which processor. Must not: ask a supervisor.
-
 import type { Command } from "commander";
 import { describeRuntime, readBuild } from "../../base/build.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";
 
+/** Defines `epochd version`, which prints the build information of this binary without contacting a supervisor. */
 export function addVersionOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
-  command.option("--json", "print JSON").action(({ json }: { json?: true }) => {
+  command.option("--json", "print the result as JSON").action(({ json }: { json?: true }) => {
     const build = readBuild();
     const told = {
       version,

@@ -1,5 +1,9 @@
-// Owns: `epochd fleet status|pause|resume|abort`: a fleet as its EnvoyFleet shows it, by kubectl, so that every kubeconfig and login works; or
-// as the supervisors of a list of hosts show it. Must not: change a node; the operator does.
+/**
+ * `epochd fleet status|pause|resume|abort`. Reads and patches the EnvoyFleet through kubectl, so that every kubeconfig
+ * and login method works. With --hosts, `status` queries the supervisors directly.
+ *
+ * @module
+ */
 
 import { type Command, Option } from "commander";
 import { findExecutable } from "../../config/rules/paths.ts";
@@ -19,7 +23,7 @@ interface StatusFlags extends Where, Partial<HostsFlags> {
   readonly json?: true;
 }
 
-/** What is written into the spec; resuming forgets the failures of before. */
+/** The patch to the EnvoyFleet's spec for each subcommand. `resumedAt` makes the operator ignore earlier failures. */
 const ORDERS = {
   pause: () => ({ paused: true }),
   abort: () => ({ abort: true, undo: false }),
@@ -30,22 +34,28 @@ export function addFleetCommands(parent: Command, terminal: Terminal, end: (code
   parent.addHelpText("after", examples);
   const add = (name: string, description: string) =>
     parent.command(name).description(description)
-      .option("--context <NAME>", "of the kubeconfig").option("-n, --namespace <NAME>", "of the fleet")
+      .option("--context <NAME>", "kubeconfig context to use").option(
+        "-n, --namespace <NAME>",
+        "namespace of the EnvoyFleet",
+      )
       .addHelpText("after", examples);
-  add("status", "show every node: what it runs, since when, and how that goes").argument("[FLEET]")
+  add("status", "show the state, Envoy version and bootstrap of each node").argument("[FLEET]")
     .addOption(
-      new Option("--hosts <FILE>", "ask these supervisors instead: a line HOST:PORT each").conflicts("context"),
+      new Option(
+        "--hosts <FILE>",
+        "query the supervisors listed in FILE, one HOST:PORT per line, instead of Kubernetes",
+      ).conflicts("context"),
     )
-    .option("--ca <FILE>", "with --hosts: the authority of their certificates; default: those that this machine trusts")
-    .option("--key <FILE>", "with --hosts: a key of role read")
-    .option("--cert <FILE>", "with --hosts: a client certificate of role read, instead of a key")
-    .option("--cert-key <FILE>", "with --cert: its private key")
-    .option("--json", "print JSON")
+    .option("--ca <FILE>", "with --hosts: CA bundle for verifying the supervisors (default: the system's CAs)")
+    .option("--key <FILE>", "with --hosts: file that contains an API key with the read role")
+    .option("--cert <FILE>", "with --hosts: client certificate with the read role, instead of --key")
+    .option("--cert-key <FILE>", "private key for --cert")
+    .option("--json", "print the result as JSON")
     .action(async (fleet: string | undefined, flags: StatusFlags) => end(await status(fleet, flags, terminal)));
   const descriptions = {
-    pause: "begin with no other node; those under way go on",
-    resume: "go on after a pause, an abort or a failure",
-    abort: "begin with no other node, and take back those under way",
+    pause: "start no more nodes; nodes in progress finish",
+    resume: "continue the rollout after a pause, an abort or a failure",
+    abort: "start no more nodes, and roll back the nodes in progress",
   };
   for (const name of ["pause", "resume", "abort"] as const) {
     add(name, descriptions[name]).argument("<FLEET>")
@@ -79,7 +89,7 @@ async function status(name: string | undefined, flags: StatusFlags, terminal: Te
   }
   if (flags.json) terminal.out(`${JSON.stringify(fleets)}\n`);
   else {terminal.out(
-      fleets.length === 0 ? "no EnvoyFleet is here\n" : fleetText(fleets, Date.now(), painter(terminal.colour)),
+      fleets.length === 0 ? "no EnvoyFleet found\n" : fleetText(fleets, Date.now(), painter(terminal.colour)),
     );}
   const isWell = ({ status }: NamedStatus) =>
     status.phase !== "Stopped" && !(status.members ?? []).some(({ state }: Member) => state === "failed");
@@ -90,7 +100,7 @@ async function order(name: keyof typeof ORDERS, fleet: string, flags: Where, ter
   const patch = JSON.stringify({ spec: ORDERS[name]() });
   const done = await kubectl([...place(flags), "patch", "envoyfleet", fleet, "--type=merge", "-p", patch]);
   if ("problem" in done) return fail(done.problem, terminal);
-  terminal.out(`${fleet}: ${name} is asked for, epochd fleet status ${fleet} shows what comes of it\n`);
+  terminal.out(`${fleet}: ${name} requested; run epochd fleet status ${fleet} to see the result\n`);
   return exitCode.ok;
 }
 
@@ -128,9 +138,9 @@ Examples:
   epochd fleet status
   epochd fleet status edge -n edge --context production
   epochd fleet pause edge
-  epochd fleet resume edge           after a failure too: the same change is tried again
+  epochd fleet resume edge           after a failure, this retries the same change
   epochd fleet abort edge
   epochd fleet status --hosts hosts.txt --ca ca.crt --key read.key
   epochd fleet status --hosts hosts.txt --ca ca.crt --cert me.crt --cert-key me.key
 
-Exit codes: 0 done, 1 refused, a fleet has stopped or a node has failed, 2 usage.`;
+Exit codes: 0 success, 1 refused, a fleet has stopped or a node has failed, 2 usage error.`;

@@ -1,4 +1,8 @@
-// Owns: `epochd gate status|release`: this node's place in its fleet. Must not: ask the gate; the supervisor does.
+/**
+ * `epochd gate status|release`: shows or releases this node's fleet lock, through the supervisor.
+ *
+ * @module
+ */
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
@@ -22,12 +26,14 @@ interface GateFlags {
 
 export function addGateCommands(parent: Command, terminal: Terminal, end: (code: number) => void): void {
   parent.addHelpText("after", examples);
-  parent.command("status").description("show what waits at the gate, why, and the place that this node holds")
-    .option("--json", "print JSON").addOption(apiSocketOption()).addHelpText("after", examples)
+  parent.command("status").description("show this node's fleet lock and any hot restart that is waiting for approval")
+    .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (flags: GateFlags) => end(await status(flags, terminal)));
-  parent.command("release").description("give the place back, also where a handoff failed: other nodes go on")
-    .option("--service <NAME>", "the service, if there are several")
-    .addOption(reasonOption()).option("--json", "print JSON").addOption(apiSocketOption()).addHelpText(
+  parent.command("release").description(
+    "release this node's fleet lock, even after a failed handoff, so that other nodes can proceed",
+  )
+    .option("--service <NAME>", "name of the service; required if there are several")
+    .addOption(reasonOption()).option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText(
       "after",
       examples,
     )
@@ -55,9 +61,11 @@ async function status(flags: GateFlags, terminal: Terminal): Promise<number> {
 function gateText({ gate, waiting }: ServiceStatus, paint: Paint): string {
   if (gate === undefined) return "has no gate (--gate-url, --gate-approved)";
   const place = placeText(gate, paint);
-  if (waiting?.reason !== "gate") return `${place}, nothing waits`;
+  if (waiting?.reason !== "gate") return `${place}, no restart is waiting`;
   const { sources, forMs } = waiting;
-  return `${place}\n  a trigger by ${sources.join(", ")} has waited ${showMs(forMs)}: ${waitingText(waiting)}`;
+  return `${place}\n  a restart triggered by ${sources.join(", ")} has waited ${showMs(forMs)}: ${
+    waitingText(waiting)
+  }`;
 }
 
 async function release(flags: GateFlags, terminal: Terminal): Promise<number> {
@@ -67,14 +75,14 @@ async function release(flags: GateFlags, terminal: Terminal): Promise<number> {
   if (typeof chosen === "number") return chosen;
   const answer = await client.releasePlace(chosen.service);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${chosen.service} holds no place in its fleet\n`);
+  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${chosen.service} holds no fleet lock\n`);
   return exitCode.ok;
 }
 
 const examples = `
 Examples:
-  epochd gate status                 what waits, since when, and why
-  epochd gate release                after a failure that is understood: let the next node go on
-  epochd restart                     hot restart now, whatever the gate says
+  epochd gate status                 show the lock and any waiting restart
+  epochd gate release                let the next node proceed after you have investigated a failure
+  epochd restart                     hot restart now, bypassing the gate
 
-Exit codes: 0 done, 1 refused or no supervisor, 2 usage.`;
+Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

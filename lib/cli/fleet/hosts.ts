@@ -1,5 +1,3 @@
-// Owns: asking the supervisors of a list of hosts how they are. Must not: print.
-
 import { readRemote, type RemoteAddress } from "../../api/client/remote.ts";
 import { readTextNow } from "../../base/content.ts";
 import { messageOf, reason } from "../../base/errors.ts";
@@ -7,7 +5,7 @@ import { type ListenAddress, parseListenAddress } from "../../config/fields/list
 import { readingOf, readingsOf } from "../../fleet/reading.ts";
 import { type Member, memberOfReading } from "../../fleet/status.ts";
 
-/** Paths. */
+/** The flags of `epochd fleet status --hosts`. Each value is a file path. */
 export interface HostsFlags {
   readonly hosts: string;
   readonly ca?: string;
@@ -21,13 +19,17 @@ const AT_ONCE = 16;
 
 export type Asked = { readonly members: readonly Member[] } | { readonly problem: string };
 
+/**
+ * Queries the status of every supervisor in the hosts file. An unreachable one becomes a member with the state
+ * `silent`. Returns a problem if a flag or file is invalid.
+ */
 export async function askHosts(flags: HostsFlags): Promise<Asked> {
   const { cert, certKey, key } = flags;
   if ((cert === undefined) !== (certKey === undefined)) {
     return { problem: `${cert === undefined ? "--cert-key: expected --cert" : "--cert: expected --cert-key"} with it` };
   }
   if (cert === undefined && key === undefined) {
-    return { problem: "--hosts: expected --key, or --cert and --cert-key: the API answers only clients that it knows" };
+    return { problem: "--hosts: expected --key, or --cert and --cert-key: the API requires authentication" };
   }
   let login: Pick<RemoteAddress, "authority" | "key" | "certificate">;
   let hosts: readonly Named[];
@@ -36,7 +38,9 @@ export async function askHosts(flags: HostsFlags): Promise<Asked> {
     const pem = (flag: string, path: string) => textOf(flag, path, /^-----BEGIN .+-----$/m, "PEM");
     login = {
       ...(flags.ca === undefined ? {} : { authority: pem("--ca", flags.ca) }),
-      ...(key === undefined ? {} : { key: textOf("--key", key, /^epochd_\S+$/, "what epochd key create prints") }),
+      ...(key === undefined
+        ? {}
+        : { key: textOf("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create") }),
       ...(cert === undefined ? {} : { certificate: { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) } }),
     };
   } catch (error) {
@@ -55,7 +59,7 @@ export async function askHosts(flags: HostsFlags): Promise<Asked> {
   return { members: members.flat() };
 }
 
-/** One for each service; it is named where there are several. */
+/** Converts a supervisor's status into one fleet member per service. The service is named only if there are several. */
 function membersOf(node: string, status: unknown): readonly Member[] {
   const readings = readingsOf(status);
   if (readings.size < 2) return [{ node, ...memberOfReading(readingOf(status), Date.now()) }];
@@ -63,7 +67,7 @@ function membersOf(node: string, status: unknown): readonly Member[] {
 }
 
 interface Named extends Pick<ListenAddress, "host" | "port"> {
-  /** As it stands in the list: two supervisors of one host differ by their ports. */
+  /** The `HOST:PORT` line from the hosts file. The port distinguishes two supervisors on one host. */
   readonly name: string;
 }
 

@@ -1,12 +1,10 @@
-// Owns: what became of a configuration, as people read it. Must not: ask for it, or decide the exit code.
-
 import type { Changed } from "../../api/client/client.ts";
 import { shown } from "../../config/fields/shown_value.ts";
 import { plural, showMs } from "../../observe/words.ts";
 import { painter, type Terminal } from "./terminal.ts";
 import { waitingText } from "./waiting_text.ts";
 
-/** What a service may carry beside its action, when its new epoch was waited for. */
+/** The additional fields of a service's result when the request waited for the new epoch. */
 interface Waited {
   readonly outcome?: string;
   readonly from?: number;
@@ -16,13 +14,14 @@ interface Waited {
 }
 
 const actions = {
-  none: "as it is",
-  dynamic: "takes it at once",
-  hot_restart: "gets a new epoch",
+  none: "is unchanged",
+  dynamic: "applies it immediately",
+  hot_restart: "is hot restarted",
   add: "is started",
-  remove: "drains and ends",
+  remove: "is drained and stopped",
 } as const;
 
+/** Formats the result of a configuration change: the changed settings and the effect on each service. */
 export function changeText(changed: Changed, terminal: Terminal): string {
   const paint = painter(terminal.colour);
   const { dryRun, verdict, changes, services, persisted } = changed;
@@ -34,15 +33,15 @@ export function changeText(changed: Changed, terminal: Terminal): string {
     const connections = service.connections === undefined ? "" : `, ${plural(service.connections, "connection")} open`;
     const epochs = outcome === undefined
       ? ""
-      : `: epoch ${to} serves${tookMs === undefined ? "" : ` after ${showMs(tookMs)}`}${
-        outcome === "drained" ? `, epoch ${from} has ended` : verdict === undefined ? "" : `, verdict: ${verdict}`
+      : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${showMs(tookMs)}`}${
+        outcome === "drained" ? `, epoch ${from} has exited` : verdict === undefined ? "" : `, verdict: ${verdict}`
       }`;
     const queued = service.waiting === undefined ? "" : `, queued: ${waitingText(service.waiting)}`;
     return `  ${name} ${actions[service.action]}${connections}${epochs}${queued}`;
   });
-  if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this is what runs\n`;
+  if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this configuration is already running\n`;
   const head = dryRun
-    ? `${paint("yellow", "would be taken")} (${verdict.replace("_", " ")}), nothing was changed`
-    : `${paint("green", "taken")} (${verdict.replace("_", " ")})${persisted ? "" : ", not in epochd.yaml"}`;
+    ? `${paint("yellow", "would be applied")} (${verdict.replace("_", " ")}), nothing was changed`
+    : `${paint("green", "applied")} (${verdict.replace("_", " ")})${persisted ? "" : ", not saved to epochd.yaml"}`;
   return `${[head, ...fields, ...named].join("\n")}\n`;
 }

@@ -1,37 +1,35 @@
-// Owns: how a supervisor does in one line and one exit code, as monitoring plugins answer (Nagios: 0 OK, 1 WARNING, 2 CRITICAL).
-// Must not: ask for it or write it.
-
 import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 
 export interface Check {
   readonly code: 0 | 1 | 2;
-  /** Without a line end. */
+  /** A one-line summary without a trailing newline. */
   readonly text: string;
 }
 
+/** Summarizes a supervisor's status as a Nagios plugin result: 0 for OK, 1 for WARNING and 2 for CRITICAL. */
 export function checkOf({ services, config, stopping }: SupervisorStatus): Check {
   const all = Object.entries(services);
   const critical = all.filter(([, service]) => !service.ready && !isHealthyStandby(service)).map((
     [name, { phase, note }],
   ) => `${name} is not ready (${phase}${note === undefined ? "" : `: ${note}`})`);
-  if (all.length === 0) critical.push("no service runs");
+  if (all.length === 0) critical.push("no service is running");
   const warning = all.flatMap(([name, service]) => [
     ...(service.ready && service.note !== undefined ? [`${name}: ${service.note}`] : []),
     ...currentRefusals(service).map(({ refusal }) => `${name} refused ${refusal.name}: ${refusal.detail}`),
   ]);
   if (config?.refused !== undefined) {
     const { path = "epochd.yaml", refused } = config;
-    warning.push(`${path} was not taken (${refused.name}): ${refused.detail}`);
+    warning.push(`${path} was not applied (${refused.name}): ${refused.detail}`);
   }
-  if (stopping) warning.push("epochd stops");
+  if (stopping) warning.push("epochd is stopping");
   const found = [...critical, ...warning].map(oneLine).join("; ");
   if (critical.length > 0) return { code: 2, text: `CRITICAL: ${found}` };
   if (warning.length > 0) return { code: 1, text: `WARNING: ${found}` };
   const namesOf = (isReady: boolean) =>
     all.filter(([, { ready }]) => ready === isReady).map(([name]) => name).join(", ");
   const [ready, standBy] = [namesOf(true), namesOf(false)];
-  const states = [...(ready === "" ? [] : [`${ready} ready`]), ...(standBy === "" ? [] : [`${standBy} standing by`])];
+  const states = [...(ready === "" ? [] : [`${ready} ready`]), ...(standBy === "" ? [] : [`${standBy} on standby`])];
   return { code: 0, text: `OK: ${states.join("; ")}` };
 }

@@ -1,5 +1,3 @@
-// Owns: fleets as people read them: a line each, a table of the nodes, and what differs in colour. Must not: ask for them.
-
 import type { Member, NamedStatus } from "../../fleet/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 import { alignedRows } from "./table.ts";
@@ -13,6 +11,7 @@ const STATE_COLOURS: Readonly<Record<Member["state"], Colour>> = {
   silent: "yellow",
 };
 
+/** Formats each fleet as a summary line and a table of its nodes, for `epochd fleet status`. */
 export function fleetText(fleets: readonly NamedStatus[], nowMs: number, paint: Paint): string {
   return `${fleets.map((fleet) => oneFleet(fleet, nowMs, paint)).join("\n\n")}\n`;
 }
@@ -42,7 +41,7 @@ function oneFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint): s
     const { state, envoy, bootstrap } = members[at]!;
     const name = nameOf(members[at]!);
     const marked: [string | undefined, Colour][] = [[state, STATE_COLOURS[state]]];
-    // What most nodes have not.
+    // Highlight values that differ from those of most nodes.
     if (envoy !== usual.envoy) marked.push([envoy, "yellow"]);
     if (bootstrap !== usual.bootstrap) marked.push([bootstrap, "yellow"]);
     return name +

@@ -1,21 +1,31 @@
-// Owns: which steps of a handoff a waiting person sees, and in which words. Must not: write them.
+/**
+ * Selects the handoff events that `--wait` shows as progress.
+ *
+ * @module
+ */
 
 import type { RecordedFact } from "../../observe/record.ts";
 import { describe } from "../../observe/log/describe.ts";
 
 export interface Phase {
-  /** What goes on from now on; undefined at the end. */
+  /** The label of the activity that starts now. Undefined after the last step. */
   readonly next: string | undefined;
-  /** What is now known of what went on before. */
+  /** The message for the step that has just completed. */
   readonly done: string;
 }
 
 type Kind = RecordedFact["fact"]["kind"];
 
-/** `waiting`: another handoff may be under way, whose steps are not shown. */
+/**
+ * How far the followed request has progressed. While it is `waiting`, events belong to another handoff and are not
+ * shown.
+ */
 type Stage = "elsewhere" | "waiting" | "running" | "draining";
 
-/** Feed it the records of the stream in order; it answers with the steps of this request only. */
+/**
+ * Returns a function that takes the event stream's records in order and returns a progress step for those that belong
+ * to this request.
+ */
 export function followPhases(service: string, request: string): (record: RecordedFact) => Phase | undefined {
   let stage: Stage = "elsewhere";
   return ({ service: subject, fact }) => {
@@ -35,7 +45,7 @@ function stageAfter(kind: Kind): Stage {
   return kind === "handoff_live" ? "draining" : "elsewhere";
 }
 
-/** Which facts are steps in which stage, and what goes on after each. */
+/** For each stage, the events that are shown as steps and the label of the activity that follows each. */
 const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
   elsewhere: { handoff_done: "", epoch_judged: "" },
   waiting: { trigger_accepted: "waiting", trigger_coalesced: "waiting", trigger_deferred: "waiting" },
@@ -48,15 +58,15 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
     epoch_live: "LIVE",
     drained_restart: "draining",
     drain_began: "draining",
-    drain_ended: "ending",
+    drain_ended: "exiting",
     epoch_exited: "start",
     start_began: "start",
   },
   draining: {
     handoff_live: "draining",
     successor_has_fewer: "draining",
-    predecessor_empty: "ending",
-    drain_finished: "ending",
+    predecessor_empty: "exiting",
+    drain_finished: "exiting",
     predecessor_overdue: "draining",
   },
 };

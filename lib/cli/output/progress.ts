@@ -1,18 +1,18 @@
-// Owns: showing steps while they happen: a line that counts on a terminal, plain lines elsewhere.
-// Must not: know what the steps mean.
-
 import { oneLine, showMs } from "../../observe/words.ts";
 import { painter, type Terminal } from "./terminal.ts";
 
 export interface Progress {
-  /** `done` is over, `next` goes on. */
+  /** Prints the completed step `done`, and shows `next` as the current activity. */
   step(done: string, next: string | undefined): void;
-  /** Clears what counts. */
+  /** Clears the line with the current activity and stops its timer. */
   end(): void;
 }
 
 const REDRAW_MS = 100;
 
+/**
+ * Starts a progress display that prints one line per step. On a terminal it also shows a timer for the current step.
+ */
 export function openProgress(terminal: Terminal, nowMs: () => number = () => performance.now()): Progress {
   const paint = painter(terminal.colour);
   const beganMs = nowMs();

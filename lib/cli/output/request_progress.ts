@@ -1,4 +1,8 @@
-// Owns: requests for new epochs as a person follows them: each step while it happens, then the outcome. Must not: make a request.
+/**
+ * Implements `--wait`: shows the progress and the outcome of restart requests.
+ *
+ * @module
+ */
 
 import type { EventStream } from "../../api/client/client.ts";
 import { followRequest, type Outcome, type Waited } from "../../api/routes/outcome.ts";
@@ -9,7 +13,7 @@ import { followPhases } from "./handoff_steps.ts";
 import { openProgress } from "./progress.ts";
 import { painter, type Terminal } from "./terminal.ts";
 
-/** One request for a new epoch. */
+/** A restart request that the supervisor has accepted. */
 export interface Accepted {
   readonly service: string;
   readonly request: string;
@@ -19,13 +23,13 @@ export interface SeeThrough {
   readonly socket: string;
   readonly json: boolean;
   readonly events: EventStream;
-  /** Without a handoff: no predecessor drains. */
+  /** Whether this is a drained restart, in which the old epoch exits before the new one starts. */
   readonly drained?: boolean;
-  /** More fields of the JSON output. */
+  /** Additional fields for the JSON output. */
   readonly also?: Readonly<Record<string, unknown>>;
 }
 
-/** Shows the requests' steps as they happen, then the outcome of each; resolves to the exit code. */
+/** Prints the progress of the restart requests and then the outcome of each. Resolves to the exit code. */
 export async function seeThrough(
   accepted: readonly Accepted[],
   wait: Waited,
@@ -65,7 +69,7 @@ function report(
 ): number {
   const paint = painter(terminal.colour);
   if (outcome === undefined) {
-    const why = `the supervisor at ${options.socket} ended before request ${request} had an outcome`;
+    const why = `the supervisor at ${options.socket} exited before request ${request} completed`;
     return reportFailure({ kind: "absent", why }, terminal, options.json);
   }
   if (outcome.kind === "refused") {
@@ -82,14 +86,16 @@ function report(
   if (options.json) {
     terminal.out(`${JSON.stringify({ service, request, ...options.also, outcome: kind, ...values })}\n`);
   } else if (outcome.kind === "live") {
-    const before = `epoch ${outcome.from} ${options.drained === true ? "has ended before it" : "drains"}`;
+    const before = `epoch ${outcome.from} ${options.drained === true ? "has already exited" : "is draining"}`;
     const what = `epoch ${outcome.to} is LIVE after ${showMs(outcome.tookMs)}, ${before}`;
     terminal.out(`${label}${paint("green", "done")}: ${what}\n`);
   } else if (outcome.kind === "verdict") {
     const what = outcome.verdict === "good" ? paint("green", "good") : paint("yellow", "no verdict");
-    terminal.out(`${label}${what}: epoch ${outcome.to} serves: ${oneLine(outcome.why)}\n`);
+    terminal.out(`${label}${what}: epoch ${outcome.to} is serving: ${oneLine(outcome.why)}\n`);
   } else if (outcome.kind === "drained") {
-    terminal.out(`${label}${paint("green", "done")}: epoch ${outcome.to} serves, epoch ${outcome.from} has ended\n`);
+    terminal.out(
+      `${label}${paint("green", "done")}: epoch ${outcome.to} is serving, epoch ${outcome.from} has exited\n`,
+    );
   }
   return exitCode.ok;
 }

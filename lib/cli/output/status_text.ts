@@ -1,5 +1,3 @@
-// Owns: a supervisor's status as people read it. Must not: ask for it or write it.
-
 import type { WatchMode } from "../../core/model/event.ts";
 import { shown } from "../../config/fields/shown_value.ts";
 import type { Role } from "../../core/model/fact.ts";
@@ -13,6 +11,7 @@ import { alignedRows } from "./table.ts";
 import type { Paint } from "./terminal.ts";
 import { waitingText } from "./waiting_text.ts";
 
+/** Formats a supervisor's status for `epochd status`. `nowMs` is the current Unix time in milliseconds. */
 export function statusText(status: SupervisorStatus, nowMs: number, paint: Paint): string {
   const up = showMs(Math.max(0, nowMs - status.startedAtMs));
   const head = `epochd ${status.version}, pid ${status.pid}, up ${up}${status.stopping ? ", stopping" : ""}`;
@@ -23,18 +22,22 @@ export function statusText(status: SupervisorStatus, nowMs: number, paint: Paint
   return `${[paint("bold", head), ...(config === "" ? [] : [config]), ...services].join("\n\n")}\n`;
 }
 
-/** Nothing where running and file say the same. */
+/**
+ * Describes how epochd.yaml differs from the running configuration and why it was rejected. Empty if neither applies.
+ */
 function configText(config: ConfigSummary | undefined, paint: Paint): string {
   const differences =
     config?.differences?.map(({ field, running, file }) =>
-      `  ${field} runs as ${shown(running)}, the file says ${shown(file)}`
+      `  ${field} is ${shown(running)}, but ${shown(file)} in the file`
     ) ?? [];
   const { path = "epochd.yaml", refused } = config ?? {};
   return [
-    ...(differences.length === 0 ? [] : [paint("yellow", `${path} differs from what runs`), ...differences]),
+    ...(differences.length === 0
+      ? []
+      : [paint("yellow", `${path} differs from the running configuration`), ...differences]),
     ...(refused === undefined
       ? []
-      : [paint("yellow", `${path} was not taken (${refused.name})`), `  ${oneLine(refused.detail)}`]),
+      : [paint("yellow", `${path} was not applied (${refused.name})`), `  ${oneLine(refused.detail)}`]),
   ].join("\n");
 }
 
@@ -42,14 +45,14 @@ function serviceText(name: string, service: ServiceStatus, paint: Paint, connect
   const ready = service.ready
     ? paint("green", "ready")
     : isHealthyStandby(service)
-    ? paint("green", "stands by")
+    ? paint("green", "on standby")
     : paint("red", "not ready");
   const phase = service.step === undefined ? service.phase : `${service.phase} (${service.step})`;
   const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${countsOf(service)}`];
   if (service.note !== undefined) lines.push(`  ${paint("yellow", oneLine(service.note))}`);
-  if (service.outlivesSupervisor) lines.push("  its Envoys outlive epochd (--on-supervisor-death serve)");
+  if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
   if (service.keptSockets !== undefined) lines.push(`  ${keptSocketsText(service.keptSockets)}`);
-  if (service.exitCode !== undefined) lines.push(`  ended with exit code ${service.exitCode}`);
+  if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...epochRows(service, connectionCount).map((row) => `  ${row}`));
   if (service.drain !== undefined) lines.push(`  ${drainText(service.drain)}`);
   if (service.verdict !== undefined) lines.push(`  ${verdictText(service.verdict, paint)}`);
@@ -60,7 +63,7 @@ function serviceText(name: string, service: ServiceStatus, paint: Paint, connect
   if (service.waiting !== undefined) {
     const { sources, forMs } = service.waiting;
     const since = `has waited ${showMs(forMs)}`;
-    lines.push(`  a trigger by ${sources.join(", ")} ${since}: ${waitingText(service.waiting)}`);
+    lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${waitingText(service.waiting)}`);
   }
   for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
     const of = [
@@ -81,11 +84,11 @@ function serviceText(name: string, service: ServiceStatus, paint: Paint, connect
 function drainText({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
   const why = {
     connections: `drains until it is empty, ${plural(connections, "connection")} left`,
-    listener: "keeps its time: it has a socket that listens, or one of UDP (QUIC)",
-    unseen: "keeps its time: its connections can't be seen",
-    nothing: "is empty and ends",
+    listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
+    unseen: "drains for the full time: its connections cannot be counted",
+    nothing: "is empty and is being terminated",
   };
-  return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `keeps its time: ${oneLine(problem)}`}`;
+  return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${oneLine(problem)}`}`;
 }
 
 function verdictText({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
@@ -101,21 +104,21 @@ function verdictText({ epoch, outcome, inMs, why = "", agoMs = 0, back }: Verdic
   const then = back === undefined
     ? ""
     : back.kind === "serves"
-    ? `; epoch ${back.epoch} has what served before`
-    : "; what served before comes back";
+    ? `; rolled back in epoch ${back.epoch}`
+    : "; rolling back";
   return `${word[outcome]} on epoch ${epoch}, ${showMs(agoMs)} ago: ${oneLine(why)}${then}`;
 }
 
-/** Of this node, in its fleet. */
+/** Describes whether this node holds a fleet lock, for how long and why. */
 export function placeText({ place, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>, paint: Paint): string {
   switch (place) {
     case "none":
-      return "holds no place in its fleet";
+      return "holds no fleet lock";
     case "held":
-      return `has held a place in its fleet for ${showMs(forMs)}`;
+      return `has held a fleet lock for ${showMs(forMs)}`;
     case "kept": {
-      const what = paint("red", "keeps its place in the fleet, so that no other node follows");
-      return `${what}, for ${showMs(forMs)}: ${oneLine(why)}; epochd gate release gives it back`;
+      const what = paint("red", "keeps its fleet lock to block other nodes");
+      return `${what}, for ${showMs(forMs)}: ${oneLine(why)}; run epochd gate release to release it`;
     }
   }
 }
@@ -124,7 +127,7 @@ function loadedLines(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint)
   const { listeners, clusters, controlPlane, rejected } = loaded;
   const since = controlPlane === undefined
     ? ""
-    : `, control plane ${controlPlane.connected ? "connected" : paint("yellow", "away")} for ${
+    : `, control plane ${controlPlane.connected ? "connected" : paint("yellow", "disconnected")} for ${
       showMs(controlPlane.forMs)
     }`;
   return [
@@ -132,22 +135,22 @@ function loadedLines(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint)
     ...(rejected.length === 0 ? [] : [
       `${paint("yellow", "rejected the last update of")} ${
         oneLine(rejected.join(", "))
-      }: a new epoch can't have what serves`,
+      }: a new epoch could not load the configuration that is serving`,
     ]),
   ];
 }
 
 function keptSocketsText(kept: "files" | "abstract"): string {
-  const what = kept === "files" ? "files in the state directory" : "abstract names, open to every local process";
-  return `its hot restart sockets are ${what}, as the epoch that was joined had them; epochd restart --drained changes them`;
+  const what = kept === "files" ? "files in the state directory" : "abstract sockets, open to every local process";
+  return `its hot restart sockets are ${what}, inherited from the joined epoch; epochd restart --drained changes them`;
 }
 
-/** What was refused before a fork is no handoff. */
+/** Formats the handoff and refusal counts. A change that was refused before Envoy was spawned is not a handoff. */
 function countsOf({ handoffs, refusals }: ServiceStatus): string {
   return `${plural(handoffs, "handoff")}${refusals > 0 ? `, ${refusals} refused` : ""}`;
 }
 
-/** A watch shows the digest of what it sees, or why it can't be used. */
+/** Formats a watched file's state, which is either its digest (shortened here) or the reason why it is unusable. */
 function digestOrText(content: string): string {
   return /^[0-9a-f]{64}$/.test(content) ? shortDigest(content) : oneLine(content);
 }
@@ -181,12 +184,12 @@ function epochRows(service: ServiceStatus, connectionCount: ConnectionCount | un
   return alignedRows([head, ...rows]);
 }
 
-/** Envoy tells those of all epochs together, and the predecessor's part of them. */
+/** Formats one epoch's connection count. Envoy reports only the total of all epochs and the predecessor's share. */
 export function connectionsOf(role: Role, { active, draining }: ConnectionCount): string {
   if (role === "newest") return String(Math.max(0, active - (draining ?? 0)));
   return role === "predecessor" && draining !== undefined ? String(draining) : "-";
 }
 
 function modeText(mode: WatchMode): string {
-  return mode === "mount" ? "polling, and never sees what replaces it outside" : mode;
+  return mode === "mount" ? "polling (bind-mounted file: replacing it on the host is not detected)" : mode;
 }

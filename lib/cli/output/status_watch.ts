@@ -1,5 +1,9 @@
-// Owns: `epochd status --watch`: the status drawn anew on a terminal, and a line for each change elsewhere. Must not: ask more than
-// once a second, or after what changed.
+/**
+ * `epochd status --watch`: redraws the status on a terminal, and otherwise prints a line per change. It polls once a
+ * second and after each event.
+ *
+ * @module
+ */
 
 import { type Client, connectTo, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
@@ -15,7 +19,9 @@ import { type Paint, painter, type Terminal } from "./terminal.ts";
 
 const EVERY_MS = 1_000;
 const SHOWN_HANDOFFS = 8;
-/** The ledger closes an entry a moment after the status has changed. */
+/**
+ * How long to keep polling the handoff history after a status change, because its entries are completed slightly later.
+ */
 const SETTLES_MS = 3_000;
 
 export interface WatchOptions {
@@ -66,7 +72,7 @@ async function watch(
       }
       show.status(answer.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
     } else if (!terminal.interactive || json) {
-      terminal.err("the supervisor has ended\n");
+      terminal.err("the supervisor has exited\n");
       return exitCode.ok;
     } else show.absent(answer.why);
     if (!interrupt.wasAsked && terminal.isGone !== true) await bell.wait(EVERY_MS);
@@ -76,7 +82,7 @@ async function watch(
 
 interface Bell {
   ring(): void;
-  /** Until it rings, or the time is over; what rang meanwhile counts. */
+  /** Waits for `notify` or the timeout. Returns immediately if `notify` was called since the last wait. */
   wait(boundMs: number): Promise<void>;
 }
 
@@ -103,7 +109,7 @@ function openBell(): Bell {
   };
 }
 
-/** Rings at each event, and opens the stream again while there is a supervisor. */
+/** Calls `notify` for each supervisor event, and reconnects to the event stream until it is closed. */
 function followChanges(client: Client, ring: () => void): { close(): void } {
   let closed = false;
   let close = () => {};
@@ -140,7 +146,7 @@ function jsonLines(terminal: Terminal): Show {
   };
 }
 
-/** The alternate screen, without a cursor and without wrapping. */
+/** Returns a renderer that draws on the terminal's alternate screen, with the cursor hidden and line wrapping off. */
 function screen(terminal: Terminal): Show {
   const paint = painter(terminal.colour);
   terminal.out("\x1b[?1049h\x1b[?25l\x1b[?7l");
@@ -152,7 +158,8 @@ function screen(terminal: Terminal): Show {
   return {
     status: (status, handoffs) =>
       draw(`${statusText(status, Date.now(), paint)}${countdowns(status, paint)}${handoffsText(handoffs, paint)}`),
-    absent: (why) => draw(`${paint("red", "no answer")}: ${oneLine(why)}\n\nlooking again each second, Ctrl-C ends\n`),
+    absent: (why) =>
+      draw(`${paint("red", "no response")}: ${oneLine(why)}\n\nretrying every second, press Ctrl-C to exit\n`),
     end: () => terminal.out("\x1b[?7h\x1b[?25h\x1b[?1049l"),
   };
 }
@@ -193,7 +200,9 @@ function handoffsText(handoffs: readonly PastHandoff[], paint: Paint): string {
   return `\n${paint("bold", "last handoffs")}\n${table.map((row) => `  ${row}\n`).join("")}`;
 }
 
-/** A line where something is different from the line before; times alone are no difference. */
+/**
+ * Returns a renderer that prints a line whenever a service's state changes. Elapsed time does not count as a change.
+ */
 function plainLines(terminal: Terminal): Show {
   const before = new Map<string, string>();
   return {

@@ -1,6 +1,6 @@
-// Owns: aligned columns. Must not: colour (its codes would count as width).
-
-/** Every row as one line without trailing blanks; columns are two blanks apart. */
+/**
+ * Formats rows as aligned columns, two spaces apart. Cells must not contain colour codes, which would count as width.
+ */
 export function alignedRows(rows: readonly (readonly string[])[]): readonly string[] {
   const widths: number[] = [];
   for (const row of rows) row.forEach((cell, column) => widths[column] = Math.max(widths[column] ?? 0, cell.length));

@@ -1,24 +1,28 @@
-// Owns: where commands write to and whether colour and redrawing suit it. Must not: be used by a supervisor at work
-// (its log never blocks; these writes may).
+/**
+ * Standard output and error for commands. These writes can block, so a running supervisor must use its log instead.
+ *
+ * @module
+ */
 
 import { reason } from "../../base/errors.ts";
 
 export interface Terminal {
   readonly interactive: boolean;
   readonly colour: boolean;
-  /** The reader has closed the pipe (`| head -1`). */
+  /** Whether the reader of stdout has closed the pipe, as `| head -1` does. */
   readonly isGone?: boolean;
   out(text: string): void;
   err(text: string): void;
 }
 
-/** The output could not be written: a full disk, an I/O error. */
+/** Thrown if a command's output cannot be written, for example because the disk is full. */
 export class OutputError extends Error {
   override readonly name = "OutputError";
 }
 
 const encoder = new TextEncoder();
 
+/** Returns the process's terminal. Colour is used only on a TTY, and not with NO_COLOR or TERM=dumb. */
 export function openTerminal(): Terminal {
   const interactive = Deno.stdout.isTerminal();
   let isGone = false;
@@ -33,14 +37,14 @@ export function openTerminal(): Terminal {
   };
 }
 
-/** False: the reader has closed the pipe. */
+/** Writes the whole text. Returns false if the reader has closed the pipe, and throws `OutputError` on other errors. */
 function writeAll(stream: { writeSync(bytes: Uint8Array): number }, text: string): boolean {
   const bytes = encoder.encode(text);
   try {
     for (let done = 0; done < bytes.length;) done += stream.writeSync(bytes.subarray(done));
     return true;
   } catch (error) {
-    // `epochd status | head -1` is no failure.
+    // A closed pipe, as in `epochd status | head -1`, is not an error.
     if (error instanceof Deno.errors.BrokenPipe) return false;
     throw new OutputError(reason(error), { cause: error });
   }
@@ -51,6 +55,7 @@ const codes: Readonly<Record<Colour, number>> = { bold: 1, dim: 2, red: 31, gree
 
 export type Paint = (colour: Colour, text: string) => string;
 
+/** Returns a function that wraps text in ANSI colour codes, or leaves it unchanged if `colour` is false. */
 export function painter(colour: boolean): Paint {
   return (name, text) => colour ? `\x1b[${codes[name]}m${text}\x1b[0m` : text;
 }

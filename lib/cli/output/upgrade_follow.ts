@@ -1,6 +1,3 @@
-// Owns: following an upgrade of epochd from one supervisor to the other: the old one is asked as long as it lives, then the new one.
-// Must not: ask for it, or touch files.
-
 import { connectTo } from "../../api/client/client.ts";
 import { ownSocket, socketPlace } from "../../config/api_socket_path.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
@@ -8,20 +5,21 @@ import type { Progress } from "./progress.ts";
 
 export type End =
   | { readonly kind: "done" }
-  /** `isAlive`: the new one lives on, with a part of the services or out of sight. */
+  /** `isAlive` is true if the new supervisor may still be running, with some of the services or unreachable. */
   | { readonly kind: "failed"; readonly detail: string; readonly isAlive: boolean };
 
 export interface Following {
-  /** What clients use: a link, which is the old one's and becomes the new one's. */
+  /** The API socket's symlink, which moves from the old supervisor to the new one. */
   readonly socket: string;
   readonly oldPid: number;
   readonly newPid: number;
   readonly progress: Progress | undefined;
   readonly lookMs?: number;
-  /** How long no supervisor may answer after the old one has ended. */
+  /** How long to wait for the new supervisor to report that it is serving, after the old one has exited. */
   readonly silenceMs?: number;
 }
 
+/** Follows an epochd upgrade until it succeeds or fails. Polls the old supervisor while it runs, then the new one. */
 export async function followUpgrade(
   { socket, oldPid, newPid, progress, lookMs = 150, silenceMs = 15_000 }: Following,
 ): Promise<End> {
@@ -34,7 +32,7 @@ export async function followUpgrade(
     const upgrade = old?.upgrade?.pid === newPid ? old.upgrade : undefined;
     if (old !== undefined && upgrade?.phase === "failed") {
       const next = await statusAt(sockets.new, newPid);
-      return { kind: "failed", detail: upgrade.detail ?? "no reason known", isAlive: next !== undefined };
+      return { kind: "failed", detail: upgrade.detail ?? "unknown reason", isAlive: next !== undefined };
     }
     if (upgrade !== undefined) tell(upgrade.services ?? {}, upgrade.phase === "taken_over");
     if (old === undefined) {
@@ -46,14 +44,14 @@ export async function followUpgrade(
         );
         tell(Object.fromEntries(services.map(([name, { phase }]) => [name, phase])), isServing);
         if (isServing) {
-          progress?.step(`the supervisor with pid ${oldPid} has ended`, undefined);
+          progress?.step(`the supervisor with pid ${oldPid} has exited`, undefined);
           return { kind: "done" };
         }
       }
       silentSinceMs ??= performance.now();
       if (performance.now() - silentSinceMs > silenceMs) {
         const detail =
-          `the old supervisor (pid ${oldPid}) has ended, and the new one (pid ${newPid}) does not say that it serves`;
+          `the old supervisor (pid ${oldPid}) has exited, and the new one (pid ${newPid}) has not reported that it is serving`;
         return { kind: "failed", detail, isAlive: true };
       }
     } else silentSinceMs = undefined;
@@ -61,7 +59,7 @@ export async function followUpgrade(
   }
 }
 
-/** Of the supervisor with this pid, by the first of these sockets that is its own. */
+/** Returns the status of the supervisor with this pid, trying each socket in turn. Undefined if it responds on none. */
 async function statusAt(sockets: readonly string[], pid: number): Promise<SupervisorStatus | undefined> {
   for (const socket of sockets) {
     const answer = await connectTo(socket).status();
@@ -77,10 +75,10 @@ function teller(progress: Progress | undefined, pid: number) {
     for (const [name, text] of Object.entries(services)) {
       if (told.get(name) === text || isTold) continue;
       told.set(name, text);
-      progress?.step(`service ${name} at pid ${pid}: ${text.replaceAll("_", " ")}`, "it takes over");
+      progress?.step(`service ${name} at pid ${pid}: ${text.replaceAll("_", " ")}`, "taking over");
     }
     if (!takenOver || isTold) return;
     isTold = true;
-    progress?.step(`every service is LIVE at pid ${pid}`, "the old epochs drain");
+    progress?.step(`every service is LIVE at pid ${pid}`, "draining the old epochs");
   };
 }

@@ -1,9 +1,7 @@
-// Owns: what a trigger waits for, in words. Must not: decide it.
-
 import type { WaitingStatus } from "../../core/status/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 
-/** `epoch 3 drains, starts in about 10 s`. */
+/** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
 export function waitingText(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
   const turn = `${whyOf(waiting)}${startsInMs === undefined ? "" : `, starts in about ${showMs(startsInMs)}`}`;
@@ -13,18 +11,18 @@ export function waitingText(waiting: WaitingStatus): string {
 function whyOf({ reason, handoff, epoch, why }: WaitingStatus): string {
   switch (reason) {
     case "handoff":
-      return handoff === undefined ? "a handoff is under way" : `handoff ${handoff} is under way`;
+      return handoff === undefined ? "a handoff is in progress" : `handoff ${handoff} is in progress`;
     case "predecessor_drains":
-      return epoch === undefined ? "a predecessor drains" : `epoch ${epoch} drains`;
+      return epoch === undefined ? "a predecessor is draining" : `epoch ${epoch} is draining`;
     case "hung":
-      return "the serving epoch does not answer";
+      return "the serving epoch is unresponsive";
     case "min_gap":
-      return "the least gap between two hot restarts (--min-gap) runs";
+      return "the minimum interval between hot restarts (--min-gap) has not elapsed";
     case "jitter":
-      return "a random delay (--jitter) runs";
+      return "the random delay (--jitter) has not elapsed";
     case "gate":
-      return `at the gate of the fleet${why === undefined ? "" : `: ${oneLine(why)}`}`;
+      return `waiting for the fleet gate${why === undefined ? "" : `: ${oneLine(why)}`}`;
     default:
-      return "no epoch serves yet";
+      return "no epoch is serving yet";
   }
 }

@@ -1,7 +1,6 @@
-// Owns: values as YAML for people. Must not: be loaded before it is needed (the library costs 20 ms).
-
 import { stringify } from "yaml";
 
+/** Formats a value as YAML. Import this module lazily, because the YAML library takes 20 ms to load. */
 export function yamlText(value: unknown): string {
   return stringify(value, { lineWidth: 0 });
 }

@@ -1,9 +1,14 @@
-// Owns: Envoy's admin address as people write it. Must not: connect, or read a bootstrap.
+/**
+ * Parsers for the network addresses in the configuration.
+ *
+ * @module
+ */
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 
 export const adminAddressExamples = "an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock";
 
+/** Parses `HOST:PORT`, `[IPV6]:PORT`, `unix:/PATH` or `/PATH`. Returns undefined for anything else. */
 export function parseAdminAddress(text: string): AdminAddress | undefined {
   const path = text.startsWith("unix:") ? text.slice("unix:".length) : text;
   if (path.startsWith("/")) return path.includes("\0") ? undefined : { kind: "unix", path };

@@ -1,5 +1,3 @@
-// Owns: the settings of executables that are pushed (`--binary-dir`). Must not: know where they lie.
-
 import * as z from "zod/mini";
 import { field } from "./field.ts";
 import { duration, path } from "./scalars.ts";
@@ -7,9 +5,9 @@ import { duration, path } from "./scalars.ts";
 export const binaryFields = {
   binary_dir: field(z.optional(path()), {
     description:
-      "Directory of executables by sha256, for `epochd push`: DIR/envoy/current/envoy runs if it exists, else --envoy-path",
+      "Directory that stores the Envoy binaries uploaded with `epochd push`. If DIR/envoy/current/envoy exists, it is used instead of --envoy-path",
     lifecycle: "static",
-    staticWhy: "what runs and what may be started again lies there",
+    staticWhy: "it holds the running binary and the binaries to roll back to",
     placeholder: "DIR",
     defaultText: "none",
   }),
@@ -17,7 +15,7 @@ export const binaryFields = {
     z.prefault(z.array(path(), { error: "expected a list of keys" }), []),
     {
       description:
-        "Minisign public key, base64 or a file: if given, epochd runs an executable from --binary-dir only if this key has signed it",
+        "Minisign public key, as base64 or a file path. If set, a binary from --binary-dir runs only if one of these keys signed it",
       lifecycle: "dynamic",
       placeholder: "KEY",
       flag: "binary-public-key",
@@ -26,7 +24,7 @@ export const binaryFields = {
   ),
   binary_trial: field(z.prefault(duration(), "5m"), {
     description:
-      "How long after LIVE a new executable from --binary-dir is on trial: if it crashes in this window, epochd reverts to the previous executable",
+      "Probation period of a new binary from --binary-dir, counted from LIVE. If Envoy crashes within it, epochd rolls back to the previous binary",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",

@@ -1,24 +1,29 @@
-// Owns: which role a client certificate has: `operate:URI:spiffe://...`, `admin:CN=alice,O=ops`. Must not: read certificates.
+/**
+ * API roles, and the rules that assign them to client certificates, such as `admin:CN=alice,O=ops`.
+ *
+ * @module
+ */
 
 export const roles = ["read", "operate", "admin"] as const;
-/** Each may do what those before it may. `read`: look. `operate`: new epochs. `admin`: the configuration. */
+/** An API client's role. `read` allows queries, `operate` also restarts, and `admin` also configuration changes. */
 export type Role = typeof roles[number];
 
+/** Whether `role` is at least as privileged as `needed`. */
 export function mayDo(role: Role, needed: Role): boolean {
   return roles.indexOf(role) >= roles.indexOf(needed);
 }
 
-/** What is read of a verified certificate. */
+/** The names in a verified client certificate. */
 export interface CertificateNames {
-  /** `CN=alice`, `O=ops`, each part of the subject. */
+  /** The attributes of the subject, such as `CN=alice` and `O=ops`. */
   readonly subject: readonly string[];
-  /** `DNS:...`, `URI:...`, `EMAIL:...`. */
+  /** The subject alternative names, each prefixed with `DNS:`, `URI:` or `EMAIL:`. */
   readonly alternatives: readonly string[];
 }
 
 export interface ClientRole {
   readonly role: Role;
-  /** One alternative name, or parts of the subject that must all be there. */
+  /** A certificate matches if it has this subject alternative name, or all of these subject attributes. */
   readonly match: { readonly alternative: string } | { readonly subject: readonly string[] };
   readonly text: string;
 }
@@ -26,6 +31,7 @@ export interface ClientRole {
 export const clientRoleExamples =
   "`ROLE:NAME` such as operate:URI:spiffe://cluster/ns/ci, read:DNS:metrics.example or admin:CN=alice,O=ops";
 
+/** Parses a `ROLE:NAME` rule from --api-client-role. Returns undefined if it is malformed. */
 export function parseClientRole(text: string): ClientRole | undefined {
   const colon = text.indexOf(":");
   const role = roles.find((known) => known === text.slice(0, colon));
@@ -36,7 +42,7 @@ export function parseClientRole(text: string): ClientRole | undefined {
   return subject.every((part) => /^(?:CN|O|OU)=./.test(part)) ? { role, match: { subject }, text } : undefined;
 }
 
-/** The highest role that a certificate has; undefined: no rule names it. */
+/** Returns the highest role that the rules grant to a certificate, or undefined if no rule matches. */
 export function roleOf(names: CertificateNames, rules: readonly ClientRole[]): Role | undefined {
   const held = rules.filter(({ match }) =>
     "alternative" in match

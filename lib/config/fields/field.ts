@@ -1,31 +1,37 @@
-// Owns: what every field of the configuration is described by, and how it is read back from a schema.
-// Must not: know any single field.
+/**
+ * Attaches documentation and other metadata to the zod schema of a setting, and reads it back.
+ *
+ * @module
+ */
 
 import * as z from "zod/mini";
 
-/** When a change takes effect: at once, with the next epoch, or only with a new supervisor. */
+/** When a change to a setting takes effect: immediately, with the next epoch, or only after epochd is restarted. */
 export type Lifecycle = "dynamic" | "hot-restart" | "static";
 
 export interface FieldMeta {
-  /** One sentence, no full stop. */
+  /** The text for --help and the reference docs. Starts with a capital letter and has no final full stop. */
   readonly description: string;
   readonly lifecycle: Lifecycle;
-  /** What stands for the value in help texts, for example `DURATION`; absent for a switch. */
+  /** The name of the flag's value in --help, such as `DURATION`. Boolean settings have none. */
   readonly placeholder?: string;
   readonly unit?: "ms";
-  /** Where the flag is not the field's name with dashes. */
+  /** The flag's name, if it is not the setting's key with dashes for underscores. */
   readonly flag?: string;
-  /** What the default is, where it is found out at start. */
+  /** Describes the default in words, if the schema has no constant default. */
   readonly defaultText?: string;
-  /** What a right value looks like, for messages; else the schema says it. */
+  /** Describes a valid value for error messages, in place of the schema's own message. */
   readonly expected?: string;
-  /** Why a static field can't change while epochd runs, a clause: `the probe is told where it is`. */
+  /**
+   * Why a static setting cannot change at run time. A clause for the error message: `the file is opened at startup`.
+   */
   readonly staticWhy?: string;
 }
 
-/** Last in the chain: what wraps a schema later loses its description. */
+/** Attaches metadata to a setting's schema. Call it last: wrapping the result in another schema loses the metadata. */
 export function field<S extends z.ZodMiniType>(schema: S, meta: FieldMeta): S {
-  // Fields share bare schemas (scalars.ts), so those are copied. A copy of every field costs a start several milliseconds (zod 4.6.7).
+  // Settings share the bare schemas in scalars.ts, so those must be cloned. Cloning every schema would add several
+  // milliseconds to startup (zod 4.6.7).
   const isOwn = ["optional", "prefault"].includes(schema.def.type) && !z.globalRegistry.has(schema);
   const described = isOwn ? schema : schema.clone();
   z.globalRegistry.add(described, { ...meta });
@@ -34,19 +40,24 @@ export function field<S extends z.ZodMiniType>(schema: S, meta: FieldMeta): S {
 
 export type FieldForm = "switch" | "list" | "integer" | "text";
 
-/** A field as help texts, flag parsing, messages and generated documents see it. */
+/** Everything about one setting that --help, flag parsing, error messages and the generated docs need. */
 export interface FieldDescription extends FieldMeta {
-  /** In the file: `drain_time`. */
+  /** The key in epochd.yaml, such as `drain_time`. */
   readonly key: string;
-  /** Without dashes: `drain-time`. */
+  /** The flag without its leading dashes, such as `drain-time`. */
   readonly flag: string;
   readonly form: FieldForm;
   readonly required: boolean;
-  /** As one would write it. */
+  /** The default value as a user would write it, such as `30s`. */
   readonly default?: string | number | boolean;
   readonly choices?: readonly string[];
 }
 
+/**
+ * Returns the description of each setting in `shape`.
+ *
+ * @throws {Error} If a schema was not passed through `field`.
+ */
 export function describeFields(shape: Readonly<Record<string, z.ZodMiniType>>): readonly FieldDescription[] {
   return Object.entries(shape).map(([key, schema]) => describeField(key, schema));
 }

@@ -1,11 +1,9 @@
-// Owns: every field of epochd.yaml as a row of a table, for pages that people read. Must not: know the form of the page.
-
 import type { FieldDescription, Lifecycle } from "./field.ts";
 import { sectionFields, sectionNames } from "./schema.ts";
 import { serviceFieldDescriptions } from "./service_schema.ts";
 
 export interface FieldRow {
-  /** `services.NAME.drain_time`. */
+  /** The setting's path in epochd.yaml, such as `services.NAME.drain_time`. */
   readonly field: string;
   readonly flag: string;
   readonly lifecycle: Lifecycle;
@@ -13,6 +11,7 @@ export interface FieldRow {
   readonly description: string;
 }
 
+/** Returns one row per setting, for the reference table of epochd.yaml. */
 export function configFieldRows(): readonly FieldRow[] {
   return [
     ...serviceFieldDescriptions.map((field) => row("services.NAME", field)),

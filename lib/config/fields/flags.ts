@@ -1,5 +1,9 @@
-// Owns: which flag and which variable of the environment set which field, and how their text becomes the field's value.
-// Must not: check values (the schema does), or know the library that splits the command line.
+/**
+ * Maps the flags of `epochd run` and the EPOCHD_* environment variables to settings. The schema validates the values
+ * afterwards.
+ *
+ * @module
+ */
 
 import { nearest } from "../../base/nearest.ts";
 import type { FieldDescription } from "./field.ts";
@@ -7,10 +11,10 @@ import { sectionFields, type SectionName, sectionNames } from "./schema.ts";
 import { serviceFieldDescriptions } from "./service_schema.ts";
 
 const PREFIX = "EPOCHD_";
-/** Stands for `--config`, which is no setting. */
+/** The environment variable for `--config`, which is a flag but not a setting. */
 export const CONFIG_VARIABLE = "EPOCHD_CONFIG";
 
-/** By flag name without dashes: texts as given, `false` for `--no-...`, all texts of a repeatable flag. */
+/** Parsed flags by name, without leading dashes. `--no-NAME` gives false, and a repeatable flag gives an array. */
 export type FlagValues = Readonly<Record<string, string | boolean | readonly string[]>>;
 
 export type Section = "service" | SectionName;
@@ -27,20 +31,22 @@ export const runFlags: readonly Flag[] = [
 
 export interface GivenFlag extends Flag {
   readonly value: unknown;
-  /** How the user gave it: `--drain-time`, `EPOCHD_DRAIN_TIME`. */
+  /** The flag or variable that the user set, such as `--drain-time` or `EPOCHD_DRAIN_TIME`. */
   readonly by: string;
 }
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 
-/** `EPOCHD_DRAIN_TIME` for `drain-time`. */
+/** Returns the environment variable for a flag: `EPOCHD_DRAIN_TIME` for `drain-time`. */
 export function variableOf(flag: string): string {
   return `${PREFIX}${flag.toUpperCase().replaceAll("-", "_")}`;
 }
 
 /**
- * Flags that set fields, and over what is left their variables; other flags (`config`) are the caller's. `names`: how the user gave a flag,
- * where not by its own name.
+ * Returns the settings that are set by a flag or an environment variable. A flag overrides its variable. Flags that are
+ * not settings, such as `--config`, are ignored.
+ *
+ * @param names The spelling to use in error messages, for flags that the user gave under another name.
  */
 export function givenFlags(
   values: FlagValues,
@@ -55,12 +61,15 @@ export function givenFlags(
     }
     const by = variableOf(field.flag);
     const text = variables[by];
-    // Empty is how a container's definition takes a variable back.
+    // An empty variable counts as unset, because that is how a container spec clears one.
     return text === undefined || text === "" ? [] : [{ ...flag, value: fieldValue(field, fromText(field, text)), by }];
   });
 }
 
-/** A switch is `true` or `false`, a list has a line for each item; the schema says what is wrong with others. */
+/**
+ * Parses an environment variable: `true` or `false` for a boolean, one item per line for a list. An invalid value is
+ * returned unchanged for the schema to reject.
+ */
 function fromText({ form }: FieldDescription, text: string): string | boolean | readonly string[] {
   if (form === "list") return text.split("\n").filter((line) => line !== "");
   return form === "switch" && (text === "true" || text === "false") ? text === "true" : text;
@@ -71,10 +80,13 @@ export interface MistypedVariable {
   readonly meant: string;
 }
 
-/** Kubernetes gives every container the address of a Service `epochd` by such names. */
+/** Matches the variables that Kubernetes injects into every container if a Service is named `epochd`. */
 const SERVICE_LINK = /_(?:SERVICE_HOST|SERVICE_PORT|PORT)(?:_|$)/;
 
-/** A variable that sets nothing and is nearly one that does; what is far from all of them is another program's. */
+/**
+ * Returns the unknown EPOCHD_* variables whose names are close to a setting's. Other unknown variables are assumed to
+ * belong to another program.
+ */
 export function mistypedVariables(variables: Variables): readonly MistypedVariable[] {
   const known = [...runFlags.map(({ field }) => variableOf(field.flag)), CONFIG_VARIABLE];
   return Object.keys(variables).flatMap((name) => {
@@ -84,7 +96,10 @@ export function mistypedVariables(variables: Variables): readonly MistypedVariab
   });
 }
 
-/** A whole number becomes one; anything else stays as it was given, so that the message shows it. */
+/**
+ * Converts the value of an integer setting to a number. An invalid value stays a string, so that the error can quote
+ * it.
+ */
 function fieldValue(field: FieldDescription, value: string | boolean | readonly string[]): unknown {
   return field.form === "integer" && typeof value === "string" && /^[+-]?\d{1,15}$/.test(value) ? Number(value) : value;
 }

@@ -1,5 +1,3 @@
-// Owns: the schema of epochd.yaml for editors and programs: JSON Schema with `x-lifecycle`. Must not: check anything.
-
 import * as z from "zod";
 import type { FieldDescription, FieldMeta } from "./field.ts";
 import { configSchema, sectionFields, sectionNames } from "./schema.ts";
@@ -10,6 +8,7 @@ type JsonSchema = z.core.JSONSchema.BaseSchema;
 const texts = { lifecycle: "x-lifecycle", unit: "x-unit", defaultText: "x-default" } as const;
 const unsaid = ["placeholder", "flag", "expected", "staticWhy", ...Object.keys(texts)];
 
+/** Returns the JSON Schema of epochd.yaml, with the extensions `x-lifecycle`, `x-flag`, `x-unit` and `x-default`. */
 export function configJsonSchema(): JsonSchema {
   const schema = z.toJSONSchema(configSchema, {
     io: "input",
@@ -25,7 +24,10 @@ function addFlags({ properties = {} }: JsonSchema, fields: readonly FieldDescrip
   for (const { key, flag } of fields) (properties[key] as JsonSchema)["x-flag"] = `--${flag}`;
 }
 
-/** zod copies what a field is described by; only what is of use outside stays, under names of its own. */
+/**
+ * Cleans up the setting metadata that zod copies into a JSON Schema: public keys get an `x-` name, and internal keys
+ * are removed.
+ */
 export function describe(jsonSchema: JsonSchema, meta: unknown): void {
   const { ...given } = (meta ?? {}) as Partial<FieldMeta>;
   for (const [key, name] of Object.entries(texts)) {

@@ -1,5 +1,3 @@
-// Owns: where the API listens beside its socket: an address of TCP as people write it. Must not: listen.
-
 import { parseAdminAddress } from "./admin_address.ts";
 
 export interface ListenAddress {
@@ -10,12 +8,13 @@ export interface ListenAddress {
 
 export const listenAddressExamples = "an address such as 127.0.0.1:9002, [::1]:9002 or 0.0.0.0:9002";
 
+/** Parses `HOST:PORT` or `[IPV6]:PORT`. Returns undefined for anything else. */
 export function parseListenAddress(text: string): ListenAddress | undefined {
   const address = parseAdminAddress(text);
   return address?.kind === "tcp" ? address : undefined;
 }
 
-/** Reached from this machine alone (under hostNetwork: from every pod of the host network). */
+/** Whether the address is a loopback address. With hostNetwork, every pod on the host network can reach it. */
 export function isLoopback({ host }: ListenAddress): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }

@@ -1,5 +1,8 @@
-// Owns: the kinds of value that fields of the configuration have, as zod schemas with messages for people.
-// Must not: know a field's name or default.
+/**
+ * Zod schemas for the value types of settings, with error messages for users.
+ *
+ * @module
+ */
 
 import * as z from "zod/mini";
 import type { AdminAddress } from "../../core/model/epoch.ts";
@@ -9,20 +12,20 @@ import { durationExamples, durationPattern, formatDuration, longestMs, parseDura
 import { type ListenAddress, listenAddressExamples, parseListenAddress } from "./listen_address.ts";
 
 declare const milliseconds: unique symbol;
-/** A parsed duration: tells the types which fields carry `Ms` in their name. */
+/** A parsed duration. The brand lets `ServiceConfig` add the suffix `Ms` to the names of duration settings. */
 export type Milliseconds = number & { readonly [milliseconds]: true };
 
 export interface DurationBounds {
   readonly minMs?: number;
   readonly maxMs?: number;
-  /** Why it can't be shorter. */
+  /** The reason for the minimum, added to the error message. */
   readonly minWhy?: string;
   readonly maxWhy?: string;
-  /** Envoy's own flags count in seconds. */
+  /** Rejects fractions of a second, for durations that are passed to Envoy's flags. */
   readonly wholeSeconds?: boolean;
 }
 
-// Schemas are immutable, so fields share these: building one for each field costs a start several milliseconds (zod 4.6.7).
+// Settings share these immutable schemas. Building them per setting adds several milliseconds to startup (zod 4.6.7).
 const NO_DURATION = { error: `expected a duration such as ${durationExamples}` };
 const DURATION = z.union(
   [z.string().check(z.regex(durationPattern, NO_DURATION)), z.literal(0), z.literal("0")],
@@ -30,14 +33,14 @@ const DURATION = z.union(
 );
 const SWITCH = z.boolean({ error: "expected true or false" });
 const PATH = z.string({ error: "expected a path" }).check(
-  z.minLength(1, { error: "expected a path, this is empty" }),
+  z.minLength(1, { error: "expected a path, not an empty string" }),
   z.refine(
     (value) => !value.includes("\0"),
     { error: "expected a path without a NUL character" },
   ),
 );
 
-/** In: `10s`. Out: milliseconds. */
+/** Returns a schema that parses a duration such as `10s` into milliseconds. */
 export function duration(bounds: DurationBounds = {}) {
   const { minMs = 0, maxMs = longestMs } = bounds;
   return z.pipe(
@@ -51,7 +54,7 @@ export function duration(bounds: DurationBounds = {}) {
         : ms > maxMs
         ? because(`expected at most ${formatDuration(maxMs)}`, bounds.maxWhy)
         : bounds.wholeSeconds && ms % 1000 !== 0
-        ? "expected whole seconds, as Envoy counts it"
+        ? "expected whole seconds, as Envoy requires"
         : undefined;
       if (problem === undefined) return ms as Milliseconds;
       context.issues.push({ code: "custom", message: problem, input: value });
@@ -77,12 +80,15 @@ export function path() {
   return PATH;
 }
 
-/** `expected`: what the pattern allows, in words. */
+/** Returns a schema for a string that matches `pattern`. `expected` describes the pattern in the error message. */
 export function matching(pattern: RegExp, expected: string) {
-  return z.string({ error: "expected a text" }).check(z.regex(pattern, { error: `expected ${expected}` }));
+  return z.string({ error: "expected a string" }).check(z.regex(pattern, { error: `expected ${expected}` }));
 }
 
-/** Without a password: the configuration is shown to everybody who may read it. */
+/**
+ * Returns a schema for an HTTP or HTTPS URL. It rejects credentials, because every API client with the `read` role can
+ * see the configuration.
+ */
 export function webAddress() {
   const error = "expected an address such as http://HOST:PORT, without user, query or fragment";
   return z.string({ error }).check(z.refine((text) => {
@@ -121,7 +127,7 @@ export interface CrashBudget {
   readonly windowMs: number;
 }
 
-/** In: `5 in 10m`. */
+/** Returns a schema that parses a restart count and a time window, such as `5 in 10m`. */
 export function crashBudget() {
   const error = "expected a number of restarts and a time, such as `5 in 10m`";
   return parsed((text): CrashBudget | undefined => {
@@ -131,12 +137,12 @@ export function crashBudget() {
   }, error);
 }
 
-/** Of a hundred. */
+/** A percentage from 0 to 100. */
 export interface Percentage {
   readonly percent: number;
 }
 
-/** In: `2%`. */
+/** Returns a schema that parses a percentage such as `2%`. */
 export function percentage() {
   const error = "expected a percentage such as 2% or 0.5%";
   return parsed((text): Percentage | undefined => {
@@ -147,7 +153,7 @@ export function percentage() {
 
 export type Rollback = { readonly kind: "off" } | { readonly kind: "on_crash"; readonly withinMs: number };
 
-/** In: `off` or `on-crash-within 30s`. */
+/** Returns a schema that parses a rollback policy: `off`, or for example `on-crash-within 30s`. */
 export function rollback() {
   const error = "expected `off` or `on-crash-within` and a duration, such as `on-crash-within 30s`";
   return parsed((text): Rollback | undefined => {
@@ -163,6 +169,7 @@ function positiveMs(text: string): number | undefined {
   return ms !== undefined && ms > 0 && ms <= longestMs ? ms : undefined;
 }
 
+/** Joins alternatives for a message: `a, b or c`. */
 export function listed(choices: readonly string[]): string {
   return choices.length < 2 ? choices.join("") : `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`;
 }

@@ -1,4 +1,9 @@
-// Owns: the whole of epochd.yaml: services, API, metrics, upgrade and log. Must not: read it, or hold rules over several fields.
+/**
+ * The schema of epochd.yaml: the services, and the supervisor-wide sections `api`, `metrics`, `upgrade` and `log`.
+ * Rules that involve several settings are in ../rules.
+ *
+ * @module
+ */
 
 import * as z from "zod/mini";
 import { defaultApiSocket } from "../api_socket.ts";
@@ -6,26 +11,25 @@ import { describeFields, field } from "./field.ts";
 import { clientRole, flagSwitch, listenAddress, oneOf, path } from "./scalars.ts";
 import { serviceSchema } from "./service_schema.ts";
 
-/** Of the listeners: they are made once. */
-const staticWhy = "the listeners of the API are made when epochd starts";
+const staticWhy = "the API listeners are created at startup";
 
 export const apiFields = {
   socket: field(z.prefault(path(), defaultApiSocket), {
-    description: "Unix socket of the API; all commands take it from EPOCHD_API_SOCKET",
+    description: "Path of the API's unix socket. All commands also read it from EPOCHD_API_SOCKET",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
     flag: "api-socket",
   }),
   optional: field(z.prefault(flagSwitch(), false), {
-    description: "Start without the API if its socket can't be made, instead of refusing to start",
+    description: "Start without the API if its socket cannot be created, instead of exiting",
     lifecycle: "static",
-    staticWhy: "the socket of the API is made when epochd starts",
+    staticWhy: "the API socket is created at startup",
     flag: "api-optional",
   }),
   listen: field(z.optional(listenAddress()), {
     description:
-      "Address where the API listens over TCP as well: loopback or with TLS, and with client certificates or keys",
+      "TCP address on which the API also listens. Requires client certificates or API keys, and TLS unless the address is loopback",
     lifecycle: "static",
     staticWhy,
     placeholder: "ADDRESS",
@@ -33,7 +37,7 @@ export const apiFields = {
     defaultText: "none",
   }),
   tls_cert: field(z.optional(path()), {
-    description: "Certificate chain (PEM) of the API over TCP; read again when it changes",
+    description: "PEM certificate chain for --api-listen. Reloaded when the file changes",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -41,7 +45,7 @@ export const apiFields = {
     defaultText: "none",
   }),
   tls_key: field(z.optional(path()), {
-    description: "Private key (PEM) of --api-tls-cert; read again when it changes",
+    description: "PEM private key for --api-tls-cert. Reloaded when the file changes",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -50,7 +54,7 @@ export const apiFields = {
   }),
   client_ca: field(z.optional(path()), {
     description:
-      "Authority (PEM) that verifies client certificates, which are then required; read again when it changes",
+      "PEM CA bundle for verifying client certificates. If set, clients must present a certificate. Reloaded when the file changes",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -59,13 +63,13 @@ export const apiFields = {
   }),
   client_roles: field(z.prefault(z.array(clientRole(), { error: "expected a list" }), []), {
     description:
-      "A role (read, operate or admin) and the subject or alternative name of the client certificates that have it",
+      "Grants a role (read, operate or admin) to client certificates with this subject or subject alternative name",
     lifecycle: "dynamic",
     placeholder: "ROLE:NAME",
     flag: "api-client-role",
   }),
   keys_file: field(z.optional(path()), {
-    description: "File with the hashes of API keys, as `epochd key create` writes it; read again when it changes",
+    description: "File of API key hashes, as written by `epochd key create`. Reloaded when the file changes",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -73,7 +77,7 @@ export const apiFields = {
     defaultText: "none",
   }),
   persist: field(z.prefault(flagSwitch(), true), {
-    description: "Write changes made by the API back into epochd.yaml",
+    description: "Write configuration changes made through the API back to epochd.yaml",
     lifecycle: "dynamic",
     flag: "api-persist",
   }),
@@ -82,9 +86,9 @@ export const apiFields = {
 export const metricsFields = {
   listen: field(z.optional(listenAddress()), {
     description:
-      "Address where the metrics of epochd and of Envoy are answered over plain HTTP, without authentication, and nothing else",
+      "TCP address that serves only the metrics of epochd and Envoy, over plain HTTP and without authentication",
     lifecycle: "static",
-    staticWhy: "the listener of the metrics is made when epochd starts",
+    staticWhy: "the metrics listener is created at startup",
     placeholder: "ADDRESS",
     flag: "metrics-listen",
     defaultText: "none",
@@ -94,9 +98,9 @@ export const metricsFields = {
 export const upgradeFields = {
   public_keys: field(z.prefault(z.array(path(), { error: "expected a list of keys" }), []), {
     description:
-      "Minisign public key, base64 or a file: if given, `epochd upgrade` starts another epochd only if this key has signed it",
+      "Minisign public key, as base64 or a file path. If set, `epochd upgrade` starts a new epochd only if one of these keys signed it",
     lifecycle: "static",
-    staticWhy: "the host decides at the start which epochd may take over",
+    staticWhy: "the keys that authorise an upgrade are fixed at startup",
     placeholder: "KEY",
     flag: "upgrade-public-key",
     defaultText: "none",
@@ -106,28 +110,28 @@ export const upgradeFields = {
 export const logFields = {
   file: field(z.optional(path()), {
     description:
-      "File of epochd's own log, appended to and opened anew at SIGUSR1; stderr has Envoy's log, and why a run failed",
+      "File to which epochd appends its own log; reopened on SIGUSR1. Envoy's log and fatal errors still go to stderr",
     lifecycle: "static",
-    staticWhy: "the file is opened when epochd starts",
+    staticWhy: "the log file is opened at startup",
     placeholder: "FILE",
     flag: "log-file",
     defaultText: "stderr",
   }),
   format: field(z.prefault(oneOf("auto", "text", "json"), "auto"), {
-    description: "Form of epochd's own log: auto is text on a terminal, else json",
+    description: "Format of epochd's own log. auto selects text on a terminal and json otherwise",
     lifecycle: "dynamic",
     placeholder: "FORMAT",
     flag: "log-format",
   }),
   level: field(z.prefault(oneOf("debug", "info", "warn", "error"), "info"), {
-    description: "Lowest level of epochd's own log",
+    description: "Minimum severity of the messages in epochd's own log",
     lifecycle: "dynamic",
     placeholder: "LEVEL",
     flag: "log-level",
   }),
 } as const;
 
-/** The sections beside `services`. */
+/** The settings of each section of epochd.yaml other than `services`. */
 export const sectionFields = {
   api: describeFields(apiFields),
   metrics: describeFields(metricsFields),
@@ -137,10 +141,10 @@ export const sectionFields = {
 export type SectionName = keyof typeof sectionFields;
 export const sectionNames = Object.keys(sectionFields) as readonly SectionName[];
 
-const noSection = { error: "expected fields with values" };
+const noSection = { error: "expected a mapping of settings" };
 
 export const configSchema = z.strictObject({
-  services: z.record(z.string(), serviceSchema, { error: "expected services, each a name with its fields" }),
+  services: z.record(z.string(), serviceSchema, { error: "expected a mapping from service names to their settings" }),
   api: z.prefault(z.strictObject(apiFields, noSection), {}),
   metrics: z.prefault(z.strictObject(metricsFields, noSection), {}),
   upgrade: z.prefault(z.strictObject(upgradeFields, noSection), {}),

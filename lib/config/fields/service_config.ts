@@ -1,4 +1,8 @@
-// Owns: one service's settings in code's names: `drain_time` becomes `drainTimeMs`. Must not: list them again.
+/**
+ * One service's settings under the names that code uses, derived from the schema: `drain_time` becomes `drainTimeMs`.
+ *
+ * @module
+ */
 
 import type { Settings } from "../../core/model/settings.ts";
 import type { Milliseconds } from "./scalars.ts";
@@ -8,7 +12,7 @@ type Camel<S extends string> = S extends `${infer Head}_${infer Tail}` ? `${Head
 type Name<K extends string, V> = [Extract<V, Milliseconds>] extends [never] ? Camel<K> : `${Camel<K>}Ms`;
 type Plain<V> = V extends Milliseconds ? number : V extends (infer E)[] ? readonly E[] : V;
 
-/** Fields without a value are absent, not undefined. */
+/** A service's validated settings, in camel case and with durations in milliseconds. Unset settings are omitted. */
 export type ServiceConfig =
   & {
     readonly [K in keyof ServiceFields as Name<K, ServiceFields[K]>]: Plain<ServiceFields[K]>;
@@ -22,20 +26,27 @@ const names: ReadonlyMap<string, string> = new Map(
   ]),
 );
 
+/** Converts the parsed settings of the service `name` into a `ServiceConfig`, filling in the implied values. */
 export function toServiceConfig(name: string, given: ServiceFields): ServiceConfig {
-  // The next supervisor takes over from the Envoy of one that was killed as one pod takes over from another, and so does a slot.
+  // Taking over from a killed supervisor or from the other slot uses the same mechanism as a cross-pod handoff.
   const cross_pod = given.cross_pod || given.on_supervisor_death === "serve" || given.slot !== undefined;
   const fields: ServiceFields = { ...given, cross_pod, state_dir: stateDirOf(name, given) };
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return Object.fromEntries(entries.map(([key, value]) => [names.get(key)!, value])) as unknown as ServiceConfig;
 }
 
-/** Two services never share one: each prunes what the other would start. */
+/**
+ * Returns a service's state directory. The default differs per service, because services that shared a directory would
+ * prune each other's bootstrap snapshots.
+ */
 export function stateDirOf(name: string, fields: ServiceFields): string {
   return fields.state_dir ?? (name === onlyService ? defaultStateDir : `${defaultStateDir}-${name}`);
 }
 
-/** A socket's path has at most 107 bytes; Envoy adds up to 38 to that of the directory (`/envoy_udp_parent_` and 20 digits). */
+/**
+ * Maximum length of a directory for hot restart sockets. A socket path may have 107 bytes, and Envoy appends up to 38
+ * (`/envoy_udp_parent_` and 20 digits).
+ */
 export const LONGEST_SOCKET_DIR_BYTES = 69;
 
 /** Returns the kind of hot restart sockets for a new epoch 0. Every later epoch uses its predecessor's kind. */
@@ -43,17 +54,16 @@ export function hotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig
   return hotRestartSockets ?? (mayHoldSockets(stateDir) ? "files" : "abstract");
 }
 
+/** Whether the directory's path is short enough for Envoy's hot restart socket files. */
 export function mayHoldSockets(directory: string): boolean {
   return new TextEncoder().encode(directory).length <= LONGEST_SOCKET_DIR_BYTES;
 }
 
-/** A changing file is taken after this long all the same. */
 const DEBOUNCE_MAX_MS = 5_000;
-/** A third of what counts as too old, so that two writes may fail. */
 const MARKER_REFRESH_MS = 2_000;
 const RETRY_BACKOFF_MS = 1_000;
 
-/** kubelet gives this variable to every container. */
+/** Whether epochd runs in a Kubernetes pod, judged by a variable that kubelet sets in every container. */
 export function isInPod(): boolean {
   return Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined;
 }
@@ -71,7 +81,7 @@ function verdictTerms(config: ServiceConfig): Pick<Settings, "verdict"> {
   };
 }
 
-/** What the core decides by. */
+/** Converts a service's configuration into the core's settings. A setting that is not named here is passed through. */
 export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
   return {
     debounceMs: config.debounceMs,

@@ -1,5 +1,10 @@
-// Owns: every setting of one service, once: type, default, unit, lifecycle and description. Flags, help, the file's
-// checks and generated documents come from here. Must not: read anything, or hold rules over several fields.
+/**
+ * The single definition of every per-service setting: its type, default, lifecycle and description. Flags, environment
+ * variables, --help, the `ServiceConfig` and `Settings` types, the test fixtures, the reference docs and the chart's
+ * schema are all derived from it. Rules that involve several settings are in lib/config/rules.
+ *
+ * @module
+ */
 
 import * as z from "zod/mini";
 import { binaryFields } from "./binary_fields.ts";
@@ -18,50 +23,50 @@ import {
 } from "./scalars.ts";
 import { verdictFields } from "./verdict_fields.ts";
 
-/** The one service that flags describe where no file names it. */
+/** The name of the service when epochd.yaml defines none, or there is no such file. */
 export const onlyService = "envoy";
 export const defaultStateDir = "/run/epochd/state";
 
-/** Shared memory and socket names count `base id * 10 + epoch % 3` in 32 bits. */
+/** Envoy names its shared memory and sockets after `base id * 10 + epoch % 3`, which must fit in 32 bits. */
 const LARGEST_BASE_ID = 429_496_728;
-const GATE_WHY = "the place that this node may hold in its fleet is kept there";
-const BELOW_ENVOYS_SECOND = "Envoy counts this in whole seconds";
+const GATE_WHY = "it identifies the fleet lock that this node may be holding";
+const BELOW_ENVOYS_SECOND = "Envoy takes this value in whole seconds";
 
 export const serviceFields = {
   envoy_path: field(z.prefault(path(), "envoy"), {
-    description: "Envoy's executable; a name without a slash is looked up in PATH",
+    description: "Path of the Envoy binary. A name without a slash is looked up in PATH",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
   envoy_config: field(path(), {
-    description: "Envoy's bootstrap, YAML or JSON",
+    description: "Path of Envoy's bootstrap file, in YAML or JSON",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
-  envoy_args: field(z.prefault(z.array(z.string({ error: "expected a text" }), { error: "expected a list" }), []), {
-    description: "One more argument for Envoy; a flag and its value are two arguments",
+  envoy_args: field(z.prefault(z.array(z.string({ error: "expected a string" }), { error: "expected a list" }), []), {
+    description: "Additional argument to pass to Envoy. Give a flag and its value as two separate arguments",
     lifecycle: "hot-restart",
     placeholder: "ARG",
     flag: "envoy-arg",
   }),
   base_id: field(z.prefault(integer(0, LARGEST_BASE_ID), 0), {
     description:
-      "Envoy's base id, which keeps several Envoys of one machine apart; `auto` (on the command line only) takes a free one",
+      "Envoy's base ID, which must differ between the Envoy instances on a host. On the command line, `auto` selects an unused one",
     lifecycle: "static",
-    staticWhy: "shared memory and sockets of the serving epoch carry it, and its successor finds it by them",
+    staticWhy: "a new epoch finds the serving epoch's shared memory and sockets by the base ID",
     placeholder: "NUMBER",
   }),
   concurrency: field(z.optional(integer(1, 4096)), {
-    description: "Envoy's worker threads, the same in every epoch",
+    description: "Number of Envoy worker threads, the same in every epoch",
     lifecycle: "static",
-    staticWhy: "a successor must have as many workers as the epoch it takes the sockets from",
+    staticWhy: "a new epoch must have as many workers as the epoch whose sockets it inherits",
     placeholder: "NUMBER",
-    defaultText: "the CPUs this process may use",
+    defaultText: "the number of CPUs available to epochd",
   }),
   drain_time: field(
     z.prefault(duration({ minMs: 1000, minWhy: BELOW_ENVOYS_SECOND, wholeSeconds: true }), "30s"),
     {
-      description: "How long a predecessor asks its clients to close their connections",
+      description: "Time during which the old epoch drains its connections after a hot restart",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
       unit: "ms",
@@ -70,7 +75,8 @@ export const serviceFields = {
   parent_shutdown_time: field(
     z.prefault(duration({ minMs: 1000, minWhy: BELOW_ENVOYS_SECOND, wholeSeconds: true }), "45s"),
     {
-      description: "When a predecessor ends and cuts what it still holds, counted from its successor's LIVE",
+      description:
+        "Time after the new epoch becomes LIVE at which the old epoch is terminated and its remaining connections are closed",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
       unit: "ms",
@@ -78,15 +84,15 @@ export const serviceFields = {
   ),
   drain: field(z.prefault(oneOf("full_time", "until_empty"), "full_time"), {
     description:
-      "When a predecessor ends: always at --parent-shutdown-time, or before that as soon as it holds no connection",
+      "When the old epoch is terminated: at --parent-shutdown-time (full_time), or earlier if it has no connections left (until_empty)",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
   admin_address: field(z.optional(adminAddress()), {
-    description: "Where Envoy's admin is reached",
+    description: "Address of Envoy's admin interface",
     lifecycle: "hot-restart",
     placeholder: "ADDRESS",
-    defaultText: "as the bootstrap says",
+    defaultText: "the address in the bootstrap",
   }),
   watch_config: field(z.prefault(flagSwitch(), true), {
     description: "Hot restart when the content of the bootstrap (--envoy-config) changes",
@@ -94,18 +100,18 @@ export const serviceFields = {
   }),
   watch_files: field(z.prefault(flagSwitch(), false), {
     description:
-      "Hot restart when a file that the bootstrap names (a certificate, for one) changes and Envoy does not read it again by itself",
+      "Hot restart when a file referenced by the bootstrap changes, such as a certificate, unless Envoy reloads that file itself",
     lifecycle: "dynamic",
   }),
   watch_binary: field(z.prefault(flagSwitch(), false), {
-    description: "Hot restart when the content of Envoy's executable changes",
+    description: "Hot restart when the content of the Envoy binary changes",
     lifecycle: "dynamic",
   }),
   ...binaryFields,
   debounce: field(
-    z.prefault(duration({ maxMs: 5000, maxWhy: "a change never waits longer than that" }), "500ms"),
+    z.prefault(duration({ maxMs: 5000, maxWhy: "a change is never delayed for longer" }), "500ms"),
     {
-      description: "How long a changed file must stay the same before epochd reads it",
+      description: "Time for which a changed file must remain unchanged before epochd applies it",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
@@ -113,67 +119,71 @@ export const serviceFields = {
   ),
   cross_pod: field(z.prefault(flagSwitch(), false), {
     description:
-      "Share base id, state directory, /dev/shm and network with another pod's supervisor and hand over to it",
+      "Enable hot restarts between pods. The pods must share the base ID, the state directory, /dev/shm and the network namespace",
     lifecycle: "static",
-    staticWhy: "whether another pod's epoch is joined was decided at the start",
+    staticWhy: "epochd decides at startup whether to join another pod's epoch",
   }),
   slot: field(z.optional(oneOf("a", "b")), {
-    description: "Which of two containers of one pod this is: one slot serves, the other stands by and can take over",
+    description:
+      "Name of this container in a pod with two Envoy containers. One slot serves while the other is on standby, ready to take over",
     lifecycle: "static",
-    staticWhy: "the other container of the pod is the other slot",
+    staticWhy: "the pod's other container has the other slot",
     placeholder: "SLOT",
     defaultText: "none",
   }),
   slot_file: field(z.optional(path()), {
     description:
-      "File that names the slot that is to serve, `a` or `b`: an annotation of the pod, by a downward API volume; empty: no wish",
+      "File that contains the slot that should serve: `a`, `b`, or nothing for no preference. Usually a pod annotation in a downward API volume",
     lifecycle: "static",
-    staticWhy: "the volume is mounted where it was when the pod started",
+    staticWhy: "the pod's volume mounts are fixed",
     placeholder: "FILE",
     defaultText: "none",
   }),
   slot_failover: field(z.prefault(oneOf("on", "off"), "on"), {
-    description: "When the serving slot dies: start Envoy in the other one, or leave it to kubelet",
+    description:
+      "Whether the standby slot starts Envoy when the serving slot dies. If off, recovery is left to kubelet",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   grace_period: field(z.prefault(duration(), "0s"), {
-    description: "How long the pod lives after SIGTERM (terminationGracePeriodSeconds); 0s: no limit",
+    description: "The pod's terminationGracePeriodSeconds: the time between SIGTERM and SIGKILL. 0s means no limit",
     lifecycle: "static",
-    staticWhy: "it is fixed in the pod that runs",
+    staticWhy: "a running pod's grace period is fixed",
     placeholder: "DURATION",
     unit: "ms",
   }),
   when_superseded: field(z.optional(oneOf("wait", "exit")), {
-    description: "After another supervisor has taken over: wait for SIGTERM without an Envoy, or exit with 0",
+    description:
+      "Action after another supervisor has taken over: wait for SIGTERM without running Envoy, or exit with status 0",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
-    defaultText: "wait in a Kubernetes pod, where an exit would restart the container; exit elsewhere",
+    placeholder: "POLICY",
+    defaultText: "wait in a Kubernetes pod, where exiting would restart the container, otherwise exit",
   }),
   on_supervisor_death: field(z.prefault(oneOf("end", "serve"), "end"), {
     description:
-      "When epochd itself dies: Envoy ends too, or keeps serving until the next epochd takes over (plain nodes)",
+      "What happens to Envoy if epochd dies: it is terminated (end), or keeps serving until the next epochd takes over (serve, not for pods)",
     lifecycle: "static",
-    staticWhy: "the serving epoch was started so that it ends with its supervisor, or so that it does not",
-    placeholder: "ANSWER",
+    staticWhy: "it determined how the serving epoch was started",
+    placeholder: "POLICY",
   }),
   hot_restart_sockets: field(z.optional(oneOf("files", "abstract")), {
     description:
-      "Sockets by which epochs hand over: files in the state directory, closed to other users, or abstract names, open to each process of the network namespace",
+      "Type of Envoy's hot restart sockets: files in the state directory, which other users cannot access, or abstract sockets, which every process in the network namespace can access",
     lifecycle: "static",
-    staticWhy: "epochs that hand over to each other have the same",
+    staticWhy: "all epochs of a hot restart chain must use the same type of socket",
     placeholder: "KIND",
     defaultText: "`files`; `abstract` if the state directory's path is too long",
   }),
   jitter: field(z.prefault(duration(), "0s"), {
-    description: "Longest random delay before a hot restart for a changed file: bootstrap, executable or epochd.yaml",
+    description:
+      "Maximum random delay before a hot restart that is triggered by a change to the bootstrap, the binary or epochd.yaml",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   gate_url: field(z.optional(webAddress()), {
     description:
-      "FleetLock server (airlock, for one) that lets so many nodes at a time hot restart for a changed file, setting or executable",
+      "URL of a FleetLock server, such as airlock, that limits how many nodes hot restart at the same time after a file, setting or binary changes",
     lifecycle: "static",
     staticWhy: GATE_WHY,
     placeholder: "URL",
@@ -185,7 +195,7 @@ export const serviceFields = {
       "default",
     ),
     {
-      description: "The fleet that this node belongs to, by the name that the FleetLock server has for it",
+      description: "FleetLock group to which this node belongs",
       lifecycle: "static",
       staticWhy: GATE_WHY,
       placeholder: "NAME",
@@ -194,62 +204,65 @@ export const serviceFields = {
   gate_id: field(
     z.optional(matching(/^[\x21-\x7e]{1,253}$/, "a name without spaces")),
     {
-      description: "Who holds a place of the fleet: another for each node, and the same after a restart",
+      description:
+        "ID under which this node acquires the fleet lock. Must be unique to the node and stable across restarts",
       lifecycle: "static",
       staticWhy: GATE_WHY,
       placeholder: "NAME",
-      defaultText: `the host's name, with /NAME for a service of another name than ${onlyService}`,
+      defaultText: `the host name, followed by /NAME for a service not named ${onlyService}`,
     },
   ),
   gate_approved: field(z.optional(path()), {
     description:
-      "File that names the digests of the bootstraps that this node may hot restart into, `*` for all: an annotation of the pod, by a downward API volume",
+      "File that lists the digests of the bootstraps approved for this node, or `*` for all. Usually a pod annotation in a downward API volume",
     lifecycle: "static",
-    staticWhy: "the volume is mounted where it was when the pod started",
+    staticWhy: "the pod's volume mounts are fixed",
     placeholder: "FILE",
     defaultText: "none",
   }),
   gate_bootstrap: field(z.optional(path()), {
     description:
-      "File with the bootstrap that the whole fleet had last: a node that has none of its own starts with it, and asks the gate for --envoy-config",
+      "File that contains the bootstrap last rolled out to the whole fleet. A node without an approved bootstrap starts with it, then requests approval for --envoy-config",
     lifecycle: "static",
-    staticWhy: "only the first epoch of a node starts with it",
+    staticWhy: "it is used only for a node's first epoch",
     placeholder: "FILE",
     defaultText: "none",
   }),
   gate_wait: field(z.prefault(duration(), "5m"), {
-    description: "How long the gate of the fleet may be silent before --gate-when-unreachable counts",
+    description: "Time for which the fleet gate may be unreachable before --gate-when-unreachable applies",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   gate_when_unreachable: field(z.prefault(oneOf("wait", "go"), "wait"), {
-    description: "When the gate of the fleet stays silent: keep a hot restart waiting, or go on without it",
+    description:
+      "Action when the fleet gate is still unreachable after --gate-wait: keep the hot restart queued (wait), or proceed without approval (go)",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   ready_marker: field(z.optional(path()), {
-    description: "File that epochd keeps fresh while the service is ready, for epochd-probe",
+    description: "File that epochd updates periodically while the service is ready. epochd-probe checks it",
     lifecycle: "static",
-    staticWhy: "the probe looks where it was told when the pod started",
+    staticWhy: "the readiness probe's path is fixed when the pod starts",
     placeholder: "FILE",
     defaultText: "none",
   }),
   state_dir: field(z.optional(path()), {
-    description: "Directory for snapshots of what runs",
+    description: "Directory for runtime state, such as bootstrap snapshots and the handoff history",
     lifecycle: "static",
-    staticWhy: "what may be started again lies there",
+    staticWhy: "it holds the bootstrap snapshots needed for restarts and rollbacks",
     placeholder: "DIR",
-    defaultText: `${defaultStateDir}, with -NAME for a service of another name than ${onlyService}`,
+    defaultText: `${defaultStateDir}, followed by -NAME for a service not named ${onlyService}`,
   }),
   live_timeout: field(z.prefault(duration({ minMs: 1000 }), "60s"), {
-    description: "How long a new epoch may take to become LIVE",
+    description: "Maximum time for a new epoch to become LIVE",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   watchdog: field(z.prefault(duration({ minMs: 100 }), "3s"), {
-    description: "Silence of the serving epoch's admin after which it counts as hung",
+    description:
+      "Time without a response from the serving epoch's admin interface after which the epoch is considered hung",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -263,70 +276,74 @@ export const serviceFields = {
     ),
     {
       description:
-        "Least time between two hot restarts; 0 lets the third epoch end the first, and cuts its connections",
+        "Minimum interval between hot restarts. With 0, a third epoch can terminate the first while it drains, which closes its connections",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
     },
   ),
   control_plane_wait: field(z.prefault(duration(), "30s"), {
-    description: "How long a hot restart waits for a control plane that is down",
+    description: "Maximum time that a hot restart waits for an unreachable control plane",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   pre_drain_delay: field(z.prefault(duration(), "0s"), {
-    description: "How long to keep serving, not ready, between SIGTERM and the drain",
+    description:
+      "Delay between SIGTERM and the start of the drain. During it, Envoy keeps serving but the service is reported as not ready",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   on_stop: field(z.prefault(oneOf("drain", "end"), "drain"), {
-    description: "At SIGTERM: drain the serving epoch before it ends, or end it at once, as Envoy alone does",
+    description:
+      "Action on SIGTERM: drain Envoy before terminating it (drain), or terminate it immediately, like a standalone Envoy (end)",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   on_crash: field(z.prefault(oneOf("exit", "restart"), "exit"), {
-    description: "When the newest epoch dies: exit with 1, or start epoch 0 again in place",
+    description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   crash_budget: field(z.prefault(crashBudget(), "5 in 10m"), {
-    description: "Restarts in place (--on-crash restart) before epochd exits: `N in DURATION`",
+    description: "Maximum number of restarts with --on-crash restart before epochd exits, as `N in DURATION`",
     lifecycle: "dynamic",
     placeholder: "BUDGET",
   }),
   on_lost_admin: field(z.prefault(oneOf("handoff", "keep"), "handoff"), {
-    description: "When a failed successor took the admin address: hand over at once, or keep serving without it",
+    description:
+      "Action when a failed new epoch has taken over the admin address: hot restart immediately (handoff), or keep serving without an admin interface (keep)",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   on_hang: field(z.prefault(oneOf("report", "kill"), "report"), {
-    description: "When the serving epoch hangs: report it and become not ready, or also kill it",
+    description:
+      "Action when the serving epoch hangs: log it and become not ready (report), or also kill the epoch (kill)",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   ready_when: field(z.prefault(oneOf("listeners", "live"), "listeners"), {
     description:
-      "Where listeners come by xDS: ready when Envoy has one or its control plane says that there is none, or as soon as it is LIVE",
+      "Readiness condition if listeners come from xDS: Envoy has a listener or the control plane has reported that there are none (listeners), or Envoy is LIVE (live)",
     lifecycle: "dynamic",
-    placeholder: "ANSWER",
+    placeholder: "POLICY",
   }),
   rollback: field(z.prefault(rollback(), "off"), {
     description:
-      "Revert to the last good bootstrap and executable when a new one crashes within this time of LIVE: `off`, or `on-crash-within DURATION`",
+      "Roll back to the last good bootstrap and binary if a new epoch crashes within the given time after LIVE: `off`, or `on-crash-within DURATION`",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
   ...verdictFields,
   retry_limit: field(z.prefault(integer(0, 100), 3), {
     description:
-      "How often epochd tries a hot restart again whose epoch did not start or met an address in use, where a try costs no drain",
+      "Maximum number of retries of a hot restart that failed because Envoy did not start or an address was in use. Applies only if retrying drains no connections",
     lifecycle: "dynamic",
     placeholder: "NUMBER",
   }),
 } as const;
 
-export const serviceSchema = z.strictObject(serviceFields, { error: "expected fields with values" });
+export const serviceSchema = z.strictObject(serviceFields, { error: "expected a mapping of settings" });
 export type ServiceFields = z.output<typeof serviceSchema>;
 export const serviceFieldDescriptions = describeFields(serviceFields);

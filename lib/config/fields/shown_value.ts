@@ -1,7 +1,6 @@
-// Owns: a field's value within a sentence. Must not: import anything heavier (commands use it without the schema).
-
 import type { Written } from "./written.ts";
 
+/** Formats a setting's value for a message. It has its own module so that commands can use it without loading zod. */
 export function shown(value: Written | undefined): string {
-  return value === undefined ? "without a value" : typeof value === "string" ? value : JSON.stringify(value);
+  return value === undefined ? "unset" : typeof value === "string" ? value : JSON.stringify(value);
 }

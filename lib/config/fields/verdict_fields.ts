@@ -1,5 +1,3 @@
-// Owns: the settings of the verdict on a new epoch's traffic. Must not: judge.
-
 import * as z from "zod/mini";
 import { field } from "./field.ts";
 import { duration, flagSwitch, integer, percentage } from "./scalars.ts";
@@ -14,33 +12,33 @@ export const verdictFields = {
     ),
     {
       description:
-        "How long after LIVE the traffic of a new epoch is compared with its predecessor's before: if it fails more, the last good bootstrap, flags and executable come back; 0s: off",
+        "Time after LIVE during which a new epoch's error rate is compared with its predecessor's. If it is worse, epochd rolls back to the last good bootstrap, flags and binary. 0s disables the check",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
     },
   ),
   verdict_min_requests: field(z.prefault(integer(1, 1_000_000_000), 100), {
-    description: "Requests, handshakes or connections in --verdict-window without which there is no verdict",
+    description:
+      "Minimum number of requests, handshakes or connections within --verdict-window that is needed for a verdict",
     lifecycle: "dynamic",
     placeholder: "NUMBER",
   }),
   verdict_max_error_ratio: field(z.prefault(percentage(), "2%"), {
-    description:
-      "By how much a new epoch's share of failures may exceed its predecessor's: 2% are two more of a hundred",
+    description: "Maximum increase in the error rate over the previous epoch, in percentage points",
     lifecycle: "dynamic",
     placeholder: "PERCENTAGE",
   }),
   verdict_slow_request: field(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
     description:
-      "Requests that take this long count as slow, and a new epoch is taken back if its share of them exceeds its predecessor's by more than --verdict-max-error-ratio; 0s: off",
+      "Latency at which a request counts as slow. A new epoch is rolled back if its share of slow requests exceeds its predecessor's by more than --verdict-max-error-ratio. 0s disables the check",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
   verdict_interrupt_drain: field(z.prefault(flagSwitch(), false), {
     description:
-      "After a bad verdict, go back although a predecessor still drains, and cut the connections that it holds",
+      "After a bad verdict, roll back even if an older epoch is still draining, which closes that epoch's connections",
     lifecycle: "dynamic",
   }),
 } as const;

@@ -1,5 +1,8 @@
-// Owns: a checked configuration as one would write it: `30000` ms is `30s`, with every default in place.
-// Must not: parse, check or compare.
+/**
+ * Converts a parsed configuration back into the form that users write, such as `30s` for 30000 ms.
+ *
+ * @module
+ */
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { formatDuration } from "../../base/duration.ts";
@@ -10,11 +13,11 @@ import { stateDirOf } from "./service_config.ts";
 import { serviceFieldDescriptions } from "./service_schema.ts";
 import { addressText } from "../../base/address.ts";
 
-/** A field's value in YAML or JSON. */
+/** A setting's value as it appears in YAML or JSON. */
 export type Written = string | number | boolean | readonly string[];
 export type WrittenFields = Readonly<Record<string, Written>>;
 
-/** What the API shows: PUT takes it back as it is. */
+/** The configuration as the API returns it, including defaults. A PUT request accepts it unchanged. */
 export interface WrittenConfig {
   readonly services: Readonly<Record<string, WrittenFields>>;
   readonly api: WrittenFields;
@@ -23,6 +26,7 @@ export interface WrittenConfig {
   readonly log: WrittenFields;
 }
 
+/** Serializes a parsed configuration, including every default value. */
 export function writtenConfig(fields: ConfigFields): WrittenConfig {
   const services = Object.entries(fields.services).map(([name, service]) => {
     const whole = { ...service, state_dir: stateDirOf(name, service) };
@@ -37,7 +41,7 @@ export function writtenConfig(fields: ConfigFields): WrittenConfig {
   };
 }
 
-/** Fields without a value are absent. */
+/** Serializes the settings of one section, omitting those that are unset. */
 function writtenFields(
   descriptions: readonly FieldDescription[],
   values: Readonly<Record<string, unknown>>,

@@ -1,15 +1,18 @@
-// Owns: which places of epochd.yaml must change for it to say what runs. Pure. Must not: read or write YAML.
-
 import type { ConfigDiff } from "../rules/lifecycle.ts";
 import type { Sections } from "../load.ts";
 
 export interface Edit {
   readonly path: readonly string[];
-  /** Absent: the key goes, and its default stands. */
+  /** The new value. If undefined, the key is deleted so that its default applies. */
   readonly value?: unknown;
 }
 
-/** `diff`: from what the file says to what runs. `document`: what was asked for, without defaults. */
+/**
+ * Returns the edits that make epochd.yaml match the new configuration.
+ *
+ * @param diff The differences from the file to the new configuration.
+ * @param document The new configuration as it was submitted, without defaults.
+ */
 export function editsFor(diff: ConfigDiff, document: Sections): readonly Edit[] {
   const fields = diff.changes.map(({ field, service }): Edit => {
     const path = pathOf(field, service);
@@ -24,11 +27,12 @@ export function editsFor(diff: ConfigDiff, document: Sections): readonly Edit[] 
   return [...removed, ...fields, ...added];
 }
 
-/** Names of services hold no dot, but nothing is taken apart that was put together here. */
+/** Splits a dotted setting name into keys. The service name stays one key, even if it were to contain a dot. */
 function pathOf(field: string, service: string | undefined): readonly string[] {
   return service === undefined ? field.split(".") : ["services", service, field.slice(`services.${service}.`.length)];
 }
 
+/** Returns the value at a path of own keys in nested objects, or undefined if there is none. */
 export function valueAt(sections: unknown, path: readonly string[]): unknown {
   let value = sections;
   for (const key of path) {

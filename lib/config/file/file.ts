@@ -1,11 +1,19 @@
-// Owns: reading epochd.yaml into plain values. Must not: know which fields there are, or be loaded where no file is used.
+/**
+ * Reads and parses epochd.yaml without validating the settings. Import it lazily, because the YAML library is slow to
+ * load.
+ *
+ * @module
+ */
 
 import { type Document, isScalar, parseDocument, visit } from "yaml";
 import { sha256 } from "../../base/content.ts";
 import type { Problem } from "../rules/problem.ts";
 import { reason } from "../../base/errors.ts";
 
-/** As the API takes one in. The parser runs on the only thread: what is larger would hold up the ready marker. */
+/**
+ * Size limit of epochd.yaml, the same as in the API. Parsing a larger file would block the event loop and delay the
+ * ready marker's refresh.
+ */
 export const LARGEST_CONFIG_BYTES = 262_144;
 
 export type FileContent =
@@ -13,11 +21,12 @@ export type FileContent =
     readonly kind: "read";
     readonly sections: Readonly<Record<string, unknown>>;
     readonly text: string;
-    /** Of the text: equal digests are equal files. */
+    /** SHA-256 of the file's text. */
     readonly digest: string;
   }
   | { readonly kind: "refused"; readonly problems: readonly Problem[]; readonly digest?: string };
 
+/** Reads and parses epochd.yaml. Returns I/O and syntax errors as problems instead of throwing. */
 export async function readConfigFile(path: string): Promise<FileContent> {
   const text = await readText(path);
   if (typeof text !== "string") return refused("--config", path, text.problem);
@@ -32,14 +41,15 @@ export type ParsedConfig =
   | { readonly kind: "parsed"; readonly sections: Readonly<Record<string, unknown>> }
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
+/** Parses the text of epochd.yaml into its top-level sections. `path` is used only in error messages. */
 export function parseConfig(text: string, path: string): ParsedConfig {
-  // The parser (yaml 2) compares each key with all before it, which is quadratic: 469 KB took 25 s.
+  // The parser's own duplicate key check is quadratic (yaml 2): a file of 469 KB took 25 s.
   const document = parseDocument(text, { prettyErrors: true, uniqueKeys: false });
   const faults = [...document.errors, ...document.warnings];
-  // Those that follow mostly follow from the first.
+  // Report only the first error, because later ones are usually caused by it.
   const [fault] = faults;
   if (fault !== undefined) {
-    const more = faults.length === 1 ? "" : ` (the first of ${faults.length} faults)`;
+    const more = faults.length === 1 ? "" : ` (the first of ${faults.length} errors)`;
     return { kind: "refused", problems: [{ where: path, expected: `${faultText(fault.message)}${more}` }] };
   }
   const twice = repeatedKey(document, text);
@@ -57,7 +67,7 @@ export function parseConfig(text: string, path: string): ParsedConfig {
   return { kind: "parsed", sections: value as Readonly<Record<string, unknown>> };
 }
 
-/** The first key that stands twice in its mapping, in words. */
+/** Returns an error message for the first duplicate key in any mapping, or undefined if there is none. */
 function repeatedKey(document: Document, text: string): string | undefined {
   let found: string | undefined;
   visit(document, {
@@ -67,7 +77,7 @@ function repeatedKey(document: Document, text: string): string | undefined {
         if (!isScalar(key)) continue;
         if (seen.has(key.value)) {
           const line = text.slice(0, key.range?.[0] ?? 0).split("\n").length;
-          found = `the key ${String(key.value)} stands twice in one mapping, at line ${line}`;
+          found = `duplicate key ${String(key.value)} at line ${line}`;
           return visit.BREAK;
         }
         seen.add(key.value);
@@ -86,7 +96,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
     return await Deno.readTextFile(path);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return { problem: "does not exist" };
-    if (error instanceof Deno.errors.PermissionDenied) return { problem: "may not be read (permission denied)" };
+    if (error instanceof Deno.errors.PermissionDenied) return { problem: "cannot be read (permission denied)" };
     return { problem: reason(error) };
   }
 }
@@ -99,7 +109,7 @@ function refused(
   return { kind: "refused", problems: [{ where, value, expected }] };
 }
 
-/** The parser descends by recursion, and says so. */
+/** Returns the first line of a YAML parser error, and rewords a stack overflow as excessive nesting. */
 function faultText(message: string): string {
   const text = firstLine(message);
   const at = /( at line \d+.*)?$/.exec(text)?.[0] ?? "";

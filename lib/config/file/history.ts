@@ -1,5 +1,3 @@
-// Owns: the last configurations that were accepted, on disk: who, when, why, and what they said. Must not: decide what is accepted.
-
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Sections } from "../load.ts";
@@ -7,29 +5,30 @@ import { replaceFile } from "../../base/sync_directory.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-/** Where a configuration came from. */
+/** What caused a configuration to be applied. */
 export type ConfigSource = "start" | "signal" | "file" | "reload" | "put" | "patch" | "rollback";
 
 export interface HistoryEntry {
-  /** Counts up, also over supervisors that share the state directory. */
+  /** An increasing number, continued by later supervisors that use the same state directory. */
   readonly id: number;
   readonly digest: string;
-  /** Unix milliseconds. */
+  /** When the configuration was applied, in Unix milliseconds. */
   readonly wallMs: number;
-  /** For example `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`, `SIGHUP`. */
+  /** The caller, such as `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci` or `SIGHUP`. */
   readonly who: string;
   readonly source: ConfigSource;
-  /** What differed from the one before: `services.edge.drain_time 30s to 20s`. */
+  /** A summary of the changes from the previous configuration, such as `services.edge.drain_time 30s to 20s`. */
   readonly why: string;
-  /** The reason, as the caller gave it. */
+  /** The reason that the caller gave with --reason. */
   readonly reason?: string;
-  /** As it was asked for, without flags and defaults. */
+  /** The configuration as it was submitted, without values from flags or defaults. */
   readonly document: Sections;
 }
 
 export const KEPT_ENTRIES = 20;
 const FILE_NAME = "config-history.json";
 
+/** The most recently applied configurations, stored in the state directory for `epochd history` and `rollback`. */
 export class ConfigHistory {
   readonly #path: string;
   #entries: readonly HistoryEntry[] | undefined;
@@ -39,16 +38,18 @@ export class ConfigHistory {
     this.#path = join(stateDir, FILE_NAME);
   }
 
-  /** Newest first. */
+  /** Returns the stored configurations, newest first. */
   entries(): Promise<readonly HistoryEntry[]> {
     return this.#queue.run(() => this.#read());
   }
 
-  /** Resolves to the problem, or undefined; the entry counts in memory all the same. */
+  /**
+   * Appends a configuration. If the file cannot be written, resolves to an error message and keeps the entry in memory.
+   */
   add(entry: Omit<HistoryEntry, "id">): Promise<string | undefined> {
     return this.#queue.run(async () => {
       const before = await this.#read();
-      // What runs now is at the top already: a supervisor that starts again adds nothing.
+      // Do not add an entry when epochd restarts with an unchanged configuration.
       if (entry.source === "start" && before[0]?.digest === entry.digest) return undefined;
       this.#entries = [{ id: (before[0]?.id ?? 0) + 1, ...entry }, ...before].slice(0, KEPT_ENTRIES);
       return await this.#write(this.#entries);
@@ -61,7 +62,7 @@ export class ConfigHistory {
       const value: unknown = JSON.parse(await readText(this.#path));
       this.#entries = Array.isArray(value) ? value.filter(isEntry).slice(0, KEPT_ENTRIES) : [];
     } catch {
-      // None yet, or one that a power failure left: history is worth no refusal to run.
+      // The file is missing or corrupt, for example after a power failure. That must not prevent startup.
       this.#entries = [];
     }
     return this.#entries;

@@ -1,10 +1,9 @@
-// Owns: JSON merge patch (RFC 7396). Pure: neither argument is changed. Must not: know what it patches.
-
 type Fields = Readonly<Record<string, unknown>>;
 
+/** Returns the result of applying a JSON merge patch (RFC 7396). Does not modify its arguments. */
 export function mergePatch(target: unknown, patch: unknown): unknown {
   if (!isObject(patch)) return patch;
-  // A map, since a key such as __proto__ is only a key.
+  // Use a Map so that a key such as __proto__ has no special meaning.
   const merged = new Map(Object.entries(isObject(target) ? target : {}));
   for (const [key, value] of Object.entries(patch)) {
     if (value === null) merged.delete(key);

@@ -1,6 +1,3 @@
-// Owns: putting a new text into epochd.yaml: whole or not at all, with its mode and owner, and never over an edit that epochd has not read.
-// Must not: know what the text says.
-
 import { dirname } from "node:path";
 import { readText, sha256 } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
@@ -11,7 +8,12 @@ export type Persisted =
   | { readonly kind: "written"; readonly digest: string }
   | { readonly kind: "refused"; readonly name: "config_read_only" | "config_file_changed"; readonly detail: string };
 
-/** `expectedDigest`: of the text that the new one was made from. */
+/**
+ * Atomically replaces the content of a configuration file, keeping its mode and owner. Refuses if the file is read-only
+ * or was edited in the meantime.
+ *
+ * @param expectedDigest SHA-256 of the content on which `text` is based.
+ */
 export async function replaceConfigFile(path: string, text: string, expectedDigest: string): Promise<Persisted> {
   const no = (name: "config_read_only" | "config_file_changed", detail: string): Persisted => {
     return { kind: "refused", name, detail };
@@ -19,23 +21,23 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
   const changed = () =>
     no(
       "config_file_changed",
-      `${path} was edited since epochd read it: reload it first, or leave it alone by --no-persist (API: persist=false)`,
+      `${path} was edited since epochd read it: reload it first, or use --no-persist (API: persist=false)`,
     );
   const readOnly = (why: string) =>
     no(
       "config_read_only",
-      `write ${path}: ${why}; with --no-persist (API: persist=false) the change applies until epochd ends`,
+      `write ${path}: ${why}; with --no-persist (API: persist=false) the change applies until epochd exits`,
     );
   let target: string;
   let info: Deno.FileInfo;
   try {
-    // A link stays a link: what it leads to is replaced.
+    // If the path is a symlink, replace its target and keep the link.
     target = await Deno.realPath(path);
     info = await Deno.stat(target);
   } catch (error) {
     return readOnly(reason(error));
   }
-  // Root may write anyway, but a file is read-only because its owner wants it to stay as it is.
+  // Respect a read-only mode even as root, who could write to the file anyway.
   if (((info.mode ?? 0o200) & 0o222) === 0) return readOnly(`it is read-only (mode ${octal(info.mode)})`);
   const temporary = `${target}.epochd-${Deno.pid}.tmp`;
   try {
@@ -44,7 +46,7 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
       mode: (info.mode ?? 0o644) & 0o7777,
       owner: { uid: info.uid!, gid: info.gid! },
     });
-    // Checked last: another process can still write between this and the rename, within microseconds.
+    // Check for a concurrent edit as late as possible. A race of microseconds remains before the rename.
     if (sha256(await readText(target)) !== expectedDigest) {
       await Deno.remove(temporary);
       return changed();
@@ -54,7 +56,7 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
     await Deno.remove(temporary).catch(() => {});
     return readOnly(reason(error));
   }
-  // The content is synced, and the rename is atomic: a file system that can't do more has done enough.
+  // Ignore file systems that cannot sync a directory. The content is already synced, and the rename is atomic.
   await syncDirectory(dirname(target)).catch(() => {});
   return { kind: "written", digest: sha256(text) };
 }

@@ -1,5 +1,8 @@
-// Owns: changing single places of a YAML text; comments, key order and everything else stay as they were written.
-// Must not: touch files, or know what the places mean.
+/**
+ * Edits individual values in YAML text while preserving comments, key order and formatting.
+ *
+ * @module
+ */
 
 import {
   type Document,
@@ -15,10 +18,10 @@ import {
 import type { Edit } from "./edits.ts";
 import { messageOf } from "../../base/errors.ts";
 
-/** Whether keys repeat was checked when the text was read (file.ts); here it would take quadratic time. */
+/** Parser options that skip the quadratic duplicate key check. file.ts has already rejected duplicates. */
 const linear = { uniqueKeys: false } as const;
 
-/** The text with the edits in it, or why that can't be done. */
+/** Returns the YAML text with the edits applied, or the reason why they cannot be applied. */
 export function editYaml(text: string, edits: readonly Edit[]): { readonly text: string } | { readonly why: string } {
   const document = parseDocument(text, linear);
   if (document.errors.length > 0) return { why: document.errors[0]!.message.split("\n", 1)[0]! };
@@ -42,7 +45,10 @@ interface Cut {
   readonly by: string;
 }
 
-/** Where every edit is a place of the text, not a byte beside them changes; undefined where one is not. */
+/**
+ * Applies the edits as text replacements that leave all other bytes unchanged. Returns undefined if any edit cannot be
+ * made that way.
+ */
 function splice(document: Document, text: string, edits: readonly Edit[]): string | undefined {
   const cuts: Cut[] = [];
   for (const { path, value } of edits) {
@@ -50,7 +56,8 @@ function splice(document: Document, text: string, edits: readonly Edit[]): strin
     if (cut === undefined) return undefined;
     cuts.push(cut);
   }
-  // From the end, so that places before keep their offsets; of two at one place, the later first.
+  // Apply the replacements from the end, so that earlier offsets stay valid. At equal offsets, apply the later one
+  // first.
   return cuts.map((cut, index) => ({ cut, index }))
     .toSorted((a, b) => b.cut.from - a.cut.from || b.index - a.index)
     .reduce((whole, { cut: { from, to, by } }) => whole.slice(0, from) + by + whole.slice(to), text);
@@ -73,7 +80,7 @@ function cutFor(document: Document, text: string, path: readonly string[], value
       ? { from: at + 1, to: at + 1, by: `${lines}\n` }
       : { from: at, to: at, by: `\n${lines}\n` };
   }
-  // The last one to go would leave a null behind.
+  // Deleting a mapping's only key would turn the mapping into null.
   if (pair === undefined || map.items.length === 1 || !isScalar(pair.key) || !pair.key.range) return undefined;
   const end = endOf(pair);
   if (end === undefined) return undefined;
@@ -88,14 +95,14 @@ function replaceScalar(text: string, { value: node }: Pair, value: unknown): Cut
   return from === to || by.includes("\n") || text.slice(from, to).includes("\n") ? undefined : { from, to, by };
 }
 
-/** Lists stand on one line, as far as they hold single values. */
+/** Formats a key and its value as YAML. A list is written on one line. */
 function lineOf(key: string, value: unknown): string {
   const shown = Array.isArray(value) ? `[${value.map((one) => JSON.stringify(one)).join(", ")}]` : undefined;
   const name = stringify(key).trimEnd();
   return shown === undefined ? stringify({ [key]: value }, { lineWidth: 0 }).trimEnd() : `${name}: ${shown}`;
 }
 
-/** Where what a pair says ends; comments and empty lines behind it are not its own. */
+/** Returns the offset at which a key-value pair ends, excluding trailing comments and blank lines. */
 function endOf({ key, value }: Pair): number | undefined {
   if (isCollection(value) && value.flow !== true && value.items.length > 0) {
     const last = value.items.at(-1);
@@ -111,7 +118,7 @@ function lineStart(text: string, at: number): number {
   return text.lastIndexOf("\n", at - 1) + 1;
 }
 
-/** At the line's end, or at the end of the text. */
+/** Returns the offset of the newline that ends the line at `at`, or the text's length if there is none. */
 function lineEnd(text: string, at: number): number {
   const end = text.indexOf("\n", at > 0 && text[at - 1] === "\n" ? at - 1 : at);
   return end < 0 ? text.length : end;
@@ -125,13 +132,13 @@ function saysTheSame(text: string, wanted: unknown): boolean {
 function setIn(document: Document, path: readonly string[], value: unknown): void {
   for (let length = 0; length < path.length; length++) {
     const way = path.slice(0, length);
-    // `log:` with nothing behind it is a null that nothing can be put into.
+    // A key without a value, such as `log:`, is null and must become a mapping first.
     if (!isCollection(document.getIn(way, true))) document.setIn(way, document.createNode({}));
   }
   document.setIn(path, typeof value === "object" ? document.createNode(value) : value);
 }
 
-/** As the text does it already. */
+/** Detects the indentation style of existing YAML text. */
 function styleOf(text: string): { readonly indent?: number; readonly indentSeq: boolean } {
   const [, indent] = /^[^\s#-][^\n]*:[^\S\n]*(?:#[^\n]*)?\n(?:[^\S\n]*(?:#[^\n]*)?\n)*( {1,8})\S/m.exec(text) ?? [];
   const isFlush = /^( *)[^\s#-][^\n]*:[^\S\n]*(?:#[^\n]*)?\n\1- /m.test(text);

@@ -1,17 +1,18 @@
-// Owns: when the API may be reached over TCP: never without knowing who asks, never in the clear from elsewhere.
-// Must not: look at files, or listen.
-
 import { isLoopback } from "../fields/listen_address.ts";
 import type { Namer, Problem } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
 import { hostPort } from "../../base/address.ts";
 
 /**
- * For client certificates: before it node:tls accepts every one, silently (2.6.10, 2.7.1, 2.7.6). TLS with keys alone is Deno's own, which
- * serves on each of them.
+ * The oldest Deno version that verifies client certificates. In 2.6.10, 2.7.1 and 2.7.6, node:tls silently accepts any
+ * certificate. TLS with API keys only uses Deno's own server, which works in all of them.
  */
 export const leastTlsRuntime = "2.7.14";
 
+/**
+ * Validates the settings of the API's TCP listener: clients must be authenticated, and a non-loopback address requires
+ * TLS. `runtime` is the Deno version.
+ */
 export function checkApiRules({ api }: ConfigFields, nameOf: Namer, runtime: string): readonly Problem[] {
   const name = (key: keyof typeof api) => nameOf(["api", key]);
   const problems: Problem[] = [];
@@ -25,18 +26,20 @@ export function checkApiRules({ api }: ConfigFields, nameOf: Namer, runtime: str
     say(there, api[there], `expected ${name(missing)} with it`);
   }
   if (api.client_ca !== undefined && api.tls_cert === undefined) {
-    say("client_ca", api.client_ca, `expected ${name("tls_cert")} with it, client certificates come with TLS`);
+    say("client_ca", api.client_ca, `expected ${name("tls_cert")} with it, because client certificates require TLS`);
   }
   if (api.client_roles.length > 0 && api.client_ca === undefined) {
     say(
       "client_roles",
       api.client_roles[0]!.text,
-      `expected ${name("client_ca")} with it, which verifies certificates`,
+      `expected ${name("client_ca")} with it, to verify client certificates`,
     );
   }
   if (api.listen === undefined) {
     const alone = (["tls_cert", "client_ca", "keys_file"] as const).find((key) => api[key] !== undefined);
-    if (alone !== undefined) say(alone, api[alone], `expected ${name("listen")} with it, the socket needs none of it`);
+    if (alone !== undefined) {
+      say(alone, api[alone], `expected ${name("listen")} with it, because it does not apply to the unix socket`);
+    }
     return problems;
   }
   const { host, port } = api.listen;
@@ -55,7 +58,7 @@ export function checkApiRules({ api }: ConfigFields, nameOf: Namer, runtime: str
     say("client_ca", api.client_ca, `expected ${name("client_roles")} with it: no certificate would have a role`);
   }
   if (api.client_ca !== undefined && isOlder(runtime, leastTlsRuntime)) {
-    const why = "older ones let in clients without one";
+    const why = "older versions accept clients without one";
     const instead = `${name("keys_file")} alone works with TLS`;
     const expected =
       `expected Deno ${leastTlsRuntime} or newer for client certificates (${why}), this epochd has ${runtime}; ${instead}`;
@@ -64,11 +67,12 @@ export function checkApiRules({ api }: ConfigFields, nameOf: Namer, runtime: str
   return problems;
 }
 
+/** Whether `version` precedes `than`, comparing major, minor and patch numbers. */
 export function isOlder(version: string, than: string): boolean {
   const [one, other] = [version, than].map((text) => text.split(/[.+-]/, 3).map(Number));
   for (let part = 0; part < 3; part++) {
     const [a, b] = [one?.[part] ?? NaN, other?.[part] ?? 0];
-    // A version that can't be read counts as too old.
+    // Treat an unparsable version as older.
     if (a !== b) return !(a > b);
   }
   return false;

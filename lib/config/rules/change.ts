@@ -1,11 +1,15 @@
-// Owns: what asking for another configuration comes to, as values. Must not: decide or apply.
+/**
+ * Result types of a request to change the configuration.
+ *
+ * @module
+ */
 
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { Written } from "../fields/written.ts";
 import type { FieldChange, ServiceAction, Verdict } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
 
-/** Names are API, beside those of lib/core/model/refusal.ts. */
+/** Why a configuration change was refused. These names are part of the API, like the core's refusal names. */
 export type ConfigRefusalName =
   | "config_file_changed"
   | "config_invalid"
@@ -19,7 +23,7 @@ export type ConfigRefusalName =
   | "stopping"
   | "unknown_service";
 
-/** A field that can't change while epochd runs. */
+/** A requested change to a setting that cannot change while epochd runs. */
 export interface StaticField {
   readonly field: string;
   readonly running?: Written;
@@ -30,22 +34,22 @@ export interface StaticField {
 
 export interface ConfigRefusal {
   readonly name: ConfigRefusalName;
-  /** One line: what, the value, what to do. */
+  /** A one-line message with the setting, its value and the remedy. */
   readonly detail: string;
   readonly problems?: readonly Problem[];
   readonly fields?: readonly StaticField[];
   readonly service?: string;
-  /** Of the preflight that said no. */
+  /** The name of the preflight's refusal, if preflight failed. */
   readonly refusal?: string;
 }
 
 export interface ServiceOutcome {
   readonly action: ServiceAction;
-  /** Names the trigger, where there was one: facts carry it. */
+  /** The request ID of the hot restart that the change triggered, if any. Events about that restart carry it. */
   readonly request?: string;
-  /** What that trigger waits for; absent where its turn has come. */
+  /** Why the hot restart is queued. Undefined if it has started. */
   readonly waiting?: WaitingStatus;
-  /** Open now, of the epoch that would be replaced or end; only where it was asked what would happen. */
+  /** The number of open connections on the epoch that would be replaced or stopped. Set only in a dry run. */
   readonly connections?: number;
 }
 
@@ -55,14 +59,15 @@ export interface ChangeDone {
   readonly verdict: Exclude<Verdict, "refused">;
   readonly changes: readonly FieldChange[];
   readonly services: Readonly<Record<string, ServiceOutcome>>;
-  /** Of the configuration that runs then: its ETag. */
+  /** Digest of the resulting configuration, used as its ETag. */
   readonly digest: string;
-  /** Whether epochd.yaml says the same now. */
+  /** Whether epochd.yaml now matches the running configuration. */
   readonly persisted: boolean;
 }
 
 export type ChangeOutcome = ChangeDone | { readonly kind: "refused"; readonly refusal: ConfigRefusal };
 
+/** Builds the outcome of a refused configuration change. */
 export function refuseChange(
   name: ConfigRefusalName,
   detail: string,

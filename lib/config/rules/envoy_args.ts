@@ -1,26 +1,32 @@
-// Owns: reading the arguments that a user gives Envoy, and which of them epochd takes. Must not: make an argv.
+/**
+ * Parses and validates the extra arguments that a user passes to Envoy.
+ *
+ * @module
+ */
 
 import { ENVOY_FLAGS } from "./envoy_flags.ts";
 
-/** A value that can't be taken, for a message that names all three. */
+/** An invalid Envoy argument: the flag that carried it, its value, and what was expected instead. */
 export interface ArgProblem {
   readonly field: string;
   readonly value: string;
   readonly expected: string;
 }
 
-/** Values of `flag` as the user gave it. */
+/** Returns the value of the first occurrence of `flag` in Envoy's arguments, or undefined. */
 export function flagValue(userArgs: readonly string[], flag: string): string | undefined {
   return splitArgs(userArgs).find((item) => item.flag === flag)?.value;
 }
 
-/** The first user argument that epochd or Envoy would refuse. */
+/** Returns the problem with the first argument that epochd or Envoy would reject, or undefined if all are valid. */
 export function checkEnvoyArgs(userArgs: readonly string[]): ArgProblem | undefined {
   const seen = new Set<string>();
   for (const { flag, value, items } of splitArgs(userArgs)) {
     const given = items.join(" ");
     const problem = (expected: string): ArgProblem => ({ field: "--envoy-arg", value: given, expected });
-    if (flag === "--" || flag === "--ignore_rest") return problem("no end of flags: Envoy would ignore the rest");
+    if (flag === "--" || flag === "--ignore_rest") {
+      return problem("no end-of-flags marker: Envoy would ignore the remaining arguments");
+    }
     if (!flag.startsWith("-")) return problem("a flag of Envoy, or the value after one that takes a value");
     const equals = flag.indexOf("=");
     if (equals > 0) {
@@ -39,7 +45,7 @@ export function checkEnvoyArgs(userArgs: readonly string[]): ArgProblem | undefi
   return undefined;
 }
 
-/** One flag, with its value where it takes one. */
+/** One Envoy flag with its value, if any. `items` holds the original arguments. */
 export interface EnvoyArg {
   readonly flag: string;
   readonly value?: string;
@@ -47,8 +53,8 @@ export interface EnvoyArg {
 }
 
 /**
- * As Envoy's parser (TCLAP) reads it, 1.38 to 1.40: a flag that takes a value takes the next item whatever it looks like, and an
- * item `--flag value` with a blank inside is flag and value too.
+ * Groups arguments into flags and values as Envoy's parser does (TCLAP, Envoy 1.38 to 1.40). A flag that takes a value
+ * consumes the next argument, whatever it looks like. A single argument `--flag value` also counts as both.
  */
 export function splitArgs(args: readonly string[]): EnvoyArg[] {
   const found: EnvoyArg[] = [];
@@ -70,7 +76,7 @@ export function splitArgs(args: readonly string[]): EnvoyArg[] {
   return found;
 }
 
-/** Whether the user gave `flag`. */
+/** Whether Envoy's arguments contain `flag`. */
 export function hasFlag(args: readonly string[], flag: string): boolean {
   return splitArgs(args).some((item) => item.flag === flag);
 }

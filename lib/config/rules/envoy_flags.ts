@@ -1,11 +1,18 @@
-// Owns: the table of Envoy's flags (1.38 to 1.40) as epochd needs to know them. Must not: decide.
+/**
+ * The command-line flags of Envoy 1.38 to 1.40: which take a value, and which are reserved for epochd.
+ *
+ * @module
+ */
 
 export interface EnvoyFlag {
   readonly takesValue: boolean;
   readonly repeatable?: boolean;
-  /** The same flag's other name. */
+  /** The long form of this flag. */
   readonly alias?: string;
-  /** epochd sets it, or it would end hot restart: what to do instead. */
+  /**
+   * Set if users may not pass the flag, because epochd sets it or it breaks hot restart. The text completes "expected
+   * ..." in the error message.
+   */
   readonly reserved?: string;
 }
 
@@ -52,11 +59,11 @@ const RESERVED: Readonly<Record<string, readonly [takesValue: boolean, reserved:
   "--drain-time-s": [true, use("--drain-time")],
   "--parent-shutdown-time-s": [true, use("--parent-shutdown-time")],
   "--restart-epoch": [true, never("epochd numbers the epochs")],
-  "--mode": [true, never("epochd runs Envoy to serve, and validates by itself")],
+  "--mode": [true, never("epochd runs Envoy in serve mode and validates the bootstrap itself")],
   "--use-dynamic-base-id": [false, use("--base-id")],
-  "--disable-hot-restart": [false, never("without hot restart there is nothing for epochd to do")],
-  "--skip-hot-restart-on-no-parent": [false, never("epochd sets it where it is right")],
-  "--skip-hot-restart-parent-stats": [false, never("counters must go on across a handoff")],
+  "--disable-hot-restart": [false, never("epochd requires hot restart")],
+  "--skip-hot-restart-on-no-parent": [false, never("epochd sets it when needed")],
+  "--skip-hot-restart-parent-stats": [false, never("counters must continue across a handoff")],
   "--socket-path": [true, use("--hot-restart-sockets")],
   "--hot-restart-version": [false, never("it prints and exits")],
   "--version": [false, never("it prints and exits")],

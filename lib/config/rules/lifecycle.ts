@@ -1,5 +1,8 @@
-// Owns: what it takes to get from one configuration to another, by the lifecycle of what differs. Pure.
-// Must not: refuse, apply, or know where a configuration came from.
+/**
+ * Compares two configurations and determines from the changed settings' lifecycles how to apply the change.
+ *
+ * @module
+ */
 
 import type { FieldDescription, Lifecycle } from "../fields/field.ts";
 import { sectionFields, sectionNames } from "../fields/schema.ts";
@@ -7,29 +10,30 @@ import { serviceFieldDescriptions } from "../fields/service_schema.ts";
 import type { Written, WrittenConfig, WrittenFields } from "../fields/written.ts";
 
 export interface FieldChange {
-  /** `services.edge.drain_time`. */
+  /** The setting's dotted path, such as `services.edge.drain_time`. */
   readonly field: string;
-  /** The service whose field it is; absent for the other sections. */
+  /** The service that the setting belongs to. Undefined for supervisor-wide settings. */
   readonly service?: string;
   readonly lifecycle: Lifecycle;
-  /** Absent: there is no value. */
+  /** The current value, or undefined if the setting is unset. */
   readonly running?: Written;
   readonly asked?: Written;
 }
 
 export interface ConfigDiff {
-  /** Of services that are in both. */
+  /** The changed settings, excluding those of added and removed services. */
   readonly changes: readonly FieldChange[];
   readonly added: readonly string[];
   readonly removed: readonly string[];
 }
 
-/** What becomes of one service. */
+/** What a configuration change does to one service. */
 export type ServiceAction = "none" | "dynamic" | "hot_restart" | "add" | "remove";
 
-/** How the whole change takes effect: the heaviest of what it is made of. */
+/** How a configuration change takes effect, determined by its most disruptive setting. */
 export type Verdict = "unchanged" | "dynamic" | "hot_restart" | "refused";
 
+/** Returns the changed settings and the added and removed services. */
 export function diffConfigs(running: WrittenConfig, asked: WrittenConfig): ConfigDiff {
   const before = Object.keys(running.services);
   const after = Object.keys(asked.services);
@@ -72,6 +76,7 @@ function diffFields(
   });
 }
 
+/** Whether two setting values are equal, comparing lists by content. */
 export function sameValue(one: unknown, other: unknown): boolean {
   return one === other || JSON.stringify(one) === JSON.stringify(other);
 }
@@ -84,6 +89,7 @@ export function staticChanges({ changes }: ConfigDiff): readonly FieldChange[] {
   return changes.filter(({ lifecycle }) => lifecycle === "static");
 }
 
+/** Returns what the configuration change does to `service`. */
 export function actionOf(diff: ConfigDiff, service: string): ServiceAction {
   if (diff.added.includes(service)) return "add";
   if (diff.removed.includes(service)) return "remove";
@@ -92,6 +98,7 @@ export function actionOf(diff: ConfigDiff, service: string): ServiceAction {
   return own.length > 0 ? "dynamic" : "none";
 }
 
+/** Returns how the configuration change takes effect. A change to any static setting is refused. */
 export function verdictOf(diff: ConfigDiff): Verdict {
   if (isUnchanged(diff)) return "unchanged";
   if (staticChanges(diff).length > 0) return "refused";

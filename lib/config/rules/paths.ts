@@ -1,4 +1,8 @@
-// Owns: the checks of what a configuration points to, before anything starts. Must not: read contents (preflight does).
+/**
+ * Finds the Envoy binary and checks that the configured files exist. Preflight checks their content later.
+ *
+ * @module
+ */
 
 import { type Problem, shown } from "./problem.ts";
 import { reason } from "../../base/errors.ts";
@@ -21,7 +25,12 @@ export function findExecutable(name: string, searchPath: string): string | undef
   });
 }
 
-/** `executable` is undefined where PATH has no `asked`. */
+/**
+ * Checks that the bootstrap is a regular file and that the Envoy binary is executable.
+ *
+ * @param executable The resolved binary, or undefined if it was not found in PATH.
+ * @param configuredPath The value of `envoy_path`, for the error message.
+ */
 export function checkPaths(
   bootstrap: string,
   executable: string | undefined,
@@ -68,7 +77,7 @@ function statOf(path: string): Deno.FileInfo | string {
     return Deno.statSync(path);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return "does not exist";
-    if (error instanceof Deno.errors.PermissionDenied) return "may not be looked at (permission denied)";
+    if (error instanceof Deno.errors.PermissionDenied) return "cannot be accessed (permission denied)";
     return reason(error);
   }
 }

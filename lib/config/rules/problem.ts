@@ -1,41 +1,47 @@
-// Owns: problems of a configuration as texts for its author. Must not: find them.
+/**
+ * Turns configuration errors into messages for the user.
+ *
+ * @module
+ */
 
 import type * as z from "zod";
 import { nearest } from "../../base/nearest.ts";
 
-/** One problem: the field, its value, what is expected. */
+/** A configuration error: the setting, its value, and what was expected instead. */
 export interface Problem {
-  /** `--drain-time`, or `epochd.yaml: services.envoy.drain_time`. */
+  /** Where the value was set, such as `--drain-time` or `epochd.yaml: services.envoy.drain_time`. */
   readonly where: string;
   readonly value?: string;
   readonly expected: string;
 }
 
-/** The file itself was given, not the flag that names one. */
+/** Attributes a `--config` problem to the file itself, for commands that take the file as an argument. */
 export function aboutFile(problem: Problem): Problem {
   const { where, value, expected } = problem;
   return where === "--config" && value !== undefined ? { where: value, expected } : problem;
 }
 
+/** Formats a problem as `WHERE VALUE: EXPECTED`. */
 export function problemLine({ where, value, expected }: Problem): string {
   return value === undefined ? `${where}: ${expected}` : `${where} ${value}: ${expected}`;
 }
 
-/** Says where the value of a field came from. */
+/** Returns the flag, variable or file location that set the value at `path`, for use in error messages. */
 export type Namer = (path: readonly PropertyKey[]) => string;
 
 export interface IssueContext {
   readonly raw: unknown;
   readonly nameOf: Namer;
-  /** Known keys of the section at a path. */
+  /** Returns the valid keys of the section at `path`. */
   readonly keysAt: (path: readonly PropertyKey[]) => readonly string[];
-  /** What a field that must be there is for. */
+  /** Returns the description of the setting at `path`, to explain a required setting that is missing. */
   readonly purposeOf: (path: readonly PropertyKey[]) => string | undefined;
 }
 
-/** More in one answer are no help, and each costs time on the only thread. */
+/** Limit of the problems reported together. More would not help, and formatting them blocks the event loop. */
 const MOST_PROBLEMS = 50;
 
+/** Converts zod's validation issues into problems, with suggestions for misspelled keys. */
 export function toProblems(issues: readonly z.core.$ZodIssue[], context: IssueContext): readonly Problem[] {
   const problems: Problem[] = [];
   for (const issue of issues.slice(0, MOST_PROBLEMS)) problems.push(...problemsOf(issue, context));
@@ -43,7 +49,10 @@ export function toProblems(issues: readonly z.core.$ZodIssue[], context: IssueCo
   return firstOf(problems, context.nameOf, count);
 }
 
-/** `count`: how many there are, where not all of them were made into texts. */
+/**
+ * Truncates the list to the reporting limit and appends a note with the total. Pass `count` if `problems` is already
+ * incomplete.
+ */
 export function firstOf(problems: readonly Problem[], nameOf: Namer, count = problems.length): readonly Problem[] {
   if (count <= MOST_PROBLEMS) return problems;
   const where = nameOf([]);
@@ -70,7 +79,7 @@ function problemsOf(issue: z.core.$ZodIssue, context: IssueContext): readonly Pr
   return [{ where, value: shown(value), expected: issue.message }];
 }
 
-/** A value on one line, cut where it is long. */
+/** Formats a value for an error message: on one line, quoted if necessary, and truncated to 120 characters. */
 export function shown(value: unknown): string {
   const text = typeof value === "string"
     ? (/^[^\s"'\p{C}]+$/u.test(value) ? value : JSON.stringify(value))

@@ -1,13 +1,12 @@
-// Owns: the check of public keys before anything starts: base64, or a file that holds one. Must not: keep them.
-
 import { readTextNow } from "../../base/content.ts";
 import { parsePublicKey } from "../../base/minisign.ts";
 import { type Problem, shown } from "./problem.ts";
 import { reason } from "../../base/errors.ts";
 
-/** A comment and 56 characters. */
+/** Size limit of a minisign public key file, which holds only a comment and 56 characters. */
 const LARGEST_KEY_BYTES = 4_096;
 
+/** Checks that each value is a base64 minisign public key or the path of a file that contains one. */
 export function checkPublicKeys(values: readonly string[], where: string): readonly Problem[] {
   return values.flatMap((value) => {
     const wrong = parsePublicKey(value) === undefined ? wrongFile(value) : undefined;
@@ -20,7 +19,7 @@ export function checkPublicKeys(values: readonly string[], where: string): reado
 function wrongFile(path: string): string | undefined {
   try {
     return parsePublicKey(readTextNow(path, LARGEST_KEY_BYTES)) === undefined
-      ? "holds no minisign public key"
+      ? "contains no minisign public key"
       : undefined;
   } catch (error) {
     return reason(error);

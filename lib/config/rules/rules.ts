@@ -1,5 +1,3 @@
-// Owns: the rules that hold between several fields or several services. Must not: repeat what the schema checks.
-
 import { resolve } from "node:path";
 import type { Namer, Problem } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
@@ -9,11 +7,12 @@ import type { ServiceFields } from "../fields/service_schema.ts";
 
 const serviceNamePattern = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/;
 
+/** Checks the rules that involve several settings or several services, which the schema cannot express. */
 export function checkRules(config: ConfigFields, nameOf: Namer): readonly Problem[] {
   const services = Object.entries(config.services);
   const problems: Problem[] = [];
   if (services.length === 0) {
-    problems.push({ where: nameOf(["services"]), expected: "no service is described, expected at least one" });
+    problems.push({ where: nameOf(["services"]), expected: "no service is defined, expected at least one" });
   }
   for (const [name, service] of services) {
     if (!serviceNamePattern.test(name)) {
@@ -29,7 +28,8 @@ export function checkRules(config: ConfigFields, nameOf: Namer): readonly Proble
       problems.push({
         where: nameOfField("hot_restart_sockets"),
         value: "files",
-        expected: `expected a state directory of at most ${LONGEST_SOCKET_DIR_BYTES} bytes for them, or \`abstract\``,
+        expected:
+          `socket files require a state directory path of at most ${LONGEST_SOCKET_DIR_BYTES} bytes, expected a shorter path or \`abstract\``,
       });
     }
     problems.push(
@@ -47,15 +47,18 @@ function gateProblems(
   nameOf: (key: string) => string,
 ): readonly Problem[] {
   if (gate_url !== undefined && gate_approved !== undefined) {
-    const expected = `a fleet has one gate, expected this or ${nameOf("gate_url")}`;
+    const expected = `only one gate can be configured, expected either this or ${nameOf("gate_url")}`;
     return [{ where: nameOf("gate_approved"), value: gate_approved, expected }];
   }
   if (gate_bootstrap === undefined || gate_url !== undefined || gate_approved !== undefined) return [];
-  const expected = `expected a gate beside it, ${nameOf("gate_approved")} or ${nameOf("gate_url")}`;
+  const expected = `requires a gate, expected ${nameOf("gate_approved")} or ${nameOf("gate_url")}`;
   return [{ where: nameOf("gate_bootstrap"), value: gate_bootstrap, expected }];
 }
 
-/** A slot stands by where another supervisor would leave, and ends with its container. */
+/**
+ * Rejects settings that conflict with `slot`. A superseded slot must stay on standby, and its Envoy cannot outlive the
+ * container.
+ */
 function slotProblems(
   { slot, slot_file, when_superseded, on_supervisor_death }: ServiceFields,
   nameOf: (key: string) => string,
@@ -64,19 +67,19 @@ function slotProblems(
   if (slot === undefined) {
     return slot_file === undefined
       ? []
-      : problem("slot_file", slot_file, `is for a slot, expected ${nameOf("slot")} as well`);
+      : problem("slot_file", slot_file, `requires a slot, expected ${nameOf("slot")} as well`);
   }
   return [
     ...(when_superseded === "exit"
-      ? problem("when_superseded", "exit", `a slot stands by when the other one serves, expected wait or nothing`)
+      ? problem("when_superseded", "exit", "a superseded slot must stay on standby, expected wait or no value")
       : []),
     ...(on_supervisor_death === "serve"
-      ? problem("on_supervisor_death", "serve", `is for plain nodes, and a slot is a container: expected end`)
+      ? problem("on_supervisor_death", "serve", "Envoy cannot outlive epochd in a slot's container, expected end")
       : []),
   ];
 }
 
-/** An Envoy that outlives its supervisor may have none that could end it. */
+/** Rejects `drain: until_empty` if Envoy can outlive epochd, because no supervisor may be left to terminate it. */
 function drainProblems(
   { drain, on_supervisor_death }: ServiceFields,
   nameOf: (key: string) => string,
@@ -95,7 +98,7 @@ function checkDistinct(
   return services.flatMap(([name, service]) => {
     const value = key === "state_dir" ? stateDirOf(name, service) : service[key];
     if (value === undefined) return [];
-    // One path may be written in several ways.
+    // Normalize paths, so that different spellings of one path compare equal.
     const meant = typeof value === "string" ? resolve(value) : value;
     const holder = holders.get(meant);
     if (holder === undefined) {
@@ -105,7 +108,7 @@ function checkDistinct(
     return [{
       where: nameOf(["services", name, key]),
       value: String(value),
-      expected: `service ${holder} already has it, expected another`,
+      expected: `service ${holder} already uses this value, expected a different one`,
     }];
   });
 }

@@ -1,14 +1,24 @@
-// Owns: what the API may not change where a service asks for signatures: else the credential that is to be contained would switch
-// them off, or run something beside them. Pure. Must not: concern epochd.yaml and flags, which are the host's.
+/**
+ * Stops API clients from bypassing binary signatures. Otherwise a stolen API key could disable the check or run
+ * unsigned code. Changes through epochd.yaml and flags are trusted, because they require access to the host.
+ *
+ * @module
+ */
 
 import type { StaticField } from "./change.ts";
 import type { ConfigDiff } from "./lifecycle.ts";
 import type { WrittenConfig } from "../fields/written.ts";
 
-/** What decides which code runs. A bootstrap is a program as well (Lua), and the arguments can carry one (`--config-yaml`). */
+/**
+ * The settings that determine which code runs. A bootstrap can contain Lua, and `envoy_args` can carry a bootstrap in
+ * `--config-yaml`.
+ */
 const guarded: ReadonlySet<string> = new Set(["binary_public_keys", "envoy_path", "envoy_args", "envoy_config"]);
 
-/** Empty where no service asks for signatures, or nothing of the kind is changed. */
+/**
+ * Returns the parts of a configuration change that could bypass signature checks. Returns an empty list if no service
+ * requires signatures.
+ */
 export function waysRoundSignatures(
   running: WrittenConfig,
   { changes, added, removed }: ConfigDiff,
@@ -18,7 +28,7 @@ export function waysRoundSignatures(
   );
   if (signed.length === 0) return [];
   const reasons = {
-    why: `binary_public_keys of ${signed.join(", ")} asks for signatures, and the API can't go round them`,
+    why: `binary_public_keys of ${signed.join(", ")} requires signatures, and the API must not bypass them`,
     remedy: "change it in epochd.yaml, then SIGHUP or `epochd reload`",
   };
   return [
@@ -31,6 +41,6 @@ export function waysRoundSignatures(
       })),
     ...added.map((name) => ({ field: `services.${name}`, asked: "a new service", ...reasons })),
     ...removed.filter((name) => signed.includes(name))
-      .map((name) => ({ field: `services.${name}`, running: "there", asked: "removed", ...reasons })),
+      .map((name) => ({ field: `services.${name}`, running: "present", asked: "removed", ...reasons })),
   ];
 }

@@ -1,4 +1,8 @@
-// Owns: the refusal of a change to a static field: the field, both values, why, and what to do. Must not: find the changes.
+/**
+ * Explains why a setting cannot be changed at run time, and what to do instead.
+ *
+ * @module
+ */
 
 import type { StaticField } from "./change.ts";
 import type { FieldChange } from "./lifecycle.ts";
@@ -7,18 +11,21 @@ import { serviceFieldDescriptions } from "../fields/service_schema.ts";
 import { shown } from "../fields/shown_value.ts";
 import type { Written } from "../fields/written.ts";
 
+/** Adds the reason and the remedy to a refused change of a static setting. */
 export function staticField(change: FieldChange): StaticField {
   const { field, service, running, asked } = change;
   const [section, key] = [field.slice(0, field.indexOf(".")), field.slice(field.lastIndexOf(".") + 1)];
   const fields = service === undefined ? sectionFields[section as SectionName] : serviceFieldDescriptions;
-  const why = fields.find((one) => one.key === key)?.staticWhy ?? "it is fixed when epochd starts";
+  const why = fields.find((one) => one.key === key)?.staticWhy ?? "it is fixed at startup";
   const remedy = service === undefined
-    ? "start a new supervisor with it"
-    : "start a new supervisor with it, or remove the service and add one of another name";
+    ? "start a new supervisor with the new value"
+    : "start a new supervisor with the new value, or remove the service and add it under another name";
   return { field, ...values(running, asked), why, remedy };
 }
 
-/** A value that a flag or the environment of this supervisor gives stands over file and API. */
+/**
+ * Explains a refused change to a setting that the flag or variable `by` sets, which overrides epochd.yaml and the API.
+ */
 export function pinnedField(field: string, by: string, running: Written | undefined, asked: unknown): StaticField {
   const given = typeof asked === "string" || typeof asked === "number" || typeof asked === "boolean"
     ? asked
@@ -26,14 +33,15 @@ export function pinnedField(field: string, by: string, running: Written | undefi
   return {
     field,
     ...values(running, given),
-    why: `${by} of this supervisor sets it and wins over file and API`,
+    why: `it is set by ${by}, which overrides epochd.yaml and the API`,
     remedy: `start a new supervisor without ${by}`,
   };
 }
 
+/** Formats refused changes as a one-line error message. */
 export function staticDetail(fields: readonly StaticField[]): string {
   const texts = fields.map(({ field, running, asked, why, remedy }) =>
-    `${field} is ${shown(running)} and can't become ${shown(asked)}: ${why}; ${remedy}`
+    `${field} is ${shown(running)} and cannot be changed to ${shown(asked)}: ${why}; ${remedy}`
   );
   return `nothing was changed: ${texts.join(". ")}`;
 }

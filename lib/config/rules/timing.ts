@@ -1,10 +1,16 @@
-// Owns: how the times of a handoff and of a stop have to fit into each other, for every way in: run, validate, the API, doctor. The chart's
-// templates repeat it (charts/epochd/templates/_checks.tpl), since helm can't call it. Must not: know flags or messages of others.
+/**
+ * Checks that the drain, shutdown and grace period settings are consistent. Helm cannot call this code, so
+ * charts/epochd/templates/_checks.tpl repeats the rules.
+ *
+ * @module
+ */
 
 import { formatDuration } from "../../base/duration.ts";
 import type { ServiceFields } from "../fields/service_schema.ts";
 
-/** What a stop needs beyond its drain: Envoy's end, the marker's hand-over, a busy node. */
+/**
+ * Time that a shutdown needs after the drain, for Envoy to exit and the ready marker to be handed over on a busy node.
+ */
 export const STOP_MARGIN_MS = 5_000;
 
 export type Times = Pick<
@@ -18,12 +24,12 @@ export interface TimingProblem {
   readonly expected: string;
 }
 
-/** What kubelet's grace period must be more than. */
+/** Returns the duration in milliseconds that the pod's termination grace period must exceed. */
 export function leastGraceMs(times: Times): number {
   return Math.max(times.parent_shutdown_time, times.pre_drain_delay + times.drain_time) + STOP_MARGIN_MS;
 }
 
-/** `nameOf`: how the user gave the field. */
+/** Returns the violated timing rules. `nameOf` returns the flag or file location that set a value. */
 export function timingProblems(times: Times, nameOf: (key: keyof Times) => string): readonly TimingProblem[] {
   const { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } = times;
   const problems: TimingProblem[] = [];
@@ -33,7 +39,7 @@ export function timingProblems(times: Times, nameOf: (key: keyof Times) => strin
       value: formatDuration(parent_shutdown_time),
       expected: `must be greater than ${fieldOf(nameOf("drain_time"))} (${
         formatDuration(drain_time)
-      }), or a predecessor ends before it has drained`,
+      }), or the old epoch is terminated before it has drained`,
     });
   }
   if (grace_period === 0) return problems;
@@ -49,12 +55,12 @@ export function timingProblems(times: Times, nameOf: (key: keyof Times) => strin
   };
   const parentMs = parent_shutdown_time + STOP_MARGIN_MS;
   const stopMs = pre_drain_delay + drain_time + STOP_MARGIN_MS;
-  tooShort(["parent_shutdown_time"], parentMs, "a predecessor that still drains");
-  tooShort(["pre_drain_delay", "drain_time"], stopMs, "an Envoy that still drains at a stop");
+  tooShort(["parent_shutdown_time"], parentMs, "an old epoch that is still draining");
+  tooShort(["pre_drain_delay", "drain_time"], stopMs, "Envoy while it is still draining at shutdown");
   return problems;
 }
 
-/** `drain_time` of `epochd.yaml: services.edge.drain_time`; a flag as it is. */
+/** Shortens `epochd.yaml: services.edge.drain_time` to `drain_time`. Returns a flag unchanged. */
 function fieldOf(name: string): string {
   return name.startsWith("--") ? name : name.slice(name.lastIndexOf(".") + 1);
 }
