@@ -41,7 +41,7 @@ import { ContentWatch } from "../adapters/files/file_watch.ts";
 import { preloadEnv, writeLibrary } from "../native/preload/preload.ts";
 import { launcherPath } from "../native/launch/launcher.ts";
 import { standInProgram } from "../native/stand_in/location.ts";
-import { hotRestartSockets, type ServiceConfig } from "../config/fields/service_config.ts";
+import { hotRestartSockets, type ServiceConfig } from "../settings/service_config.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/observed.ts";
 import type { ServicePorts } from "../runtime/service/perform.ts";

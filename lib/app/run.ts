@@ -15,7 +15,7 @@ import { readBootId } from "../adapters/peers/boot_id.ts";
 import { ConfigHistory } from "../config/file/history.ts";
 import type { Loaded } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
-import { writtenConfig } from "../config/fields/written.ts";
+import { writtenConfig } from "../config/fields/serialize.ts";
 import { lineOptions, type Log, openLog } from "../observe/log/log.ts";
 import { withLastWords } from "../observe/log/last_words.ts";
 import { LogFile } from "../observe/log/log_file.ts";
@@ -29,7 +29,7 @@ import { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
 import { watchConfig } from "./config_watch.ts";
 import { Services } from "./services.ts";
-import { openManager } from "./manager_wiring.ts";
+import { openManager } from "./systemd_wiring.ts";
 import { wireUpgrade } from "./upgrade_wiring.ts";
 import { reason } from "../base/errors.ts";
 

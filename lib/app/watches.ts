@@ -1,5 +1,5 @@
 import { NamedFilesWatch } from "../adapters/files/named_files_watch.ts";
-import type { ServiceConfig } from "../config/fields/service_config.ts";
+import type { ServiceConfig } from "../settings/service_config.ts";
 import { flagValue } from "../config/rules/envoy_args.ts";
 import type { WatchedFile } from "../core/model/event.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";

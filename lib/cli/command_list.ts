@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import { apiSocketOption, socketOf } from "./api_socket_option.ts";
+import { apiSocketOption, socketOf } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
 import type { Waited } from "../api/routes/outcome.ts";
 import { waitOption } from "./change_options.ts";

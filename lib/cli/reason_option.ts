@@ -1,6 +1,6 @@
 import { InvalidArgumentError, Option } from "commander";
 import { type Client, connectTo } from "../api/client/client.ts";
-import { socketOf } from "./api_socket_option.ts";
+import { socketOf } from "./options.ts";
 
 export function reasonOption(): Option {
   return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(toReason);

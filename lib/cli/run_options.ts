@@ -5,7 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { FieldDescription } from "../config/fields/field.ts";
+import type { FieldDescription } from "../settings/field.ts";
 import { type FlagValues, runFlags, variableOf, type Variables } from "../config/fields/flags.ts";
 import { type Dialect, type Loaded, loadRunConfig } from "../config/load.ts";
 import type { Problem } from "../config/rules/problem.ts";

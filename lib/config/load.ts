@@ -25,8 +25,8 @@ import { checkPublicKeys } from "./rules/public_keys.ts";
 import { checkRules } from "./rules/rules.ts";
 import type { ListenConfig, RunConfig } from "./run_config.ts";
 import { type ConfigFields, configSchema, sectionFields, type SectionName, sectionNames } from "./fields/schema.ts";
-import { type ServiceConfig, toServiceConfig } from "./fields/service_config.ts";
-import { onlyService, serviceFieldDescriptions, type ServiceFields, serviceFields } from "./fields/service_schema.ts";
+import { type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
+import { onlyService, serviceFieldDescriptions, type ServiceFields, serviceFields } from "../settings/service_schema.ts";
 
 export type Sections = Readonly<Record<string, unknown>>;
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { ClientRole } from "./fields/client_role.ts";
-import type { ListenAddress } from "./fields/listen_address.ts";
-import type { ServiceConfig } from "./fields/service_config.ts";
+import type { ClientRole } from "../settings/client_role.ts";
+import type { ListenAddress } from "../settings/listen_address.ts";
+import type { ServiceConfig } from "../settings/service_config.ts";
 
 export interface LogConfig {
   /** The log file. If undefined, epochd logs to stderr. */

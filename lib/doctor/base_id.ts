@@ -12,7 +12,7 @@ import {
   socketPathIn,
 } from "../adapters/envoy/hot_restart_sockets.ts";
 import { boundFiles } from "../adapters/system/unix_names.ts";
-import { hotRestartSockets } from "../config/fields/service_config.ts";
+import { hotRestartSockets } from "../settings/service_config.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";

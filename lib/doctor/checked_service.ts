@@ -5,7 +5,7 @@
  */
 
 import { readTextNow } from "../base/content.ts";
-import type { ServiceConfig } from "../config/fields/service_config.ts";
+import type { ServiceConfig } from "../settings/service_config.ts";
 import type { AdminAddress, Identity } from "../core/model/epoch.ts";
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 

@@ -6,7 +6,7 @@ import { Command } from "commander";
 import { parseAllDocuments } from "yaml";
 import { addRunOptions, flagValues } from "../../lib/cli/run_options.ts";
 import { sectionFields, type SectionName } from "../../lib/config/fields/schema.ts";
-import { serviceFieldDescriptions } from "../../lib/config/fields/service_schema.ts";
+import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { loadRunConfig } from "../../lib/config/load.ts";
 import { writeChart } from "../../tools/release/archive.ts";
 import { projectDir } from "../../tools/toolchain.ts";

@@ -7,7 +7,7 @@ import { diffConfigs, isUnchanged } from "../../lib/config/rules/lifecycle.ts";
 import { mergePatch } from "../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../lib/config/load.ts";
 import { configSchema } from "../../lib/config/fields/schema.ts";
-import { writtenConfig } from "../../lib/config/fields/written.ts";
+import { writtenConfig } from "../../lib/config/fields/serialize.ts";
 import { type ConfigScene, configScene } from "../unit/runtime/config_scene.ts";
 
 const duration = fc.constantFrom("0s", "1s", "4s", "9s", "90s", "soon", null);

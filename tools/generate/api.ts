@@ -1,8 +1,8 @@
 /** docs/api.md. Owns its words; operations come from the table that routing and OpenAPI use, static fields from the schema. */
 import { type Operation, operations } from "../../lib/api/operations/operations.ts";
-import type { FieldDescription } from "../../lib/config/fields/field.ts";
+import type { FieldDescription } from "../../lib/settings/field.ts";
 import { sectionFields, sectionNames } from "../../lib/config/fields/schema.ts";
-import { serviceFieldDescriptions } from "../../lib/config/fields/service_schema.ts";
+import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { table } from "./markdown.ts";
 
 /** How one sees it from a shell, where a command of epochd shows it; else by curl on the socket. */

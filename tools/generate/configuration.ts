@@ -1,7 +1,7 @@
 /** docs/configuration.md. Owns its words; settings come from the schema, events from the catalogues. */
-import type { FieldDescription } from "../../lib/config/fields/field.ts";
+import type { FieldDescription } from "../../lib/settings/field.ts";
 import { sectionFields, sectionNames } from "../../lib/config/fields/schema.ts";
-import { serviceFieldDescriptions } from "../../lib/config/fields/service_schema.ts";
+import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { catalogue } from "../../lib/observe/log/catalogue.ts";
 import { supervisorCatalogue } from "../../lib/observe/log/supervisor_catalogue.ts";
 import type { FieldKind } from "../../lib/observe/log/row.ts";

@@ -1,7 +1,7 @@
 /** charts/epochd/values.schema.json. Owns the chart's own values; `settings` comes from the schema of `epochd run`. */
 import * as z from "zod";
 import { apiFields, logFields, metricsFields, upgradeFields } from "../../lib/config/fields/schema.ts";
-import { serviceFields } from "../../lib/config/fields/service_schema.ts";
+import { serviceFields } from "../../lib/settings/service_schema.ts";
 import { chartSettings } from "./chart_settings.ts";
 
 type Schema = Readonly<Record<string, unknown>>;

@@ -1,7 +1,7 @@
 // Owns: the names in a client certificate, read from its DER. Must not: verify it (TLS has).
 // Not from the texts that node gives: an alternative name with a comma in it would read there as two.
 
-import type { CertificateNames } from "../../config/fields/client_role.ts";
+import type { CertificateNames } from "../../settings/client_role.ts";
 
 interface Element {
   readonly tag: number;

@@ -1,7 +1,7 @@
 // Owns: who asks the API: the channel, and the key or certificate. Must not: find that out.
 
 import type { Peer } from "../../adapters/system/peer_credentials.ts";
-import type { Role } from "../../config/fields/client_role.ts";
+import type { Role } from "../../settings/client_role.ts";
 
 export interface Identity {
   /** For the audit log: `unix socket`, `key ci from 10.0.0.7`, `certificate CN=alice from 10.0.0.7`. Never a secret. */

@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
-import { type ClientRole, type Role, roleOf } from "../../config/fields/client_role.ts";
+import { type ClientRole, type Role, roleOf } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { certificateNames, nameOf } from "./certificate.ts";
 import type { Identify, Identity } from "./client_identity.ts";

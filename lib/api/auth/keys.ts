@@ -4,7 +4,7 @@
 
 import { Buffer } from "node:buffer";
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
-import { type Role, roles } from "../../config/fields/client_role.ts";
+import { type Role, roles } from "../../settings/client_role.ts";
 
 export interface KeyEntry {
   readonly id: string;

@@ -13,7 +13,7 @@ import {
 import { readLimited } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
-import type { WrittenConfig } from "../../config/fields/written.ts";
+import type { WrittenConfig } from "../../config/fields/serialize.ts";
 import type { LedgerEntry } from "../../observe/ledger/ledger.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";

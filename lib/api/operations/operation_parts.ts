@@ -1,6 +1,6 @@
 // Owns: what an operation of the API is made of, and the parts that several share. Must not: list operations, or import a library.
 
-import type { Role } from "../../config/fields/client_role.ts";
+import type { Role } from "../../settings/client_role.ts";
 
 export type Parameter = {
   readonly description: string;

@@ -3,7 +3,7 @@
 
 import * as z from "zod";
 import { configSchema } from "../../config/fields/schema.ts";
-import { serviceSchema } from "../../config/fields/service_schema.ts";
+import { serviceSchema } from "../../settings/service_schema.ts";
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import type { FieldChange } from "../../config/rules/lifecycle.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus, WaitingStatus } from "../../core/status/status.ts";

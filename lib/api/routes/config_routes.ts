@@ -6,7 +6,7 @@ import { valueAt } from "../../config/file/edits.ts";
 import { sameValue } from "../../config/rules/lifecycle.ts";
 import type { Sections } from "../../config/load.ts";
 import { mergePatch } from "../../config/file/merge_patch.ts";
-import type { WrittenConfig } from "../../config/fields/written.ts";
+import type { WrittenConfig } from "../../config/fields/serialize.ts";
 import { digestOf } from "../../runtime/configuration/config_summary.ts";
 import type { ChangeOptions } from "../../runtime/configuration/configuration.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";

@@ -2,7 +2,7 @@
 
 import { oneLine } from "../../observe/words.ts";
 import { type Context, Hono } from "hono";
-import { mayDo } from "../../config/fields/client_role.ts";
+import { mayDo } from "../../settings/client_role.ts";
 import { binaryHandlers } from "./binary_routes.ts";
 import { configHandlers } from "./config_routes.ts";
 import type { ApiContext, Env, Handle } from "./context.ts";

@@ -2,7 +2,7 @@ import { connectTo } from "../../api/client/client.ts";
 import type { SlotInfo } from "../../runtime/binaries/binaries.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { chooseService } from "../chosen_service.ts";
+import { chooseService } from "../choose_service.ts";
 import { alignedRows } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
 

@@ -10,7 +10,7 @@ import type { Waited } from "../../api/routes/outcome.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { chooseService } from "../chosen_service.ts";
+import { chooseService } from "../choose_service.ts";
 import { seeThrough } from "../output/request_progress.ts";
 import { tellPlan } from "../commands/restart_command.ts";
 import { painter, type Terminal } from "../output/terminal.ts";

@@ -6,8 +6,8 @@
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
-import { apiSocketOption, socketOf } from "../api_socket_option.ts";
-import { chooseService } from "../chosen_service.ts";
+import { apiSocketOption, socketOf } from "../options.ts";
+import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import type { Terminal } from "../output/terminal.ts";

@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
-import { apiSocketOption, socketOf } from "../api_socket_option.ts";
+import { apiSocketOption, socketOf } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toQuestion } from "../change_options.ts";
 import { askerOf } from "../reason_option.ts";

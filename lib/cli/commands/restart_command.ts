@@ -1,7 +1,7 @@
 import { type Client, connectTo, type EventStream, type Restarted } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
 import { plural, showMs } from "../../observe/words.ts";
-import { chooseService } from "../chosen_service.ts";
+import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { type Accepted, seeThrough } from "../output/request_progress.ts";

@@ -7,9 +7,9 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
-import { apiSocketOption, socketOf } from "../api_socket_option.ts";
+import { apiSocketOption, socketOf } from "../options.ts";
 import { waitOption } from "../change_options.ts";
-import { chooseService } from "../chosen_service.ts";
+import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { seeThrough } from "../output/request_progress.ts";

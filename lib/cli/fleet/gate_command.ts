@@ -8,14 +8,14 @@ import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { showMs } from "../../observe/words.ts";
-import { apiSocketOption, socketOf } from "../api_socket_option.ts";
+import { apiSocketOption, socketOf } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { placeText } from "../output/status_text.ts";
 import { type Paint, painter, type Terminal } from "../output/terminal.ts";
 import { waitingText } from "../output/waiting_text.ts";
 import { askerOf, reasonOption } from "../reason_option.ts";
-import { chooseService } from "../chosen_service.ts";
+import { chooseService } from "../choose_service.ts";
 
 interface GateFlags {
   readonly service?: string;

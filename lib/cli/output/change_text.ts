@@ -1,5 +1,5 @@
 import type { Changed } from "../../api/client/client.ts";
-import { shown } from "../../config/fields/shown_value.ts";
+import { shown } from "../../config/fields/format_value.ts";
 import { plural, showMs } from "../../observe/words.ts";
 import { painter, type Terminal } from "./terminal.ts";
 import { waitingText } from "./waiting_text.ts";

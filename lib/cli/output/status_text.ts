@@ -1,5 +1,5 @@
 import type { WatchMode } from "../../core/model/event.ts";
-import { shown } from "../../config/fields/shown_value.ts";
+import { shown } from "../../config/fields/format_value.ts";
 import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";

@@ -1,6 +1,6 @@
-import type { FieldDescription, Lifecycle } from "./field.ts";
+import type { FieldDescription, Lifecycle } from "../../settings/field.ts";
 import { sectionFields, sectionNames } from "./schema.ts";
-import { serviceFieldDescriptions } from "./service_schema.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 
 export interface FieldRow {
   /** The setting's path in epochd.yaml, such as `services.NAME.drain_time`. */

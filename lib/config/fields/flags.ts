@@ -6,9 +6,9 @@
  */
 
 import { nearest } from "../../base/nearest.ts";
-import type { FieldDescription } from "./field.ts";
+import type { FieldDescription } from "../../settings/field.ts";
 import { sectionFields, type SectionName, sectionNames } from "./schema.ts";
-import { serviceFieldDescriptions } from "./service_schema.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 
 const PREFIX = "EPOCHD_";
 /** The environment variable for `--config`, which is a flag but not a setting. */

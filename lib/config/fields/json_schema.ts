@@ -1,7 +1,7 @@
 import * as z from "zod";
-import type { FieldDescription, FieldMeta } from "./field.ts";
+import type { FieldDescription, FieldMeta } from "../../settings/field.ts";
 import { configSchema, sectionFields, sectionNames } from "./schema.ts";
-import { serviceFieldDescriptions } from "./service_schema.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 
 type JsonSchema = z.core.JSONSchema.BaseSchema;
 

@@ -7,9 +7,9 @@
 
 import * as z from "zod/mini";
 import { defaultApiSocket } from "../api_socket.ts";
-import { describeFields, field } from "./field.ts";
-import { clientRole, flagSwitch, listenAddress, oneOf, path } from "./scalars.ts";
-import { serviceSchema } from "./service_schema.ts";
+import { describeFields, field } from "../../settings/field.ts";
+import { clientRole, flagSwitch, listenAddress, oneOf, path } from "../../settings/scalars.ts";
+import { serviceSchema } from "../../settings/service_schema.ts";
 
 const staticWhy = "the API listeners are created at startup";
 

@@ -5,7 +5,7 @@
  */
 
 import type { WaitingStatus } from "../../core/status/status.ts";
-import type { Written } from "../fields/written.ts";
+import type { Written } from "../fields/serialize.ts";
 import type { FieldChange, ServiceAction, Verdict } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { FieldDescription, Lifecycle } from "../fields/field.ts";
+import type { FieldDescription, Lifecycle } from "../../settings/field.ts";
 import { sectionFields, sectionNames } from "../fields/schema.ts";
-import { serviceFieldDescriptions } from "../fields/service_schema.ts";
-import type { Written, WrittenConfig, WrittenFields } from "../fields/written.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
+import type { Written, WrittenConfig, WrittenFields } from "../fields/serialize.ts";
 
 export interface FieldChange {
   /** The setting's dotted path, such as `services.edge.drain_time`. */

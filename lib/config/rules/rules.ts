@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import type { Namer, Problem } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
-import { LONGEST_SOCKET_DIR_BYTES, mayHoldSockets, stateDirOf } from "../fields/service_config.ts";
+import { LONGEST_SOCKET_DIR_BYTES, mayHoldSockets, stateDirOf } from "../../settings/service_config.ts";
 import { timingProblems } from "./timing.ts";
-import type { ServiceFields } from "../fields/service_schema.ts";
+import type { ServiceFields } from "../../settings/service_schema.ts";
 
 const serviceNamePattern = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/;
 

@@ -7,9 +7,9 @@
 import type { StaticField } from "./change.ts";
 import type { FieldChange } from "./lifecycle.ts";
 import { sectionFields, type SectionName } from "../fields/schema.ts";
-import { serviceFieldDescriptions } from "../fields/service_schema.ts";
-import { shown } from "../fields/shown_value.ts";
-import type { Written } from "../fields/written.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
+import { shown } from "../fields/format_value.ts";
+import type { Written } from "../fields/serialize.ts";
 
 /** Adds the reason and the remedy to a refused change of a static setting. */
 export function staticField(change: FieldChange): StaticField {

@@ -6,7 +6,7 @@
  */
 
 import { formatDuration } from "../../base/duration.ts";
-import type { ServiceFields } from "../fields/service_schema.ts";
+import type { ServiceFields } from "../../settings/service_schema.ts";
 
 /**
  * Time that a shutdown needs after the drain, for Envoy to exit and the ready marker to be handed over on a busy node.

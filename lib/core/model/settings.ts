@@ -3,7 +3,7 @@
 import type { PodSlot } from "./peer_observation.ts";
 import type { VerdictSettings } from "./traffic.ts";
 
-/** Times in milliseconds; ranges and defaults are those of lib/config/fields/service_schema.ts. */
+/** Times in milliseconds; ranges and defaults are those of lib/settings/service_schema.ts. */
 export interface Settings {
   readonly debounceMs: number;
   /** A file that never rests is taken after this long all the same. */

@@ -6,10 +6,10 @@ import { valueAt } from "../../config/file/edits.ts";
 import { actionOf, type ConfigDiff, diffConfigs, sameValue, staticChanges } from "../../config/rules/lifecycle.ts";
 import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
 import { problemLine } from "../../config/rules/problem.ts";
-import { waysRoundSignatures } from "../../config/rules/signed_only.ts";
+import { waysRoundSignatures } from "../../config/rules/signature_bypass.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import { pinnedField, staticDetail, staticField } from "../../config/rules/static_refusal.ts";
-import { type WrittenConfig, writtenConfig } from "../../config/fields/written.ts";
+import { type WrittenConfig, writtenConfig } from "../../config/fields/serialize.ts";
 import type { RunningServices } from "./running_services.ts";
 
 export interface RunningConfig {

@@ -2,7 +2,7 @@
 
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import { actionOf, type ConfigDiff, diffConfigs, isUnchanged, verdictOf } from "../../config/rules/lifecycle.ts";
-import type { WrittenConfig } from "../../config/fields/written.ts";
+import type { WrittenConfig } from "../../config/fields/serialize.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import { digestOf } from "./config_summary.ts";
 import type { RunningConfig } from "./change_check.ts";

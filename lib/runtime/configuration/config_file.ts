@@ -7,7 +7,7 @@ import { parseConfig, readConfigFile } from "../../config/file/file.ts";
 import { diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
 import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
-import { type WrittenConfig, writtenConfig } from "../../config/fields/written.ts";
+import { type WrittenConfig, writtenConfig } from "../../config/fields/serialize.ts";
 import { aboutFile, problemLine } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";

@@ -3,8 +3,8 @@
 
 import { sha256 } from "../../base/content.ts";
 import { type ConfigDiff, diffConfigs, type FieldChange } from "../../config/rules/lifecycle.ts";
-import { shown } from "../../config/fields/shown_value.ts";
-import type { Written, WrittenConfig } from "../../config/fields/written.ts";
+import { shown } from "../../config/fields/format_value.ts";
+import type { Written, WrittenConfig } from "../../config/fields/serialize.ts";
 
 /** Where running and file differ, and a file that was refused. */
 export interface ConfigSummary {

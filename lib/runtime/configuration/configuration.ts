@@ -6,7 +6,7 @@ import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/fil
 import { actionOf, type ConfigDiff, diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
 import { type ConfigOrigin, type Loaded, type Sections } from "../../config/load.ts";
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
-import type { WrittenConfig } from "../../config/fields/written.ts";
+import type { WrittenConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { changeDone, endingServices, withConnections } from "./change_done.ts";
 import { checkChange, preflightChange, type RunningConfig } from "./change_check.ts";

@@ -1,6 +1,6 @@
 // Owns: what a change of the configuration may do to services at work, as an interface. Must not: import an adapter.
 
-import type { ServiceConfig } from "../../config/fields/service_config.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 

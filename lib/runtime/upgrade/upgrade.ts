@@ -1,7 +1,7 @@
 // Owns: the change of epochd itself: check, start the new supervisor, see it take over, and say when it did not.
 // Must not: hand over any service (the protocol between supervisors does), or touch an installed file (the command does).
 
-import type { ServiceConfig } from "../../config/fields/service_config.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Clock } from "../service/ports.ts";

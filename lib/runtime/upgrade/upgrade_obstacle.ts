@@ -1,6 +1,6 @@
 // Owns: why this supervisor can't hand over to another executable, from what it runs and where. Must not: look at the world.
 
-import type { ServiceConfig } from "../../config/fields/service_config.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import type { UpgradeRefusal } from "./upgrade_status.ts";
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mayDo, parseClientRole, roleOf } from "../../../lib/config/fields/client_role.ts";
+import { mayDo, parseClientRole, roleOf } from "../../../lib/settings/client_role.ts";
 
 const rules = ["read:DNS:metrics.example", "operate:URI:spiffe://x/ci", "admin:CN=alice,O=ops"].map((text) =>
   parseClientRole(text) ?? assert.fail(text)

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { actionOf, diffConfigs, isUnchanged, staticChanges, verdictOf } from "../../../lib/config/rules/lifecycle.ts";
 import { configFieldRows } from "../../../lib/config/fields/field_rows.ts";
-import type { WrittenConfig, WrittenFields } from "../../../lib/config/fields/written.ts";
+import type { WrittenConfig, WrittenFields } from "../../../lib/config/fields/serialize.ts";
 
 function config(services: Record<string, WrittenFields>, log: WrittenFields = { level: "info" }): WrittenConfig {
   return { services, api: { socket: "/run/a.sock", client_roles: [] }, metrics: {}, upgrade: {}, log };

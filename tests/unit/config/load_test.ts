@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { mistypedVariables, runFlags, variableOf } from "../../../lib/config/fields/flags.ts";
-import { hotRestartSockets, LONGEST_SOCKET_DIR_BYTES } from "../../../lib/config/fields/service_config.ts";
+import { hotRestartSockets, LONGEST_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { envoyIn, flagsIn, loaded, problems } from "./loading.ts";

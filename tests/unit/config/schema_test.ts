@@ -3,8 +3,8 @@ import * as z from "zod";
 import { formatDuration } from "../../../lib/base/duration.ts";
 import { runFlags } from "../../../lib/config/fields/flags.ts";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
-import { onlyService, serviceFieldDescriptions, serviceSchema } from "../../../lib/config/fields/service_schema.ts";
-import { toServiceConfig, toSettings } from "../../../lib/config/fields/service_config.ts";
+import { onlyService, serviceFieldDescriptions, serviceSchema } from "../../../lib/settings/service_schema.ts";
+import { toServiceConfig, toSettings } from "../../../lib/settings/service_config.ts";
 
 const least = { envoy_config: "/etc/envoy/envoy.yaml" };
 

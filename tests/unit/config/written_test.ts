@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
-import { writtenConfig } from "../../../lib/config/fields/written.ts";
+import { writtenConfig } from "../../../lib/config/fields/serialize.ts";
 
 Deno.test("writtenConfig is what the schema reads back to the same, whatever the kind of value", () => {
   const given = {

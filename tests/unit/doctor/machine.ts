@@ -2,8 +2,8 @@
 // is not there.
 
 import { dirname } from "node:path";
-import { type ServiceConfig, toServiceConfig } from "../../../lib/config/fields/service_config.ts";
-import { serviceSchema } from "../../../lib/config/fields/service_schema.ts";
+import { type ServiceConfig, toServiceConfig } from "../../../lib/settings/service_config.ts";
+import { serviceSchema } from "../../../lib/settings/service_schema.ts";
 import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import type { CheckedService } from "../../../lib/doctor/checked_service.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";

@@ -7,7 +7,7 @@ import type { Variables } from "../../../lib/config/fields/flags.ts";
 import { loadRunConfig } from "../../../lib/config/load.ts";
 import { problemLine } from "../../../lib/config/rules/problem.ts";
 import type { LogConfig } from "../../../lib/config/run_config.ts";
-import { writtenConfig } from "../../../lib/config/fields/written.ts";
+import { writtenConfig } from "../../../lib/config/fields/serialize.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { Configuration } from "../../../lib/runtime/configuration/configuration.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";

@@ -1,6 +1,6 @@
 // Owns: services by hand: remembers what a configuration did to them, and says what the test says. Must not: decide anything.
 
-import type { ServiceConfig } from "../../../lib/config/fields/service_config.ts";
+import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { TriggerSource } from "../../../lib/core/model/event.ts";
 import type { Refusal } from "../../../lib/core/model/refusal.ts";
 import type { RunningServices } from "../../../lib/runtime/configuration/running_services.ts";

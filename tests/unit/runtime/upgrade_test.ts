@@ -1,6 +1,6 @@
 // Owns: the change of epochd itself, step by step, against a successor that does what the test says.
 import assert from "node:assert/strict";
-import type { ServiceConfig } from "../../../lib/config/fields/service_config.ts";
+import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type Successor, Upgrade, type UpgradePorts } from "../../../lib/runtime/upgrade/upgrade.ts";

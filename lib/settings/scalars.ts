@@ -5,10 +5,10 @@
  */
 
 import * as z from "zod/mini";
-import type { AdminAddress } from "../../core/model/epoch.ts";
-import { adminAddressExamples, parseAdminAddress } from "./admin_address.ts";
+import type { AdminAddress } from "../core/model/epoch.ts";
+import { adminAddressExamples, parseAdminAddress } from "./address.ts";
 import { type ClientRole, clientRoleExamples, parseClientRole } from "./client_role.ts";
-import { durationExamples, durationPattern, formatDuration, longestMs, parseDurationMs } from "../../base/duration.ts";
+import { durationExamples, durationPattern, formatDuration, longestMs, parseDurationMs } from "../base/duration.ts";
 import { type ListenAddress, listenAddressExamples, parseListenAddress } from "./listen_address.ts";
 
 declare const milliseconds: unique symbol;

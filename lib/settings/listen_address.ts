@@ -1,4 +1,4 @@
-import { parseAdminAddress } from "./admin_address.ts";
+import { parseAdminAddress } from "./address.ts";
 
 export interface ListenAddress {
   readonly kind: "tcp";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { AdminAddress } from "../../core/model/epoch.ts";
+import type { AdminAddress } from "../core/model/epoch.ts";
 
 export const adminAddressExamples = "an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Settings } from "../../core/model/settings.ts";
+import type { Settings } from "../core/model/settings.ts";
 import type { Milliseconds } from "./scalars.ts";
 import { defaultStateDir, onlyService, serviceFieldDescriptions, type ServiceFields } from "./service_schema.ts";
 

@@ -1,4 +1,4 @@
-import type { Written } from "./written.ts";
+import type { Written } from "./serialize.ts";
 
 /** Formats a setting's value for a message. It has its own module so that commands can use it without loading zod. */
 export function shown(value: Written | undefined): string {

@@ -6,11 +6,11 @@
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { formatDuration } from "../../base/duration.ts";
-import type { FieldDescription } from "./field.ts";
-import type { CrashBudget, Rollback } from "./scalars.ts";
+import type { FieldDescription } from "../../settings/field.ts";
+import type { CrashBudget, Rollback } from "../../settings/scalars.ts";
 import { type ConfigFields, sectionFields } from "./schema.ts";
-import { stateDirOf } from "./service_config.ts";
-import { serviceFieldDescriptions } from "./service_schema.ts";
+import { stateDirOf } from "../../settings/service_config.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 import { addressText } from "../../base/address.ts";
 
 /** A setting's value as it appears in YAML or JSON. */

@@ -7,7 +7,7 @@
 
 import type { StaticField } from "./change.ts";
 import type { ConfigDiff } from "./lifecycle.ts";
-import type { WrittenConfig } from "../fields/written.ts";
+import type { WrittenConfig } from "../fields/serialize.ts";
 
 /**
  * The settings that determine which code runs. A bootstrap can contain Lua, and `envoy_args` can carry a bootstrap in
