@@ -5,14 +5,13 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { ChangeQuestion } from "../api/client/client.ts";
-import type { Answer, Changed } from "../api/client/client.ts";
+import type { Answer, Changed, ChangeQuestion } from "../api/client/client.ts";
 import type { Waited } from "../api/routes/outcome.ts";
 import { changeText } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";
 import { reportFailure } from "./output/failure.ts";
 import type { Terminal } from "./output/terminal.ts";
-import { reasonOption } from "./reason_option.ts";
+import { reasonOption } from "./options.ts";
 
 export interface ChangeFlags {
   readonly wait?: true | Waited;

@@ -1,9 +1,8 @@
 import { type Command, Option } from "commander";
-import { apiSocketOption, socketOf } from "./options.ts";
+import { apiSocketOption, reasonOption, socketOf } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
 import type { Waited } from "../api/routes/outcome.ts";
 import { waitOption } from "./change_options.ts";
-import { reasonOption } from "./reason_option.ts";
 import type { InstallOptions } from "./commands/install_command.ts";
 import { addObserveCommands } from "./commands/observe_commands.ts";
 import type { Terminal } from "./output/terminal.ts";

@@ -4,8 +4,10 @@
  * @module
  */
 
-import { Option } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { apiSocketOf, defaultApiSocket } from "../config/api_socket.ts";
+import { type Client, connectTo } from "../api/client/client.ts";
+import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
 export function apiSocketOption(): Option {
   return new Option(
@@ -17,4 +19,45 @@ export function apiSocketOption(): Option {
 /** Returns the API socket's path from --api-socket, EPOCHD_API_SOCKET or the default. */
 export function socketOf(options: { readonly apiSocket?: string }): string {
   return apiSocketOf(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
+}
+
+export function reasonOption(): Option {
+  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(toReason);
+}
+
+/** Returns an API client for --api-socket that sends the --reason text with its requests. */
+export function askerOf(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
+  return connectTo(socketOf(flags), { reason: flags.reason });
+}
+
+const longest = 200;
+
+function toReason(value: string): string {
+  // deno-lint-ignore no-control-regex
+  if (value.length > 0 && value.length <= longest && !/[\x00-\x1f\x7f]/.test(value)) return value;
+  throw new InvalidArgumentError(`Expected 1 to ${longest} characters in one line.`);
+}
+
+export function sinceOption(): Option {
+  return new Option(
+    "--since <TIME>",
+    "show only entries newer than a timestamp (2026-05-01T08:00:00Z) or a duration (2h30m)",
+  )
+    .argParser((value) => toSince(value, Date.now()));
+}
+
+/**
+ * Parses the value of --since into Unix milliseconds. A time of day needs a time zone, so that it means the same on
+ * every host.
+ *
+ * @throws {InvalidArgumentError} If the value is neither a duration nor a timestamp.
+ */
+export function toSince(value: string, nowMs: number): number {
+  const agoMs = parseDurationMs(value);
+  if (agoMs !== undefined) return nowMs - agoMs;
+  const atMs = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/.test(value) ? Date.parse(value) : NaN;
+  if (!Number.isNaN(atMs)) return atMs;
+  throw new InvalidArgumentError(
+    `Expected a duration (${durationExamples}), or a time with its zone (2026-05-01T08:00:00Z).`,
+  );
 }

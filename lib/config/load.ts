@@ -7,7 +7,7 @@
 
 import { absolutePath } from "../base/start_directory.ts";
 import { checkEnvoyArgs } from "./rules/envoy_args.ts";
-import { checkSocketPath } from "./api_socket_path.ts";
+import { checkSocketPath } from "./api_socket.ts";
 import { checkApiRules } from "./rules/api_rules.ts";
 import {
   CONFIG_VARIABLE,
@@ -19,14 +19,18 @@ import {
   type Section,
   type Variables,
 } from "./fields/flags.ts";
-import { checkPaths, findExecutable } from "./rules/paths.ts";
+import { checkPaths, checkPublicKeys, findExecutable } from "./rules/paths.ts";
 import { firstOf, type IssueContext, type Namer, type Problem, shown, toProblems } from "./rules/problem.ts";
-import { checkPublicKeys } from "./rules/public_keys.ts";
 import { checkRules } from "./rules/rules.ts";
 import type { ListenConfig, RunConfig } from "./run_config.ts";
 import { type ConfigFields, configSchema, sectionFields, type SectionName, sectionNames } from "./fields/schema.ts";
 import { type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
-import { onlyService, serviceFieldDescriptions, type ServiceFields, serviceFields } from "../settings/service_schema.ts";
+import {
+  onlyService,
+  serviceFieldDescriptions,
+  type ServiceFields,
+  serviceFields,
+} from "../settings/service_schema.ts";
 
 export type Sections = Readonly<Record<string, unknown>>;
 

@@ -5,7 +5,7 @@
  */
 
 import type { ClientRole } from "../settings/client_role.ts";
-import type { ListenAddress } from "../settings/listen_address.ts";
+import type { ListenAddress } from "../settings/address.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 
 export interface LogConfig {

@@ -5,7 +5,7 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 import { hostPort } from "../base/address.ts";
 import { messageOf, reason } from "../base/errors.ts";
 import { runtime, version } from "../base/version.ts";
-import { type ListenAddress, listenAddressExamples, parseListenAddress } from "../settings/listen_address.ts";
+import { type ListenAddress, listenAddressExamples, parseListenAddress } from "../settings/address.ts";
 import { Epochds } from "./epochds.ts";
 import { Fleets } from "./fleets.ts";
 import { Kubernetes } from "./kubernetes.ts";

@@ -6,10 +6,15 @@
 
 import * as z from "zod/mini";
 import type { AdminAddress } from "../core/model/epoch.ts";
-import { adminAddressExamples, parseAdminAddress } from "./address.ts";
+import {
+  adminAddressExamples,
+  type ListenAddress,
+  listenAddressExamples,
+  parseAdminAddress,
+  parseListenAddress,
+} from "./address.ts";
 import { type ClientRole, clientRoleExamples, parseClientRole } from "./client_role.ts";
 import { durationExamples, durationPattern, formatDuration, longestMs, parseDurationMs } from "../base/duration.ts";
-import { type ListenAddress, listenAddressExamples, parseListenAddress } from "./listen_address.ts";
 
 declare const milliseconds: unique symbol;
 /** A parsed duration. The brand lets `ServiceConfig` add the suffix `Ms` to the names of duration settings. */

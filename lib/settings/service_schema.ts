@@ -7,7 +7,6 @@
  */
 
 import * as z from "zod/mini";
-import { binaryFields } from "./binary_fields.ts";
 import { describeFields, field } from "./field.ts";
 import {
   adminAddress,
@@ -18,10 +17,10 @@ import {
   matching,
   oneOf,
   path,
+  percentage,
   rollback,
   webAddress,
 } from "./scalars.ts";
-import { verdictFields } from "./verdict_fields.ts";
 
 /** The name of the service when epochd.yaml defines none, or there is no such file. */
 export const onlyService = "envoy";
@@ -107,7 +106,32 @@ export const serviceFields = {
     description: "Hot restart when the content of the Envoy binary changes",
     lifecycle: "dynamic",
   }),
-  ...binaryFields,
+  binary_dir: field(z.optional(path()), {
+    description:
+      "Directory that stores the Envoy binaries uploaded with `epochd push`. If DIR/envoy/current/envoy exists, it is used instead of --envoy-path",
+    lifecycle: "static",
+    staticWhy: "it holds the running binary and the binaries to roll back to",
+    placeholder: "DIR",
+    defaultText: "none",
+  }),
+  binary_public_keys: field(
+    z.prefault(z.array(path(), { error: "expected a list of keys" }), []),
+    {
+      description:
+        "Minisign public key, as base64 or a file path. If set, a binary from --binary-dir runs only if one of these keys signed it",
+      lifecycle: "dynamic",
+      placeholder: "KEY",
+      flag: "binary-public-key",
+      defaultText: "none",
+    },
+  ),
+  binary_trial: field(z.prefault(duration(), "5m"), {
+    description:
+      "Probation period of a new binary from --binary-dir, counted from LIVE. If Envoy crashes within it, epochd rolls back to the previous binary",
+    lifecycle: "dynamic",
+    placeholder: "DURATION",
+    unit: "ms",
+  }),
   debounce: field(
     z.prefault(duration({ maxMs: 5000, maxWhy: "a change is never delayed for longer" }), "500ms"),
     {
@@ -172,7 +196,7 @@ export const serviceFields = {
     lifecycle: "static",
     staticWhy: "all epochs of a hot restart chain must use the same type of socket",
     placeholder: "KIND",
-    defaultText: "`files`; `abstract` if the state directory's path is too long",
+    defaultText: "files, or abstract if the state directory's path is too long",
   }),
   jitter: field(z.prefault(duration(), "0s"), {
     description:
@@ -335,7 +359,44 @@ export const serviceFields = {
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
-  ...verdictFields,
+  verdict_window: field(
+    z.prefault(
+      duration({ maxMs: 3_600_000 }).check(z.refine((ms) => ms === 0 || ms >= 1000, {
+        error: "expected 0s (off) or at least 1s",
+      })),
+      "0s",
+    ),
+    {
+      description:
+        "Time after LIVE during which a new epoch's error rate is compared with its predecessor's. If it is worse, epochd rolls back to the last good bootstrap, flags and binary. 0s disables the check",
+      lifecycle: "dynamic",
+      placeholder: "DURATION",
+      unit: "ms",
+    },
+  ),
+  verdict_min_requests: field(z.prefault(integer(1, 1_000_000_000), 100), {
+    description:
+      "Minimum number of requests, handshakes or connections within --verdict-window that is needed for a verdict",
+    lifecycle: "dynamic",
+    placeholder: "NUMBER",
+  }),
+  verdict_max_error_ratio: field(z.prefault(percentage(), "2%"), {
+    description: "Maximum increase in the error rate over the previous epoch, in percentage points",
+    lifecycle: "dynamic",
+    placeholder: "PERCENTAGE",
+  }),
+  verdict_slow_request: field(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
+    description:
+      "Latency at which a request counts as slow. A new epoch is rolled back if its share of slow requests exceeds its predecessor's by more than --verdict-max-error-ratio. 0s disables the check",
+    lifecycle: "dynamic",
+    placeholder: "DURATION",
+    unit: "ms",
+  }),
+  verdict_interrupt_drain: field(z.prefault(flagSwitch(), false), {
+    description:
+      "After a bad verdict, roll back even if an older epoch is still draining, which closes that epoch's connections",
+    lifecycle: "dynamic",
+  }),
   retry_limit: field(z.prefault(integer(0, 100), 3), {
     description:
       "Maximum number of retries of a hot restart that failed because Envoy did not start or an address was in use. Applies only if retrying drains no connections",

@@ -6,7 +6,7 @@
 import { readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
-import type { ListenAddress } from "../../settings/listen_address.ts";
+import type { ListenAddress } from "../../settings/address.ts";
 import { closeQuietly, type Connection, writeAll } from "../../http/connection.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";

@@ -1,7 +1,7 @@
 // Owns: the listener of the metrics alone, over plain HTTP on the address that `metrics.listen` names. Must not: serve anything else,
 // or change anything. It asks for no login: any client that reaches the address may read.
 
-import { isLoopback, type ListenAddress } from "../../settings/listen_address.ts";
+import { isLoopback, type ListenAddress } from "../../settings/address.ts";
 import type { Connection, Handler } from "../../http/connection.ts";
 import { Gate, type GateLimits } from "../../http/connection_limit.ts";
 import { portBounds } from "../../http/descriptors.ts";

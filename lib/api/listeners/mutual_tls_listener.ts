@@ -6,7 +6,7 @@ import tls from "node:tls";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readText } from "../../base/content.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
-import type { ListenAddress } from "../../settings/listen_address.ts";
+import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { reason } from "../../base/errors.ts";
 import { Authority } from "../auth/authority.ts";

@@ -3,7 +3,7 @@
 
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { livingHolder, moveLink } from "./socket_path.ts";
-import { ownerOf, type SocketPlace } from "../../config/api_socket_path.ts";
+import { ownerOf, type SocketPlace } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 
 const LOOK_MS = 1_000;

@@ -1,7 +1,7 @@
 // Owns: the directory of the API's unix socket, the link to it, and stale sockets beside it.
 // Must not: remove what another process holds, or listen itself.
 
-import { checkSocketPath, ownSocket, type SocketPlace, socketPlace } from "../../config/api_socket_path.ts";
+import { checkSocketPath, ownSocket, type SocketPlace, socketPlace } from "../../config/api_socket.ts";
 import { distrustAbove, thisTrust } from "../../adapters/files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 

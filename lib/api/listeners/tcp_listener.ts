@@ -3,7 +3,7 @@
 
 import { hostPort } from "../../base/address.ts";
 import { reason } from "../../base/errors.ts";
-import type { ListenAddress } from "../../settings/listen_address.ts";
+import type { ListenAddress } from "../../settings/address.ts";
 import type { Connection } from "../../http/connection.ts";
 import type { PortBounds } from "../../http/descriptors.ts";
 import { TcpConnections } from "../../http/tcp_connections.ts";

@@ -5,7 +5,7 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";
 import { prepareDirectory, removeStale } from "./socket_path.ts";
-import { checkSocketPath, ownSocket, socketPlace } from "../../config/api_socket_path.ts";
+import { checkSocketPath, ownSocket, socketPlace } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
 

@@ -2,7 +2,7 @@
 // operations doesn't.
 
 import { version } from "../../base/version.ts";
-import { configFieldRows } from "../../config/fields/field_rows.ts";
+import { configFieldRows } from "../../config/fields/schema.ts";
 import { type Operation, operations } from "./operations.ts";
 
 export function referencePage(): string {

@@ -6,9 +6,8 @@
 
 import type { Command } from "commander";
 import type { Waited } from "../../api/routes/outcome.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
+import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
 import { waitOption } from "../change_options.ts";
-import { reasonOption } from "../reason_option.ts";
 import type { SwitchCommandOptions } from "./push_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 

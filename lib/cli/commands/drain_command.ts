@@ -6,12 +6,11 @@
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
+import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { reasonOption } from "../reason_option.ts";
 
 interface DrainFlags {
   readonly finish?: true;

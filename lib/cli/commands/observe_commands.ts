@@ -5,8 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { apiSocketOption, socketOf } from "../options.ts";
-import { sinceOption } from "../since_option.ts";
+import { apiSocketOption, sinceOption, socketOf } from "../options.ts";
 import type { HistoryOptions } from "./history_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 

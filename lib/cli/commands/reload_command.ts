@@ -7,10 +7,9 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
+import { apiSocketOption, askerOf, socketOf } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toQuestion } from "../change_options.ts";
-import { askerOf } from "../reason_option.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { alignedRows } from "../output/table.ts";

@@ -7,14 +7,13 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
+import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { seeThrough } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { reasonOption } from "../reason_option.ts";
 
 interface TakeoverFlags {
   readonly wait?: true | Waited;

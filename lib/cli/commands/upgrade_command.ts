@@ -19,8 +19,7 @@ import {
 } from "../../install/succession.ts";
 import { oneLine } from "../../observe/words.ts";
 import { version as ownVersion } from "../../base/version.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
-import { askerOf, reasonOption } from "../reason_option.ts";
+import { apiSocketOption, askerOf, reasonOption, socketOf } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { openProgress, type Progress } from "../output/progress.ts";

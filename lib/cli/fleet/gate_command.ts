@@ -8,13 +8,12 @@ import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { showMs } from "../../observe/words.ts";
-import { apiSocketOption, socketOf } from "../options.ts";
+import { apiSocketOption, askerOf, reasonOption, socketOf } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { placeText } from "../output/status_text.ts";
 import { type Paint, painter, type Terminal } from "../output/terminal.ts";
 import { waitingText } from "../output/waiting_text.ts";
-import { askerOf, reasonOption } from "../reason_option.ts";
 import { chooseService } from "../choose_service.ts";
 
 interface GateFlags {

@@ -1,7 +1,7 @@
 import { readRemote, type RemoteAddress } from "../../api/client/remote.ts";
 import { readTextNow } from "../../base/content.ts";
 import { messageOf, reason } from "../../base/errors.ts";
-import { type ListenAddress, parseListenAddress } from "../../settings/listen_address.ts";
+import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
 import { readingOf, readingsOf } from "../../fleet/reading.ts";
 import { type Member, memberOfReading } from "../../fleet/status.ts";
 

@@ -1,5 +1,5 @@
 import { connectTo } from "../../api/client/client.ts";
-import { ownSocket, socketPlace } from "../../config/api_socket_path.ts";
+import { ownSocket, socketPlace } from "../../config/api_socket.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { Progress } from "./progress.ts";
 

@@ -7,9 +7,9 @@
 
 import * as z from "zod/mini";
 import { defaultApiSocket } from "../api_socket.ts";
-import { describeFields, field } from "../../settings/field.ts";
+import { describeFields, field, type FieldDescription, type Lifecycle } from "../../settings/field.ts";
 import { clientRole, flagSwitch, listenAddress, oneOf, path } from "../../settings/scalars.ts";
-import { serviceSchema } from "../../settings/service_schema.ts";
+import { serviceFieldDescriptions, serviceSchema } from "../../settings/service_schema.ts";
 
 const staticWhy = "the API listeners are created at startup";
 
@@ -151,3 +151,25 @@ export const configSchema = z.strictObject({
   log: z.prefault(z.strictObject(logFields, noSection), {}),
 });
 export type ConfigFields = z.output<typeof configSchema>;
+
+export interface FieldRow {
+  /** The setting's path in epochd.yaml, such as `services.NAME.drain_time`. */
+  readonly field: string;
+  readonly flag: string;
+  readonly lifecycle: Lifecycle;
+  readonly default: string;
+  readonly description: string;
+}
+
+/** Returns one row per setting, for the reference table of epochd.yaml. */
+export function configFieldRows(): readonly FieldRow[] {
+  return [
+    ...serviceFieldDescriptions.map((field) => row("services.NAME", field)),
+    ...sectionNames.flatMap((section) => sectionFields[section].map((field) => row(section, field))),
+  ];
+}
+
+function row(section: string, { key, flag, lifecycle, required, description, ...field }: FieldDescription): FieldRow {
+  const value = field.default ?? field.defaultText ?? (required ? "required" : "");
+  return { field: `${section}.${key}`, flag: `--${flag}`, lifecycle, default: String(value), description };
+}

@@ -1,4 +1,4 @@
-import { isLoopback } from "../../settings/listen_address.ts";
+import { isLoopback } from "../../settings/address.ts";
 import type { Namer, Problem } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
 import { hostPort } from "../../base/address.ts";

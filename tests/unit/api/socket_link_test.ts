@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { SocketLink } from "../../../lib/api/listeners/socket_link.ts";
-import { ownerOf, socketPlace } from "../../../lib/config/api_socket_path.ts";
+import { ownerOf, socketPlace } from "../../../lib/config/api_socket.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { moveLink, prepareDirectory, removeStale, socketProblem } from "../../../lib/api/listeners/socket_path.ts";
-import { checkSocketPath, ownSocket, socketPlace } from "../../../lib/config/api_socket_path.ts";
+import { checkSocketPath, ownSocket, socketPlace } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
 function mode(path: string): number {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { eventsCommand } from "../../../lib/cli/commands/events_command.ts";
 import { historyCommand } from "../../../lib/cli/commands/history_command.ts";
-import { toSince } from "../../../lib/cli/since_option.ts";
+import { toSince } from "../../../lib/cli/options.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeControl, handoffFacts } from "../api/support/fake_control.ts";
 import { serve } from "../api/support/serving.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { actionOf, diffConfigs, isUnchanged, staticChanges, verdictOf } from "../../../lib/config/rules/lifecycle.ts";
-import { configFieldRows } from "../../../lib/config/fields/field_rows.ts";
+import { configFieldRows } from "../../../lib/config/fields/schema.ts";
 import type { WrittenConfig, WrittenFields } from "../../../lib/config/fields/serialize.ts";
 
 function config(services: Record<string, WrittenFields>, log: WrittenFields = { level: "info" }): WrittenConfig {

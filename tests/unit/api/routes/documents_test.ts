@@ -10,7 +10,7 @@ import { operations } from "../../../../lib/api/operations/operations.ts";
 import { serviceHandlers } from "../../../../lib/api/routes/service_routes.ts";
 import { upgradeHandlers } from "../../../../lib/api/routes/upgrade_routes.ts";
 import { configJsonSchema } from "../../../../lib/config/fields/json_schema.ts";
-import { configFieldRows } from "../../../../lib/config/fields/field_rows.ts";
+import { configFieldRows } from "../../../../lib/config/fields/schema.ts";
 import { request, serve } from "../support/serving.ts";
 
 type Json = Record<string, Record<string, unknown>>;
