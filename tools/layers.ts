@@ -16,6 +16,7 @@ type Layers = readonly (readonly string[])[];
 const LAYERS: Readonly<Record<string, Layers>> = {
   "lib": [
     ["base"],
+    ["settings"],
     ["core", "native", "fleet"],
     ["config", "observe", "install"],
     ["runtime"],

@@ -3,7 +3,7 @@ import { checkEpochd } from "../adapters/peers/epochd_file.ts";
 import { unsigned } from "../adapters/peers/epochd_signature.ts";
 import { startSuccessor, surroundings } from "../adapters/peers/successor_supervisor.ts";
 import { ownSocket, socketPlace } from "../config/api_socket.ts";
-import { isInPod } from "../settings/service_config.ts";
+import { isInPod } from "../config/core_settings.ts";
 import { runningExecutable } from "../install/succession.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";

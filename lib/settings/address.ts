@@ -4,12 +4,13 @@
  * @module
  */
 
-import type { AdminAddress } from "../core/model/epoch.ts";
+/** A TCP or unix socket address. */
+export type SocketAddress = ListenAddress | { readonly kind: "unix"; readonly path: string };
 
 export const adminAddressExamples = "an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock";
 
 /** Parses `HOST:PORT`, `[IPV6]:PORT`, `unix:/PATH` or `/PATH`. Returns undefined for anything else. */
-export function parseAdminAddress(text: string): AdminAddress | undefined {
+export function parseAdminAddress(text: string): SocketAddress | undefined {
   const path = text.startsWith("unix:") ? text.slice("unix:".length) : text;
   if (path.startsWith("/")) return path.includes("\0") ? undefined : { kind: "unix", path };
   const [, bracketed, plain, digits] = /^(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9.-]+)):(\d{1,5})$/.exec(text) ?? [];

@@ -5,7 +5,6 @@
  */
 
 import * as z from "zod/mini";
-import type { AdminAddress } from "../core/model/epoch.ts";
 import {
   adminAddressExamples,
   type ListenAddress,
@@ -104,7 +103,7 @@ export function webAddress() {
 }
 
 export function adminAddress() {
-  return parsed<AdminAddress>(parseAdminAddress, `expected ${adminAddressExamples}`);
+  return parsed(parseAdminAddress, `expected ${adminAddressExamples}`);
 }
 
 export function listenAddress() {

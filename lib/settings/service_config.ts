@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { Settings } from "../core/model/settings.ts";
 import type { Milliseconds } from "./scalars.ts";
 import { defaultStateDir, onlyService, serviceFieldDescriptions, type ServiceFields } from "./service_schema.ts";
 
@@ -57,63 +56,4 @@ export function hotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig
 /** Whether the directory's path is short enough for Envoy's hot restart socket files. */
 export function mayHoldSockets(directory: string): boolean {
   return new TextEncoder().encode(directory).length <= LONGEST_SOCKET_DIR_BYTES;
-}
-
-const DEBOUNCE_MAX_MS = 5_000;
-const MARKER_REFRESH_MS = 2_000;
-const RETRY_BACKOFF_MS = 1_000;
-
-/** Whether epochd runs in a Kubernetes pod, judged by a variable that kubelet sets in every container. */
-export function isInPod(): boolean {
-  return Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined;
-}
-
-function verdictTerms(config: ServiceConfig): Pick<Settings, "verdict"> {
-  if (config.verdictWindowMs === 0) return {};
-  return {
-    verdict: {
-      windowMs: config.verdictWindowMs,
-      minRequests: config.verdictMinRequests,
-      maxErrorRatio: config.verdictMaxErrorRatio.percent / 100,
-      slowRequestMs: config.verdictSlowRequestMs,
-      interruptDrain: config.verdictInterruptDrain,
-    },
-  };
-}
-
-/** Converts a service's configuration into the core's settings. A setting that is not named here is passed through. */
-export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
-  return {
-    debounceMs: config.debounceMs,
-    debounceMaxMs: DEBOUNCE_MAX_MS,
-    drainTimeMs: config.drainTimeMs,
-    parentShutdownTimeMs: config.parentShutdownTimeMs,
-    drain: config.drain,
-    liveTimeoutMs: config.liveTimeoutMs,
-    watchdogMs: config.watchdogMs,
-    markerRefreshMs: MARKER_REFRESH_MS,
-    minGapMs: config.minGapMs,
-    onCrash: config.onCrash,
-    crashBudget: config.crashBudget.restarts,
-    crashWindowMs: config.crashBudget.windowMs,
-    onLostAdmin: config.onLostAdmin,
-    onHang: config.onHang,
-    gateWaitMs: config.gateWaitMs,
-    gateWhenUnreachable: config.gateWhenUnreachable,
-    readyWhen: config.readyWhen,
-    preDrainDelayMs: config.preDrainDelayMs,
-    onStop: config.onStop,
-    controlPlaneWaitMs: config.controlPlaneWaitMs,
-    rollbackWithinMs: config.rollback.kind === "off" ? 0 : config.rollback.withinMs,
-    binaryTrialMs: config.binaryDir === undefined ? 0 : config.binaryTrialMs,
-    ...verdictTerms(config),
-    retryLimit: config.retryLimit,
-    retryBackoffMs: RETRY_BACKOFF_MS,
-    jitterMs: config.jitterMs,
-    crossPod: config.crossPod,
-    whenSuperseded: config.whenSuperseded ?? (inPod ? "wait" : "exit"),
-    gracePeriodMs: config.gracePeriodMs,
-    onSupervisorDeath: config.onSupervisorDeath,
-    ...(config.slot === undefined ? {} : { slot: { name: config.slot, failover: config.slotFailover === "on" } }),
-  };
 }

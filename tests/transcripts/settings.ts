@@ -1,38 +1,14 @@
-// Owns: the settings of a transcript: those it starts from, and the words that change them. Must not: know events.
+/** The default settings of the core's tests, and the parser for the `settings` line of a transcript. @module */
 
+import { toSettings } from "../../lib/config/core_settings.ts";
 import type { Settings } from "../../lib/core/model/settings.ts";
+import { toServiceConfig } from "../../lib/settings/service_config.ts";
+import { onlyService, serviceSchema } from "../../lib/settings/service_schema.ts";
 
-export const DEFAULTS: Settings = {
-  debounceMs: 500,
-  debounceMaxMs: 5_000,
-  drainTimeMs: 30_000,
-  parentShutdownTimeMs: 45_000,
-  drain: "full_time",
-  liveTimeoutMs: 60_000,
-  watchdogMs: 3_000,
-  markerRefreshMs: 2_000,
-  minGapMs: "parent_shutdown_time",
-  onCrash: "exit",
-  crashBudget: 3,
-  crashWindowMs: 600_000,
-  onLostAdmin: "handoff",
-  onHang: "report",
-  gateWaitMs: 300_000,
-  gateWhenUnreachable: "wait",
-  readyWhen: "listeners",
-  preDrainDelayMs: 0,
-  onStop: "drain",
-  controlPlaneWaitMs: 30_000,
-  rollbackWithinMs: 0,
-  binaryTrialMs: 0,
-  retryLimit: 3,
-  retryBackoffMs: 5_000,
-  jitterMs: 0,
-  crossPod: false,
-  whenSuperseded: "wait",
-  gracePeriodMs: 0,
-  onSupervisorDeath: "end",
-};
+const defaultConfig = toServiceConfig(onlyService, serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }));
+
+/** The schema's defaults in a pod, with a smaller crash budget and a longer retry backoff. */
+export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /** `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]`; `slot=b:kubelet` is without failover. */
 export function settings(words: readonly string[], before: Settings): Settings {

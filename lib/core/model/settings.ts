@@ -1,58 +1,38 @@
-// Owns: the settings that decisions depend on, in the core's own units. Must not: parse, or know files and flags.
-
+import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { PodSlot } from "./peer_observation.ts";
 import type { VerdictSettings } from "./traffic.ts";
 
-/** Times in milliseconds; ranges and defaults are those of lib/settings/service_schema.ts. */
-export interface Settings {
-  readonly debounceMs: number;
-  /** A file that never rests is taken after this long all the same. */
+/**
+ * The settings that the core's decisions depend on. Durations are in milliseconds.
+ *
+ * Every setting in lib/settings/service_schema.ts, which documents them, appears here automatically in camel case.
+ * Only the few that need converting are declared in this file.
+ */
+export interface Settings
+  extends Omit<ServiceConfig, keyof ComputedSettings | ConvertedSettingName>, ComputedSettings {}
+
+/** Settings that the core sees only as a part of one of the `ComputedSettings`. */
+type ConvertedSettingName = "rollback" | "slotFailover" | Extract<keyof ServiceConfig, `verdict${string}`>;
+
+/** Constants, and values that lib/config/core_settings.ts computes from one or more settings. */
+interface ComputedSettings {
+  /** Upper limit of the debounce delay, for a file that keeps changing. */
   readonly debounceMaxMs: number;
-  readonly drainTimeMs: number;
-  readonly parentShutdownTimeMs: number;
-  /** `until_empty`: a predecessor without a connection is ended before its time. */
-  readonly drain: "full_time" | "until_empty";
-  readonly liveTimeoutMs: number;
-  /** Silence of a serving epoch's admin after which it counts as hung. */
-  readonly watchdogMs: number;
+  /** Interval at which the ready marker is rewritten. */
   readonly markerRefreshMs: number;
-  /** Least time between two LIVEs; `parent_shutdown_time`: until the predecessor has ended. 0 cuts its connections. */
-  readonly minGapMs: number | "parent_shutdown_time";
-  readonly onCrash: "exit" | "restart";
-  /** Restarts in place within `crashWindowMs` before giving up. */
+  /** Delay before the first retry of a failed handoff. It doubles with each further retry. */
+  readonly retryBackoffMs: number;
+  /** Maximum number of restarts in place within `crashWindowMs`. */
   readonly crashBudget: number;
   readonly crashWindowMs: number;
-  readonly onLostAdmin: "handoff" | "keep";
-  readonly onHang: "report" | "kill";
-  /** How long a gate of the fleet may be silent before `gateWhenUnreachable` counts. */
-  readonly gateWaitMs: number;
-  readonly gateWhenUnreachable: "wait" | "go";
-  /** `listeners`: where they come by xDS, not before the epoch has one or has been told that there is none. */
-  readonly readyWhen: "listeners" | "live";
-  readonly preDrainDelayMs: number;
-  /** What a stop does with the connections of the serving epoch. */
-  readonly onStop: "drain" | "end";
-  /** How long a handoff waits for the serving epoch's control plane to come back. */
-  readonly controlPlaneWaitMs: number;
-  /** 0: off. A new plan whose epoch dies this soon is rolled back to the last good one. */
+  /** A new plan is rolled back if its epoch crashes within this time after LIVE. 0 disables the rollback. */
   readonly rollbackWithinMs: number;
-  /** 0: off. Another executable, pushed or put in its slot, is rolled back when its epoch dies this soon, whatever `rollback` says. */
+  /** Like `rollbackWithinMs`, for a new binary from the binary store. 0 if there is no store. */
   readonly binaryTrialMs: number;
-  /** Absent: an epoch that lives is good. */
+  /** Thresholds of the error rate check on a new epoch. Undefined if the check is disabled. */
   readonly verdict?: VerdictSettings;
-  /** Tries of a plan that passed preflight and failed to run, beyond the first. */
-  readonly retryLimit: number;
-  readonly retryBackoffMs: number;
-  /** Longest random delay before a handoff that content changes asked for; 0: off. */
-  readonly jitterMs: number;
-  /** State directory, base id and network are shared with another pod's supervisor. */
-  readonly crossPod: boolean;
-  /** What a supervisor does whose Envoy was succeeded by another one's: in a pod, leaving would restart the container. */
+  /** Whether the supervisor exits or waits for SIGTERM after a peer has taken over. */
   readonly whenSuperseded: "wait" | "exit";
-  /** How long the pod lives after SIGTERM; 0: no bound is known. */
-  readonly gracePeriodMs: number;
-  /** `serve`: Envoys outlive their supervisor, so the state directory may name Envoys without a supervisor. */
-  readonly onSupervisorDeath: "end" | "serve";
-  /** One of two containers of a pod, of which one serves. */
+  /** This container's slot, and whether it starts Envoy if the other slot dies. Undefined in a pod without slots. */
   readonly slot?: { readonly name: PodSlot; readonly failover: boolean };
 }

@@ -3,6 +3,7 @@
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
+import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
 import { World } from "./world.ts";
 
@@ -105,16 +106,13 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   drain: fc.constantFrom("full_time" as const, "until_empty" as const),
   liveTimeoutMs: fc.constantFrom(2_000, 6_000),
   watchdogMs: fc.constantFrom(600, 3_000),
-  markerRefreshMs: fc.constant(2_000),
   minGapMs: fc.constantFrom("parent_shutdown_time" as const, "parent_shutdown_time" as const, 0, 3_000),
   onCrash: fc.constantFrom("exit" as const, "restart" as const),
   crashBudget: fc.constantFrom(0, 1, 3),
-  crashWindowMs: fc.constant(600_000),
   onLostAdmin: fc.constantFrom("handoff" as const, "handoff" as const, "keep" as const),
   onHang: fc.constantFrom("report" as const, "kill" as const),
   gateWaitMs: fc.constantFrom(0, 20_000),
   gateWhenUnreachable: fc.constantFrom("wait" as const, "go" as const),
-  readyWhen: fc.constant("listeners" as const),
   preDrainDelayMs: fc.constantFrom(0, 0, 2_000),
   onStop: fc.constantFrom("drain" as const, "drain" as const, "end" as const),
   controlPlaneWaitMs: fc.constantFrom(0, 3_000),
@@ -123,11 +121,7 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   retryLimit: fc.constantFrom(0, 1, 3),
   retryBackoffMs: fc.constantFrom(200, 2_000),
   jitterMs: fc.constantFrom(0, 0, 2_000),
-  crossPod: fc.constant(false),
-  whenSuperseded: fc.constant("wait" as const),
-  gracePeriodMs: fc.constant(0),
-  onSupervisorDeath: fc.constant("end" as const),
-});
+}).map((varied) => ({ ...DEFAULTS, ...varied }));
 
 function actions(of: fc.WeightedArbitrary<Action>[]) {
   // Pauses that fall into a start, into a handoff, into a drain, and far behind them.

@@ -1,0 +1,36 @@
+import type { Settings } from "../core/model/settings.ts";
+import type { ServiceConfig } from "../settings/service_config.ts";
+
+const DEBOUNCE_MAX_MS = 5_000;
+/** A third of the age at which the probe considers the ready marker stale, so that two writes may fail. */
+const MARKER_REFRESH_MS = 2_000;
+const RETRY_BACKOFF_MS = 1_000;
+
+/** Whether epochd runs in a Kubernetes pod, judged by a variable that kubelet sets in every container. */
+export function isInPod(): boolean {
+  return Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined;
+}
+
+/** Converts a service's configuration into the core's settings. Settings that are not named here pass through. */
+export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
+  const { crashBudget, rollback, slot } = config;
+  return {
+    ...config,
+    debounceMaxMs: DEBOUNCE_MAX_MS,
+    markerRefreshMs: MARKER_REFRESH_MS,
+    retryBackoffMs: RETRY_BACKOFF_MS,
+    crashBudget: crashBudget.restarts,
+    crashWindowMs: crashBudget.windowMs,
+    rollbackWithinMs: rollback.kind === "off" ? 0 : rollback.withinMs,
+    binaryTrialMs: config.binaryDir === undefined ? 0 : config.binaryTrialMs,
+    verdict: config.verdictWindowMs === 0 ? undefined : {
+      windowMs: config.verdictWindowMs,
+      minRequests: config.verdictMinRequests,
+      maxErrorRatio: config.verdictMaxErrorRatio.percent / 100,
+      slowRequestMs: config.verdictSlowRequestMs,
+      interruptDrain: config.verdictInterruptDrain,
+    },
+    whenSuperseded: config.whenSuperseded ?? (inPod ? "wait" : "exit"),
+    slot: slot === undefined ? undefined : { name: slot, failover: config.slotFailover === "on" },
+  };
+}
