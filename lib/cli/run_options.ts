@@ -5,20 +5,52 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { FieldDescription } from "../settings/field.ts";
+import type { FieldDescription, FieldGroup } from "../settings/field.ts";
 import { type FlagValues, runFlags, variableOf, type Variables } from "../config/fields/flags.ts";
 import { type Dialect, type Loaded, loadRunConfig } from "../config/load.ts";
 import type { Problem } from "../config/rules/problem.ts";
 
+/** The settings that --help shows, in addition to --config. The others appear only in --help-all. */
+const COMMON_FLAGS: ReadonlySet<string> = new Set([
+  "envoy-path",
+  "envoy-config",
+  "envoy-arg",
+  "base-id",
+  "drain-time",
+  "parent-shutdown-time",
+  "ready-marker",
+  "state-dir",
+  "on-crash",
+  "api-socket",
+  "log-level",
+]);
+
+/** Adds --config, --help-all and a flag for every setting to a command. */
 export function addRunOptions(command: Command): void {
   command.addOption(
     once(new Option("--config <FILE>", "Path of epochd.yaml. Flags and environment variables override its settings")),
   );
-  command.option(
+  const noWatch = new Option(
     "--no-watch-epochd-yaml",
     "Do not reload the --config file when it changes, only on SIGHUP, `epochd reload` or an API request",
   );
-  for (const { field } of runFlags) for (const option of toOptions(field)) command.addOption(option);
+  const groups = new Map<Option, FieldGroup>();
+  for (const { field } of runFlags) for (const option of toOptions(field)) groups.set(option, field.group);
+  groups.set(noWatch, "File watching");
+  for (const option of groups.keys()) command.addOption(option);
+
+  let showAll = false;
+  command.option("--help-all", "print help for all flags, grouped by subject, and exit").on("option:help-all", () => {
+    showAll = true;
+    command.help();
+  });
+  // Hide flags only when help is printed, because shell completion and "Did you mean" skip hidden flags too.
+  command.on("beforeHelp", () => {
+    for (const [option, group] of groups) {
+      if (showAll) option.helpGroup(`${group}:`);
+      else if (!COMMON_FLAGS.has(option.name())) option.hideHelp();
+    }
+  });
 }
 
 export interface LoadedByFlags {

@@ -9,9 +9,24 @@ import * as z from "zod/mini";
 /** When a change to a setting takes effect: immediately, with the next epoch, or only after epochd is restarted. */
 export type Lifecycle = "dynamic" | "hot-restart" | "static";
 
+/** The heading under which `epochd run --help-all` lists a setting. */
+export type FieldGroup =
+  | "Envoy"
+  | "Hot restart"
+  | "File watching"
+  | "Binary store"
+  | "Rollback"
+  | "Pods and slots"
+  | "Fleet"
+  | "Readiness and shutdown"
+  | "Failure handling"
+  | "API"
+  | "Logging and metrics";
+
 export interface FieldMeta {
   /** The text for --help and the reference docs. Starts with a capital letter and has no final full stop. */
   readonly description: string;
+  readonly group: FieldGroup;
   readonly lifecycle: Lifecycle;
   /** The name of the flag's value in --help, such as `DURATION`. Boolean settings have none. */
   readonly placeholder?: string;

@@ -34,16 +34,19 @@ const BELOW_ENVOYS_SECOND = "Envoy takes this value in whole seconds";
 export const serviceFields = {
   envoy_path: field(z.prefault(path(), "envoy"), {
     description: "Path of the Envoy binary. A name without a slash is looked up in PATH",
+    group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
   envoy_config: field(path(), {
     description: "Path of Envoy's bootstrap file, in YAML or JSON",
+    group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
   envoy_args: field(z.prefault(z.array(z.string({ error: "expected a string" }), { error: "expected a list" }), []), {
     description: "Additional argument to pass to Envoy. Give a flag and its value as two separate arguments",
+    group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "ARG",
     flag: "envoy-arg",
@@ -51,12 +54,14 @@ export const serviceFields = {
   base_id: field(z.prefault(integer(0, LARGEST_BASE_ID), 0), {
     description:
       "Envoy's base ID, which must differ between the Envoy instances on a host. On the command line, `auto` selects an unused one",
+    group: "Envoy",
     lifecycle: "static",
     staticWhy: "a new epoch finds the serving epoch's shared memory and sockets by the base ID",
     placeholder: "NUMBER",
   }),
   concurrency: field(z.optional(integer(1, 4096)), {
     description: "Number of Envoy worker threads, the same in every epoch",
+    group: "Envoy",
     lifecycle: "static",
     staticWhy: "a new epoch must have as many workers as the epoch whose sockets it inherits",
     placeholder: "NUMBER",
@@ -66,6 +71,7 @@ export const serviceFields = {
     z.prefault(duration({ minMs: 1000, minWhy: BELOW_ENVOYS_SECOND, wholeSeconds: true }), "30s"),
     {
       description: "Time during which the old epoch drains its connections after a hot restart",
+      group: "Hot restart",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
       unit: "ms",
@@ -76,6 +82,7 @@ export const serviceFields = {
     {
       description:
         "Time after the new epoch becomes LIVE at which the old epoch is terminated and its remaining connections are closed",
+      group: "Hot restart",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
       unit: "ms",
@@ -84,31 +91,37 @@ export const serviceFields = {
   drain: field(z.prefault(oneOf("full_time", "until_empty"), "full_time"), {
     description:
       "When the old epoch is terminated: at --parent-shutdown-time (full_time), or earlier if it has no connections left (until_empty)",
+    group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
   admin_address: field(z.optional(adminAddress()), {
     description: "Address of Envoy's admin interface",
+    group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "ADDRESS",
     defaultText: "the address in the bootstrap",
   }),
   watch_config: field(z.prefault(flagSwitch(), true), {
     description: "Hot restart when the content of the bootstrap (--envoy-config) changes",
+    group: "File watching",
     lifecycle: "dynamic",
   }),
   watch_files: field(z.prefault(flagSwitch(), false), {
     description:
       "Hot restart when a file referenced by the bootstrap changes, such as a certificate, unless Envoy reloads that file itself",
+    group: "File watching",
     lifecycle: "dynamic",
   }),
   watch_binary: field(z.prefault(flagSwitch(), false), {
     description: "Hot restart when the content of the Envoy binary changes",
+    group: "File watching",
     lifecycle: "dynamic",
   }),
   binary_dir: field(z.optional(path()), {
     description:
       "Directory that stores the Envoy binaries uploaded with `epochd push`. If DIR/envoy/current/envoy exists, it is used instead of --envoy-path",
+    group: "Binary store",
     lifecycle: "static",
     staticWhy: "it holds the running binary and the binaries to roll back to",
     placeholder: "DIR",
@@ -119,6 +132,7 @@ export const serviceFields = {
     {
       description:
         "Minisign public key, as base64 or a file path. If set, a binary from --binary-dir runs only if one of these keys signed it",
+      group: "Binary store",
       lifecycle: "dynamic",
       placeholder: "KEY",
       flag: "binary-public-key",
@@ -128,6 +142,7 @@ export const serviceFields = {
   binary_trial: field(z.prefault(duration(), "5m"), {
     description:
       "Probation period of a new binary from --binary-dir, counted from LIVE. If Envoy crashes within it, epochd rolls back to the previous binary",
+    group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -136,6 +151,7 @@ export const serviceFields = {
     z.prefault(duration({ maxMs: 5000, maxWhy: "a change is never delayed for longer" }), "500ms"),
     {
       description: "Time for which a changed file must remain unchanged before epochd applies it",
+      group: "File watching",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
@@ -144,12 +160,14 @@ export const serviceFields = {
   cross_pod: field(z.prefault(flagSwitch(), false), {
     description:
       "Enable hot restarts between pods. The pods must share the base ID, the state directory, /dev/shm and the network namespace",
+    group: "Pods and slots",
     lifecycle: "static",
     staticWhy: "epochd decides at startup whether to join another pod's epoch",
   }),
   slot: field(z.optional(oneOf("a", "b")), {
     description:
       "Name of this container in a pod with two Envoy containers. One slot serves while the other is on standby, ready to take over",
+    group: "Pods and slots",
     lifecycle: "static",
     staticWhy: "the pod's other container has the other slot",
     placeholder: "SLOT",
@@ -158,6 +176,7 @@ export const serviceFields = {
   slot_file: field(z.optional(path()), {
     description:
       "File that contains the slot that should serve: `a`, `b`, or nothing for no preference. Usually a pod annotation in a downward API volume",
+    group: "Pods and slots",
     lifecycle: "static",
     staticWhy: "the pod's volume mounts are fixed",
     placeholder: "FILE",
@@ -166,11 +185,13 @@ export const serviceFields = {
   slot_failover: field(z.prefault(oneOf("on", "off"), "on"), {
     description:
       "Whether the standby slot starts Envoy when the serving slot dies. If off, recovery is left to kubelet",
+    group: "Pods and slots",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   grace_period: field(z.prefault(duration(), "0s"), {
     description: "The pod's terminationGracePeriodSeconds: the time between SIGTERM and SIGKILL. 0s means no limit",
+    group: "Readiness and shutdown",
     lifecycle: "static",
     staticWhy: "a running pod's grace period is fixed",
     placeholder: "DURATION",
@@ -179,6 +200,7 @@ export const serviceFields = {
   when_superseded: field(z.optional(oneOf("wait", "exit")), {
     description:
       "Action after another supervisor has taken over: wait for SIGTERM without running Envoy, or exit with status 0",
+    group: "Pods and slots",
     lifecycle: "dynamic",
     placeholder: "POLICY",
     defaultText: "wait in a Kubernetes pod, where exiting would restart the container, otherwise exit",
@@ -186,6 +208,7 @@ export const serviceFields = {
   on_supervisor_death: field(z.prefault(oneOf("end", "serve"), "end"), {
     description:
       "What happens to Envoy if epochd dies: it is terminated (end), or keeps serving until the next epochd takes over (serve, not for pods)",
+    group: "Failure handling",
     lifecycle: "static",
     staticWhy: "it determined how the serving epoch was started",
     placeholder: "POLICY",
@@ -193,6 +216,7 @@ export const serviceFields = {
   hot_restart_sockets: field(z.optional(oneOf("files", "abstract")), {
     description:
       "Type of Envoy's hot restart sockets: files in the state directory, which other users cannot access, or abstract sockets, which every process in the network namespace can access",
+    group: "Hot restart",
     lifecycle: "static",
     staticWhy: "all epochs of a hot restart chain must use the same type of socket",
     placeholder: "KIND",
@@ -201,6 +225,7 @@ export const serviceFields = {
   jitter: field(z.prefault(duration(), "0s"), {
     description:
       "Maximum random delay before a hot restart that is triggered by a change to the bootstrap, the binary or epochd.yaml",
+    group: "File watching",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -208,6 +233,7 @@ export const serviceFields = {
   gate_url: field(z.optional(webAddress()), {
     description:
       "URL of a FleetLock server, such as airlock, that limits how many nodes hot restart at the same time after a file, setting or binary changes",
+    group: "Fleet",
     lifecycle: "static",
     staticWhy: GATE_WHY,
     placeholder: "URL",
@@ -220,6 +246,7 @@ export const serviceFields = {
     ),
     {
       description: "FleetLock group to which this node belongs",
+      group: "Fleet",
       lifecycle: "static",
       staticWhy: GATE_WHY,
       placeholder: "NAME",
@@ -230,6 +257,7 @@ export const serviceFields = {
     {
       description:
         "ID under which this node acquires the fleet lock. Must be unique to the node and stable across restarts",
+      group: "Fleet",
       lifecycle: "static",
       staticWhy: GATE_WHY,
       placeholder: "NAME",
@@ -239,6 +267,7 @@ export const serviceFields = {
   gate_approved: field(z.optional(path()), {
     description:
       "File that lists the digests of the bootstraps approved for this node, or `*` for all. Usually a pod annotation in a downward API volume",
+    group: "Fleet",
     lifecycle: "static",
     staticWhy: "the pod's volume mounts are fixed",
     placeholder: "FILE",
@@ -247,6 +276,7 @@ export const serviceFields = {
   gate_bootstrap: field(z.optional(path()), {
     description:
       "File that contains the bootstrap last rolled out to the whole fleet. A node without an approved bootstrap starts with it, then requests approval for --envoy-config",
+    group: "Fleet",
     lifecycle: "static",
     staticWhy: "it is used only for a node's first epoch",
     placeholder: "FILE",
@@ -254,6 +284,7 @@ export const serviceFields = {
   }),
   gate_wait: field(z.prefault(duration(), "5m"), {
     description: "Time for which the fleet gate may be unreachable before --gate-when-unreachable applies",
+    group: "Fleet",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -261,11 +292,13 @@ export const serviceFields = {
   gate_when_unreachable: field(z.prefault(oneOf("wait", "go"), "wait"), {
     description:
       "Action when the fleet gate is still unreachable after --gate-wait: keep the hot restart queued (wait), or proceed without approval (go)",
+    group: "Fleet",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   ready_marker: field(z.optional(path()), {
     description: "File that epochd updates periodically while the service is ready. epochd-probe checks it",
+    group: "Readiness and shutdown",
     lifecycle: "static",
     staticWhy: "the readiness probe's path is fixed when the pod starts",
     placeholder: "FILE",
@@ -273,6 +306,7 @@ export const serviceFields = {
   }),
   state_dir: field(z.optional(path()), {
     description: "Directory for runtime state, such as bootstrap snapshots and the handoff history",
+    group: "Envoy",
     lifecycle: "static",
     staticWhy: "it holds the bootstrap snapshots needed for restarts and rollbacks",
     placeholder: "DIR",
@@ -280,6 +314,7 @@ export const serviceFields = {
   }),
   live_timeout: field(z.prefault(duration({ minMs: 1000 }), "60s"), {
     description: "Maximum time for a new epoch to become LIVE",
+    group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -287,6 +322,7 @@ export const serviceFields = {
   watchdog: field(z.prefault(duration({ minMs: 100 }), "3s"), {
     description:
       "Time without a response from the serving epoch's admin interface after which the epoch is considered hung",
+    group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -301,6 +337,7 @@ export const serviceFields = {
     {
       description:
         "Minimum interval between hot restarts. With 0, a third epoch can terminate the first while it drains, which closes its connections",
+      group: "Hot restart",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
@@ -308,6 +345,7 @@ export const serviceFields = {
   ),
   control_plane_wait: field(z.prefault(duration(), "30s"), {
     description: "Maximum time that a hot restart waits for an unreachable control plane",
+    group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -315,6 +353,7 @@ export const serviceFields = {
   pre_drain_delay: field(z.prefault(duration(), "0s"), {
     description:
       "Delay between SIGTERM and the start of the drain. During it, Envoy keeps serving but the service is reported as not ready",
+    group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -322,40 +361,47 @@ export const serviceFields = {
   on_stop: field(z.prefault(oneOf("drain", "end"), "drain"), {
     description:
       "Action on SIGTERM: drain Envoy before terminating it (drain), or terminate it immediately, like a standalone Envoy (end)",
+    group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   on_crash: field(z.prefault(oneOf("exit", "restart"), "exit"), {
     description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
+    group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   crash_budget: field(z.prefault(crashBudget(), "5 in 10m"), {
     description: "Maximum number of restarts with --on-crash restart before epochd exits, as `N in DURATION`",
+    group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "BUDGET",
   }),
   on_lost_admin: field(z.prefault(oneOf("handoff", "keep"), "handoff"), {
     description:
       "Action when a failed new epoch has taken over the admin address: hot restart immediately (handoff), or keep serving without an admin interface (keep)",
+    group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   on_hang: field(z.prefault(oneOf("report", "kill"), "report"), {
     description:
       "Action when the serving epoch hangs: log it and become not ready (report), or also kill the epoch (kill)",
+    group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   ready_when: field(z.prefault(oneOf("listeners", "live"), "listeners"), {
     description:
       "Readiness condition if listeners come from xDS: Envoy has a listener or the control plane has reported that there are none (listeners), or Envoy is LIVE (live)",
+    group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
   rollback: field(z.prefault(rollback(), "off"), {
     description:
       "Roll back to the last good bootstrap and binary if a new epoch crashes within the given time after LIVE: `off`, or `on-crash-within DURATION`",
+    group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
@@ -369,6 +415,7 @@ export const serviceFields = {
     {
       description:
         "Time after LIVE during which a new epoch's error rate is compared with its predecessor's. If it is worse, epochd rolls back to the last good bootstrap, flags and binary. 0s disables the check",
+      group: "Rollback",
       lifecycle: "dynamic",
       placeholder: "DURATION",
       unit: "ms",
@@ -377,17 +424,20 @@ export const serviceFields = {
   verdict_min_requests: field(z.prefault(integer(1, 1_000_000_000), 100), {
     description:
       "Minimum number of requests, handshakes or connections within --verdict-window that is needed for a verdict",
+    group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "NUMBER",
   }),
   verdict_max_error_ratio: field(z.prefault(percentage(), "2%"), {
     description: "Maximum increase in the error rate over the previous epoch, in percentage points",
+    group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "PERCENTAGE",
   }),
   verdict_slow_request: field(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
     description:
       "Latency at which a request counts as slow. A new epoch is rolled back if its share of slow requests exceeds its predecessor's by more than --verdict-max-error-ratio. 0s disables the check",
+    group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
@@ -395,11 +445,13 @@ export const serviceFields = {
   verdict_interrupt_drain: field(z.prefault(flagSwitch(), false), {
     description:
       "After a bad verdict, roll back even if an older epoch is still draining, which closes that epoch's connections",
+    group: "Rollback",
     lifecycle: "dynamic",
   }),
   retry_limit: field(z.prefault(integer(0, 100), 3), {
     description:
       "Maximum number of retries of a hot restart that failed because Envoy did not start or an address was in use. Applies only if retrying drains no connections",
+    group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "NUMBER",
   }),

@@ -6,7 +6,7 @@ import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 type JsonSchema = z.core.JSONSchema.BaseSchema;
 
 const texts = { lifecycle: "x-lifecycle", unit: "x-unit", defaultText: "x-default" } as const;
-const unsaid = ["placeholder", "flag", "expected", "staticWhy", ...Object.keys(texts)];
+const unsaid = ["group", "placeholder", "flag", "expected", "staticWhy", ...Object.keys(texts)];
 
 /** Returns the JSON Schema of epochd.yaml, with the extensions `x-lifecycle`, `x-flag`, `x-unit` and `x-default`. */
 export function configJsonSchema(): JsonSchema {

@@ -16,6 +16,7 @@ const staticWhy = "the API listeners are created at startup";
 export const apiFields = {
   socket: field(z.prefault(path(), defaultApiSocket), {
     description: "Path of the API's unix socket. All commands also read it from EPOCHD_API_SOCKET",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -23,6 +24,7 @@ export const apiFields = {
   }),
   optional: field(z.prefault(flagSwitch(), false), {
     description: "Start without the API if its socket cannot be created, instead of exiting",
+    group: "API",
     lifecycle: "static",
     staticWhy: "the API socket is created at startup",
     flag: "api-optional",
@@ -30,6 +32,7 @@ export const apiFields = {
   listen: field(z.optional(listenAddress()), {
     description:
       "TCP address on which the API also listens. Requires client certificates or API keys, and TLS unless the address is loopback",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "ADDRESS",
@@ -38,6 +41,7 @@ export const apiFields = {
   }),
   tls_cert: field(z.optional(path()), {
     description: "PEM certificate chain for --api-listen. Reloaded when the file changes",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -46,6 +50,7 @@ export const apiFields = {
   }),
   tls_key: field(z.optional(path()), {
     description: "PEM private key for --api-tls-cert. Reloaded when the file changes",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -55,6 +60,7 @@ export const apiFields = {
   client_ca: field(z.optional(path()), {
     description:
       "PEM CA bundle for verifying client certificates. If set, clients must present a certificate. Reloaded when the file changes",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -64,12 +70,14 @@ export const apiFields = {
   client_roles: field(z.prefault(z.array(clientRole(), { error: "expected a list" }), []), {
     description:
       "Grants a role (read, operate or admin) to client certificates with this subject or subject alternative name",
+    group: "API",
     lifecycle: "dynamic",
     placeholder: "ROLE:NAME",
     flag: "api-client-role",
   }),
   keys_file: field(z.optional(path()), {
     description: "File of API key hashes, as written by `epochd key create`. Reloaded when the file changes",
+    group: "API",
     lifecycle: "static",
     staticWhy,
     placeholder: "FILE",
@@ -78,6 +86,7 @@ export const apiFields = {
   }),
   persist: field(z.prefault(flagSwitch(), true), {
     description: "Write configuration changes made through the API back to epochd.yaml",
+    group: "API",
     lifecycle: "dynamic",
     flag: "api-persist",
   }),
@@ -87,6 +96,7 @@ export const metricsFields = {
   listen: field(z.optional(listenAddress()), {
     description:
       "TCP address that serves only the metrics of epochd and Envoy, over plain HTTP and without authentication",
+    group: "Logging and metrics",
     lifecycle: "static",
     staticWhy: "the metrics listener is created at startup",
     placeholder: "ADDRESS",
@@ -99,6 +109,7 @@ export const upgradeFields = {
   public_keys: field(z.prefault(z.array(path(), { error: "expected a list of keys" }), []), {
     description:
       "Minisign public key, as base64 or a file path. If set, `epochd upgrade` starts a new epochd only if one of these keys signed it",
+    group: "API",
     lifecycle: "static",
     staticWhy: "the keys that authorise an upgrade are fixed at startup",
     placeholder: "KEY",
@@ -111,6 +122,7 @@ export const logFields = {
   file: field(z.optional(path()), {
     description:
       "File to which epochd appends its own log; reopened on SIGUSR1. Envoy's log and fatal errors still go to stderr",
+    group: "Logging and metrics",
     lifecycle: "static",
     staticWhy: "the log file is opened at startup",
     placeholder: "FILE",
@@ -119,12 +131,14 @@ export const logFields = {
   }),
   format: field(z.prefault(oneOf("auto", "text", "json"), "auto"), {
     description: "Format of epochd's own log. auto selects text on a terminal and json otherwise",
+    group: "Logging and metrics",
     lifecycle: "dynamic",
     placeholder: "FORMAT",
     flag: "log-format",
   }),
   level: field(z.prefault(oneOf("debug", "info", "warn", "error"), "info"), {
     description: "Minimum severity of the messages in epochd's own log",
+    group: "Logging and metrics",
     lifecycle: "dynamic",
     placeholder: "LEVEL",
     flag: "log-level",

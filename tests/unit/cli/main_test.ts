@@ -41,8 +41,30 @@ Deno.test("epochd --help and the help of every command show examples and exit 0"
   }
 });
 
-Deno.test("epochd run --help shows every flag of the schema with its default", async () => {
+Deno.test("epochd run --help shows only a dozen common flags and points to --help-all", async () => {
   const { stdout } = await epochd("run", "--help");
+  const flags = [...stdout.matchAll(/^ {2}(--[a-z-]+)/gm)].map(([, flag]) => flag);
+  assert.deepEqual(flags.slice(0, 3), ["--config", "--envoy-path", "--envoy-config"]);
+  assert.deepEqual(flags.slice(12), ["--help-all"]);
+  assert.ok(stdout.split("\n").length <= 45, stdout);
+});
+
+Deno.test("epochd run --help-all lists each flag under its subject", async () => {
+  const { code, stdout, stderr } = await epochd("run", "--help-all");
+  assert.deepEqual([code, stderr], [0, ""]);
+  const sections = stdout.split("\n\n");
+  for (const { field: { flag, group } } of runFlags) {
+    const section = sections.find((text) => text.includes(`\n  --${flag} `));
+    assert.equal(section?.split("\n")[0], `${group}:`, flag);
+  }
+});
+
+Deno.test("epochd run suggests a misspelled flag that --help does not show", async () => {
+  assert.match((await epochd("run", "--gate-ulr", "x")).stderr, /Did you mean --gate-url\?/);
+});
+
+Deno.test("epochd run --help-all shows every flag of the schema with its default", async () => {
+  const { stdout } = await epochd("run", "--help-all");
   const text = stdout.replaceAll(/\s+/g, " ");
   for (const { field } of runFlags) {
     assert.ok(text.includes(`--${field.flag} `), field.flag);
@@ -50,8 +72,8 @@ Deno.test("epochd run --help shows every flag of the schema with its default", a
   }
 });
 
-Deno.test("epochd run --help says how a rule and a budget are written", async () => {
-  const text = (await epochd("run", "--help")).stdout.replaceAll(/\s+/g, " ");
+Deno.test("epochd run --help-all says how a rule and a budget are written", async () => {
+  const text = (await epochd("run", "--help-all")).stdout.replaceAll(/\s+/g, " ");
   assert.match(text, /--rollback <RULE> [^(]*: `off`, or `on-crash-within DURATION` \(default off\)/);
   assert.match(text, /--crash-budget <BUDGET> [^:]*: `N in DURATION` \(default 5 in 10m\)/);
 });
