@@ -13,23 +13,23 @@ import { trustSystemCas } from "./lib/base/system_cas.ts";
  * Timeout for writing a crash report, in case stderr is blocked. The write is asynchronous because a synchronous one
  * would wait for the logger's pending write.
  */
-const TELL_MS = 1_000;
+const REPORT_TIMEOUT_MS = 1_000;
 
-async function endByBug(error: unknown): Promise<never> {
+async function reportBugAndExit(error: unknown): Promise<never> {
   const text = error instanceof Error ? error.stack ?? error.message : String(error);
-  const told = Deno.stderr.write(new TextEncoder().encode(`epochd: this is a bug, please report it: ${text}\n`));
-  await Promise.race([told.catch(() => {}), new Promise((resolve) => setTimeout(resolve, TELL_MS))]);
+  const written = Deno.stderr.write(new TextEncoder().encode(`epochd: this is a bug, please report it: ${text}\n`));
+  await Promise.race([written.catch(() => {}), new Promise((resolve) => setTimeout(resolve, REPORT_TIMEOUT_MS))]);
   Deno.exit(70);
 }
 
 // Without preventDefault, Deno would print the error synchronously and exit with 1.
 addEventListener("error", (event) => {
   event.preventDefault();
-  void endByBug(event.error);
+  void reportBugAndExit(event.error);
 });
 addEventListener("unhandledrejection", (event) => {
   event.preventDefault();
-  void endByBug(event.reason);
+  void reportBugAndExit(event.reason);
 });
 
 const problem = cleanSignals();
@@ -43,5 +43,5 @@ trustSystemCas();
 try {
   Deno.exit(await main(ownArguments()));
 } catch (error) {
-  await endByBug(error);
+  await reportBugAndExit(error);
 }

@@ -41,7 +41,7 @@ import { ContentWatch } from "../adapters/files/file_watch.ts";
 import { preloadEnv, writeLibrary } from "../native/preload/preload.ts";
 import { launcherPath } from "../native/launch/launcher.ts";
 import { standInProgram } from "../native/stand_in/location.ts";
-import { hotRestartSockets, type ServiceConfig } from "../settings/service_config.ts";
+import { chooseHotRestartSockets, type ServiceConfig } from "../settings/service_config.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/observed.ts";
 import type { ServicePorts } from "../runtime/service/perform.ts";
@@ -49,18 +49,18 @@ import type { Epoch } from "../core/model/epoch.ts";
 import type { WatchedFile } from "../core/model/event.ts";
 import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 
-export interface Assembled {
+export interface ServiceAdapters {
   readonly ports: ServicePorts;
   /** The fleet gate. Undefined if none is configured. */
   readonly gate: RecordedGate | undefined;
   readonly refused: RefusedFile;
   readonly marker: FileReadyMarker | undefined;
   /** The binary store. Undefined unless `binary_dir` is set. */
-  readonly slots: BinarySlots | undefined;
+  readonly binaryStore: BinarySlots | undefined;
   /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
   isBaseIdInUse(): Promise<boolean>;
   /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
-  preflightOf(executable: string): Preflight;
+  preflightForBinary(executable: string): Preflight;
   /**
    * Counts the connections of the serving epoch and of its draining predecessor. `hasParent` is true until the epoch
    * has told its parent, or a stand-in, to terminate.
@@ -69,23 +69,23 @@ export interface Assembled {
   readonly staleCount: StaleCount;
   readonly envoyMetrics: EnvoyMetrics;
   /** Called at the start of a handoff with the serving epoch, which drains if the handoff succeeds. */
-  handoffBegins(epoch: Epoch): void;
+  onHandoffStart(epoch: Epoch): void;
   /**
    * Finishes hashing the binaries that are held open and closes them, so that a deleted binary frees its disk space.
    */
-  letGo(): Promise<void>;
+  closeBinaries(): Promise<void>;
   /** Maps a plan's binary ID to the binary's SHA-256. Returns the ID unchanged until the hash has been computed. */
   shownDigest(digest: string): string;
   /** Returns a file watcher for the bootstrap or the binary, using the current settings. */
-  watchOf(subject: WatchedFile): WatchedContent;
+  createWatcher(subject: WatchedFile): WatchedContent;
   /** Returns a preflight for a proposed configuration, without applying that configuration. */
-  preflightBy(config: ServiceConfig): Preflight;
+  preflightForConfig(config: ServiceConfig): Preflight;
   /** Applies new settings to all later preflights and file watchers. */
-  use(config: ServiceConfig): void;
+  applyConfig(config: ServiceConfig): void;
 }
 
 /** How this supervisor identifies itself to peers on the same base ID and to the fleet gate. */
-export interface Self {
+export interface SupervisorIdentity {
   readonly instance: string;
   readonly pod: string;
   /** The default ID under which this node acquires the fleet lock. */
@@ -100,26 +100,26 @@ export interface Self {
  * @param chosenConcurrency The number of Envoy workers, unless a peer's epoch with another number is joined.
  * @param checks Shared by all services, so that each binary is checked only once.
  */
-export function assemble(
+export function createServiceAdapters(
   first: ServiceConfig,
   chosenConcurrency: number,
-  self: Self,
-  tell: (fact: SupervisorFact) => void,
+  self: SupervisorIdentity,
+  emit: (fact: SupervisorFact) => void,
   checks: EnvoyChecks,
-): Assembled {
+): ServiceAdapters {
   let config = first;
   // Settings adopted from a peer's epoch when joining it. They override the configured ones.
   let adopted: Parameters<ServicePorts["adopt"]>[0] = {};
   const concurrency = () => adopted.concurrency ?? chosenConcurrency;
-  const parentShutdownTimeMs = (by: ServiceConfig) =>
-    Math.min(by.parentShutdownTimeMs, adopted.parentShutdownTimeMs ?? Infinity);
+  const parentShutdownTimeMs = (settings: ServiceConfig) =>
+    Math.min(settings.parentShutdownTimeMs, adopted.parentShutdownTimeMs ?? Infinity);
   const binaries = new BinaryDigests();
   const socketPath = socketPathIn(config.stateDir);
   const segment = new SharedMemory(config.baseId, { socketPath });
   const sockets = new SocketNames({
     baseId: config.baseId,
     stateDir: config.stateDir,
-    kind: hotRestartSockets(config),
+    kind: chooseHotRestartSockets(config),
     isShared: config.crossPod,
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, place: placeOf(self.bootId) ?? self.bootId });
@@ -129,27 +129,29 @@ export function assemble(
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
-  const generation = (by: ServiceConfig, executable?: string): Generation => {
+  const createGeneration = (settings: ServiceConfig, executable?: string): Generation => {
     const flags = (): EpochFlags => ({
-      baseId: by.baseId,
+      baseId: settings.baseId,
       concurrency: concurrency(),
-      drainTimeMs: by.drainTimeMs,
-      parentShutdownTimeMs: parentShutdownTimeMs(by),
-      userArgs: by.envoyArgs,
+      drainTimeMs: settings.drainTimeMs,
+      parentShutdownTimeMs: parentShutdownTimeMs(settings),
+      userArgs: settings.envoyArgs,
     });
     const preflight = new EnvoyPreflight({
-      envoyPath: executable ?? by.envoyPath,
-      ...(slots === undefined || executable !== undefined ? {} : { executable: () => slots.executable(by.envoyPath) }),
-      bootstrapPath: by.envoyConfig,
+      envoyPath: executable ?? settings.envoyPath,
+      ...(slots === undefined || executable !== undefined
+        ? {}
+        : { executable: () => slots.executable(settings.envoyPath) }),
+      bootstrapPath: settings.envoyConfig,
       flags,
-      ...(by.adminAddress === undefined ? {} : { adminAddress: by.adminAddress }),
+      ...(settings.adminAddress === undefined ? {} : { adminAddress: settings.adminAddress }),
       binaries,
       snapshots,
       checks,
       obstacle: async (layout) => {
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
         const ended = (await segment.look()).kind === "absent" ? [] : await orphans.end();
-        if (ended.length > 0) tell({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
+        if (ended.length > 0) emit({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
         const obstacle = await segment.startObstacle(layout);
         // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
         const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";
@@ -159,7 +161,7 @@ export function assemble(
       handoffObstacle: () => segment.handoffObstacle(),
       addressObstacle: (addresses, executable) =>
         checkAddresses(addresses, { sockets: () => segment.sockets(), executable, pids: () => processes.living }),
-      ...(by.crossPod ? { fingerprint } : {}),
+      ...(settings.crossPod ? { fingerprint } : {}),
     });
     return { preflight, flags };
   };
@@ -172,25 +174,25 @@ export function assemble(
     const directories = [config.stateDir, ...paths.map(dirname)];
     return writeLibrary(directories.values().filter((directory) => distrust(directory, thisTrust()) === undefined));
   };
-  const preflight = new CurrentPreflight(generation(config));
+  const preflight = new CurrentPreflight(createGeneration(config));
   const marker = config.readyMarker === undefined
     ? undefined
     : new FileReadyMarker(config.readyMarker, { isPodLocal: config.crossPod });
   const launches = config.onSupervisorDeath === "serve"
-    ? launchRecords(config.stateDir, self.bootId, segment)
+    ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
   const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.flagsOf(plan));
   const holder = new AdminHolder({ uids: () => segment.chainUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,
     file: new SumsFile(config.stateDir),
-    problem: (problem) => tell({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
+    problem: (problem) => emit({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
   });
   const idle = new IdleWitness(holder);
   const staleCount = new StaleCount(holder);
   const starter = launches && withChildFallback(
     new Launcher(launcherPath(), launches),
-    (epoch, problem) => tell({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
+    (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
   );
   const processes = new EnvoyProcesses({
     flagsOf: (plan) => preflight.flagsOf(plan),
@@ -215,10 +217,10 @@ export function assemble(
     timeoutMs: 1_000,
     pids: () => processes.living,
   });
-  const gateBackend = backendOf(config, self, () => config.envoyConfig);
+  const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
   const { gateBootstrap } = config;
-  const takeFleets = gateBootstrap === undefined ? undefined : () => snapshots.takeFile(gateBootstrap);
-  const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, takeFleets);
+  const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.takeFile(gateBootstrap);
+  const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, snapshotFleetBootstrap);
   const refused = new RefusedFile(config.stateDir);
   const standIns = new NativeStandIns(
     config.baseId,
@@ -248,7 +250,7 @@ export function assemble(
     adopted = taken;
     const { concurrency: given = chosenConcurrency } = taken;
     if (given !== chosenConcurrency) {
-      tell({ kind: "concurrency_chosen", concurrency: given, why: whyAdopted(chosenConcurrency) });
+      emit({ kind: "concurrency_chosen", concurrency: given, why: explainAdoptedConcurrency(chosenConcurrency) });
     }
   };
   return {
@@ -268,44 +270,44 @@ export function assemble(
     marker,
     gate,
     refused,
-    slots,
+    binaryStore: slots,
     isBaseIdInUse: () => segment.sockets().then(({ length }) => length > 0, () => false),
-    preflightOf: (executable) => generation(config, executable).preflight,
+    preflightForBinary: (executable) => createGeneration(config, executable).preflight,
     countConnections: async ({ number, plan, pid }, hasParent) => {
       const stale = hasParent ? await staleCount.of((parent) => parent.number === number - 1) : 0;
       return await countConnections(admin, plan.admin, pid, stale);
     },
     staleCount,
     envoyMetrics,
-    handoffBegins: (epoch) => {
+    onHandoffStart: (epoch) => {
       // If this fails, the successor's next stats flush provides the connection count.
       if (config.drain === "until_empty") idle.watch(epoch).catch(() => {});
     },
-    letGo: () => binaries.settle(),
+    closeBinaries: () => binaries.settle(),
     shownDigest: (digest) => binaries.sha256Of(digest),
-    watchOf: (subject) =>
+    createWatcher: (subject) =>
       new ContentWatch({
         ...(subject === "binary" ? { binaries } : {}),
         ...(subject === "binary" && slots !== undefined ? { fallback: config.envoyPath } : {}),
       }),
-    preflightBy: (asked) => generation(asked).preflight,
-    use(next) {
+    preflightForConfig: (requested) => createGeneration(requested).preflight,
+    applyConfig(next) {
       config = next;
-      preflight.use(generation(next));
+      preflight.use(createGeneration(next));
     },
   };
 }
 
-function backendOf(
+function createGateBackend(
   { gateUrl: url, gateGroup: group, gateId, gateApproved }: ServiceConfig,
-  { node }: Self,
+  { node }: SupervisorIdentity,
   bootstrapPath: () => string,
 ): GateBackend | undefined {
   if (url !== undefined) return new FleetLock({ url, group, id: gateId ?? node });
   return gateApproved === undefined ? undefined : new AdmittedFile(gateApproved, bootstrapPath);
 }
 
-function launchRecords(stateDir: string, bootId: string, segment: SharedMemory): LaunchRecords {
+function createLaunchRecords(stateDir: string, bootId: string, segment: SharedMemory): LaunchRecords {
   const initializing = async () => {
     const look = await segment.look();
     return look.kind === "present" && look.initializing === true;
@@ -313,6 +315,6 @@ function launchRecords(stateDir: string, bootId: string, segment: SharedMemory):
   return new LaunchRecords({ stateDir, place: placeOf(bootId) ?? bootId, initializing });
 }
 
-function whyAdopted(asked: number): string {
-  return `adopted from the joined epoch instead of the configured ${asked}: only a start without a predecessor can change it`;
+function explainAdoptedConcurrency(requested: number): string {
+  return `adopted from the joined epoch instead of the configured ${requested}: only a start without a predecessor can change it`;
 }

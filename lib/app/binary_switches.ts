@@ -8,11 +8,11 @@ import type { Binaries, Switched, SwitchOptions, Upload } from "../runtime/binar
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Service } from "../runtime/service/service.ts";
-import type { Assembled } from "./assemble.ts";
+import type { ServiceAdapters } from "./assemble.ts";
 
-export interface Switchable {
+export interface SwitchableService {
   readonly service: Service;
-  readonly assembled: Assembled;
+  readonly adapters: ServiceAdapters;
   /** Undefined if the service has no binary store. */
   readonly links: SwitchedLinks | undefined;
 }
@@ -23,12 +23,12 @@ const VERSION_TIMEOUT_MS = 5_000;
 export class ServiceBinaries implements Binaries {
   readonly #switches = new Map<string, { readonly change: BinarySwitch; readonly links: SwitchedLinks }>();
 
-  constructor(readonly supervisor: Supervisor, readonly tell: (fact: SupervisorFact) => void) {}
+  constructor(readonly supervisor: Supervisor, readonly emit: (fact: SupervisorFact) => void) {}
 
-  add(name: string, { service, assembled, links }: Switchable): void {
-    const { slots } = assembled;
+  add(name: string, { service, adapters: assembled, links }: SwitchableService): void {
+    const { binaryStore: slots } = assembled;
     if (slots === undefined || links === undefined) return;
-    const { supervisor, tell } = this;
+    const { supervisor, emit: tell } = this;
     const change = new BinarySwitch({
       service: name,
       slots,
@@ -59,18 +59,18 @@ export class ServiceBinaries implements Binaries {
   }
 
   async push(name: string, upload: Upload, options: SwitchOptions): Promise<Switched | undefined> {
-    return await this.#with(name, (change) => change.push(upload, options));
+    return await this.#withSwitch(name, (change) => change.push(upload, options));
   }
 
   async rollBack(name: string, to: string | undefined, options: SwitchOptions): Promise<Switched | undefined> {
-    return await this.#with(name, (change) => change.rollBack(to, options));
+    return await this.#withSwitch(name, (change) => change.rollBack(to, options));
   }
 
   async list(name: string) {
-    return await this.#with(name, (change) => change.list());
+    return await this.#withSwitch(name, (change) => change.list());
   }
 
-  async #with<T>(
+  async #withSwitch<T>(
     name: string,
     act: (change: BinarySwitch) => Promise<T>,
   ): Promise<T | { readonly kind: "refused"; readonly refusal: Refusal } | undefined> {
@@ -88,12 +88,12 @@ export class ServiceBinaries implements Binaries {
  */
 async function checkExecutable(
   service: Service,
-  assembled: Assembled,
+  adapters: ServiceAdapters,
   path: string,
   { drained, gone }: SwitchOptions,
 ): Promise<{ readonly version: string } | Refusal> {
-  const foreign = headerProblem(path);
-  if (foreign !== undefined) return foreign;
+  const headerRefusal = headerProblem(path);
+  if (headerRefusal !== undefined) return headerRefusal;
   const ran = await runBounded(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: gone });
   const version = ran.kind === "ended" && ran.code === 0 ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
   if (version === undefined) {
@@ -108,12 +108,12 @@ async function checkExecutable(
   }
   // A drained restart has no handoff, so the hot restart versions need not match.
   const hotRestartVersion = drained ? undefined : service.newest?.hotRestartVersion;
-  const outcome = await assembled.preflightOf(path).run({
+  const outcome = await adapters.preflightForBinary(path).run({
     depth: "full",
     provenKeys: [],
     joining: false,
     ...(hotRestartVersion === undefined ? {} : { hotRestartVersion }),
   }, gone);
-  await assembled.letGo();
+  await adapters.closeBinaries();
   return outcome.kind === "refused" ? outcome.refusal : { version: envoyVersion(version) };
 }

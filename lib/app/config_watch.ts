@@ -3,20 +3,20 @@ import { ContentWatch } from "../adapters/files/file_watch.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
 
-const REST_MS = 500;
+const DEBOUNCE_MS = 500;
 
 /** Watches epochd.yaml and applies it once it has stopped changing. Returns a function that stops the watch. */
 export function watchConfig(
   path: string,
   configuration: Configuration,
-  tell: (fact: SupervisorFact) => void,
-  bug: (where: string, error: unknown) => void,
+  emit: (fact: SupervisorFact) => void,
+  reportBug: (where: string, error: unknown) => void,
 ): () => void {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const apply = async (digest: string, isRetry = false) => {
     const ownTimer = timer;
     const outcome = await configuration.fileChanged(digest, { isRetry }).catch((error) =>
-      bug("applying a changed epochd.yaml", error)
+      reportBug("applying a changed epochd.yaml", error)
     );
     // Retry after a disk error, unless the file has changed again or the watch was stopped.
     if (outcome?.kind === "refused" && outcome.refusal.refusal === "snapshot_failed" && timer === ownTimer) {
@@ -27,8 +27,8 @@ export function watchConfig(
     clearTimeout(timer);
     timer = undefined;
     if (content.kind === "unusable") return configuration.fileUnusable(content.problem);
-    timer = setTimeout(() => apply(content.digest), REST_MS);
-  }, (mode, why) => tell({ kind: "config_watch_changed", mode, why }));
+    timer = setTimeout(() => apply(content.digest), DEBOUNCE_MS);
+  }, (mode, why) => emit({ kind: "config_watch_changed", mode, why }));
   return () => {
     clearTimeout(timer);
     timer = undefined;

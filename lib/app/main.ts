@@ -24,7 +24,7 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
       getErrHasColors: () => false,
     })
     .addHelpText("after", programExamples);
-  const end = (value: number) => void (code = value);
+  const setExitCode = (value: number) => void (code = value);
 
   // Load only the requested command's module, except for `completions`, which needs all of them.
   const wants = (name: string) => args.includes(name) || args[0] === "completions";
@@ -35,11 +35,13 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
     const { addRunOptions } = await import("../cli/run_options.ts");
     const { runCommand, runExamples } = await import("./run_command.ts");
     addRunOptions(run);
-    run.addHelpText("after", runExamples).action(async () => end(await runCommand(run, terminal)));
+    run.addHelpText("after", runExamples).action(async () => setExitCode(await runCommand(run, terminal)));
   }
 
   // `run` does not load the other commands' code.
-  if (args[0] !== "run") await (await import("../cli/command_list.ts")).addCommands(program, wants, terminal, end);
+  if (args[0] !== "run") {
+    await (await import("../cli/command_list.ts")).addCommands(program, wants, terminal, setExitCode);
+  }
 
   try {
     await program.parseAsync([...args], { from: "user" });

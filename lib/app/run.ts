@@ -13,9 +13,9 @@ import { predecessor } from "../adapters/peers/successor_supervisor.ts";
 import { foreignLink } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/peers/boot_id.ts";
 import { ConfigHistory } from "../config/file/history.ts";
-import type { Loaded } from "../config/load.ts";
+import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
-import { writtenConfig } from "../config/fields/serialize.ts";
+import { serializeConfig } from "../config/fields/serialize.ts";
 import { lineOptions, type Log, openLog } from "../observe/log/log.ts";
 import { withLastWords } from "../observe/log/last_words.ts";
 import { LogFile } from "../observe/log/log_file.ts";
@@ -29,36 +29,36 @@ import { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
 import { watchConfig } from "./config_watch.ts";
 import { Services } from "./services.ts";
-import { openManager } from "./systemd_wiring.ts";
+import { connectToSystemd } from "./systemd_wiring.ts";
 import { wireUpgrade } from "./upgrade_wiring.ts";
 import { reason } from "../base/errors.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
-const FLUSH_MS = 1_000;
+const FLUSH_TIMEOUT_MS = 1_000;
 
 /** Maximum delay of the API's start while no epoch has been spawned, for example while searching for a peer's epoch. */
 const API_WAIT_MS = 1_000;
 
-type Given = Extract<Loaded, { kind: "loaded" }>;
+type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
 
 /**
  * Runs the supervisor and resolves to its exit code. The code is 2 if a directory or ready marker is unusable.
  *
  * @param chosenBaseId The base ID selected by `--base-id auto`, if any.
  */
-export async function run(loaded: Given, chosen?: number): Promise<number> {
+export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number): Promise<number> {
   const { config } = loaded;
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, foreignLink);
-  const noLog = logFile?.open();
-  const stderr = openLog(logOptions({ ...config.log, file: undefined }));
-  const log = heard(
-    logFile === undefined || noLog !== undefined
+  const logFileProblem = logFile?.open();
+  const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
+  const log = makeObservable(
+    logFile === undefined || logFileProblem !== undefined
       ? stderr
-      : withLastWords(openLog({ ...logOptions(config.log), write: logFile.write }), stderr),
+      : withLastWords(openLog({ ...toLogOptions(config.log), write: logFile.write }), stderr),
   );
-  if (noLog !== undefined) {
-    log.supervisor({ kind: "start_refused", problem: `log file ${config.log.file}: ${noLog}` });
-    await log.flush(FLUSH_MS);
+  if (logFileProblem !== undefined) {
+    log.supervisor({ kind: "start_refused", problem: `log file ${config.log.file}: ${logFileProblem}` });
+    await log.flush(FLUSH_TIMEOUT_MS);
     return 2;
   }
   const names = Object.keys(config.services);
@@ -66,36 +66,36 @@ export async function run(loaded: Given, chosen?: number): Promise<number> {
   if (config.configPath !== undefined) {
     log.supervisor({ kind: "config_loaded", path: config.configPath, services: names });
   }
-  if (chosen !== undefined) log.supervisor({ kind: "base_id_chosen", baseId: chosen });
-  const code = await supervise(loaded, log, () => logFile?.reopen());
+  if (chosenBaseId !== undefined) log.supervisor({ kind: "base_id_chosen", baseId: chosenBaseId });
+  const code = await superviseServices(loaded, log, () => logFile?.reopen());
   log.supervisor({ kind: "supervisor_ended", exitCode: code });
-  await log.flush(FLUSH_MS);
+  await log.flush(FLUSH_TIMEOUT_MS);
   return code;
 }
 
 /** A log that also passes each supervisor event to the registered listeners. */
-interface HeardLog extends Log {
-  readonly hearers: Set<(fact: SupervisorFact) => void>;
+interface ObservableLog extends Log {
+  readonly listeners: Set<(fact: SupervisorFact) => void>;
 }
 
-function heard(log: Log): HeardLog {
-  const hearers: HeardLog["hearers"] = new Set();
+function makeObservable(log: Log): ObservableLog {
+  const listeners: ObservableLog["listeners"] = new Set();
   return {
     ...log,
-    hearers,
+    listeners,
     supervisor(fact) {
       log.supervisor(fact);
-      for (const hear of hearers) hear(fact);
+      for (const listener of listeners) listener(fact);
     },
   };
 }
 
-function logOptions({ file, format, level }: LogConfig) {
+function toLogOptions({ file, format, level }: LogConfig) {
   const noColour = Deno.env.get("NO_COLOR") !== undefined;
   return { ...lineOptions(format, file === undefined && Deno.stderr.isTerminal(), noColour), level };
 }
 
-async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): Promise<number> {
+async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
   const { config } = loaded;
   const bug = (where: string, error: unknown) => {
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
@@ -118,9 +118,9 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
     bootId: await readBootId() ?? "unknown",
     version,
   }, succeeds);
-  const noApi = config.apiOptional ? undefined : socketProblem(config.apiSocket);
-  if (noApi !== undefined) {
-    const problem = `API socket ${config.apiSocket}: ${noApi}; --api-optional starts without the API`;
+  const apiSocketProblem = config.apiOptional ? undefined : socketProblem(config.apiSocket);
+  if (apiSocketProblem !== undefined) {
+    const problem = `API socket ${config.apiSocket}: ${apiSocketProblem}; --api-optional starts without the API`;
     log.supervisor({ kind: "start_refused", problem });
     return 2;
   }
@@ -147,10 +147,10 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
     runningServices,
     history: new ConfigHistory(Object.values(config.services)[0]!.stateDir),
     tell: (fact) => log.supervisor(fact),
-    useLog: (next) => log.use(logOptions(next)),
+    useLog: (next) => log.use(toLogOptions(next)),
     useApi: (next) => useApi(next),
     isStopping: () => supervisor.status().stopping,
-  }, writtenConfig(loaded.fields));
+  }, serializeConfig(loaded.fields));
   const upgrade = wireUpgrade(
     supervisor,
     runningServices,
@@ -158,11 +158,11 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
     configuration,
     (fact) => log.supervisor(fact),
   );
-  log.hearers.add((fact) => isStreamed(fact) && supervisor.note(fact));
-  const manager = openManager(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), predecessorLives);
+  log.listeners.add((fact) => isStreamed(fact) && supervisor.note(fact));
+  const manager = connectToSystemd(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), predecessorLives);
   if (manager !== undefined) {
     supervisor.subscribe(manager.observe);
-    log.hearers.add((fact) => manager.supervisor(fact));
+    log.listeners.add((fact) => manager.supervisor(fact));
   }
   const stop = (source: string) => {
     upgrade.stop();
@@ -174,13 +174,13 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
   };
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
-  onSignals(hearing(supervisor, reload, stop, log, reopenLog));
-  const turn = turnOf(supervisor, config);
+  onSignals(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
+  const turn = waitForApiTakeover(supervisor, config);
   const ended = supervisor.run();
-  runningServices.watch();
-  let isOver = false;
-  const afterwards = spawned(supervisor, ended).then(async () => {
-    if (isOver) return undefined;
+  runningServices.startWatches();
+  let hasStopped = false;
+  const deferredStartup = waitForFirstSpawn(supervisor, ended).then(async () => {
+    if (hasStopped) return undefined;
     const close = config.configPath === undefined || !loaded.watchesFile
       ? undefined
       : watchConfig(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
@@ -194,13 +194,13 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
     await upgrade.conclude(supervisor.isSucceeded);
     return code;
   } finally {
-    isOver = true;
+    hasStopped = true;
     const last = [
-      afterwards.then((begun) => (begun?.close(), begun?.api?.close())),
+      deferredStartup.then((begun) => (begun?.close(), begun?.api?.close())),
       runningServices.close(),
       observatory.close(),
     ];
-    await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_MS))]);
+    await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_TIMEOUT_MS))]);
   }
 }
 
@@ -208,7 +208,7 @@ async function supervise(loaded: Given, log: HeardLog, reopenLog: () => void): P
  * Resolves once an Envoy is spawned, the slot goes on standby, the supervisor stops or `API_WAIT_MS` passes. Work that
  * Envoy's start does not need waits for this.
  */
-function spawned(supervisor: Supervisor, ended: Promise<unknown>): Promise<void> {
+function waitForFirstSpawn(supervisor: Supervisor, ended: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const go = () => {
       clearTimeout(timer);
@@ -228,7 +228,7 @@ function spawned(supervisor: Supervisor, ended: Promise<unknown>): Promise<void>
  * On a shared base ID, returns a promise that resolves once every initial service is LIVE. Until then, commands must
  * reach the previous supervisor's API. Otherwise returns undefined.
  */
-function turnOf(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
+function waitForApiTakeover(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
   // A standby slot needs its API immediately, to receive the takeover request.
   if (!Object.values(services).some(({ crossPod, slot }) => crossPod && slot === undefined)) return undefined;
   const awaited = new Set(Object.keys(services));
@@ -243,25 +243,25 @@ function turnOf(supervisor: Supervisor, { services }: RunConfig): Promise<void> 
   });
 }
 
-function hearing(
+function createSignalHandlers(
   supervisor: Supervisor,
   reload: () => void,
   stop: (source: string) => void,
   log: Log,
   reopenLog: () => void,
 ) {
-  const hear = (signal: string, act: () => void) => () => {
+  const createHandler = (signal: string, act: () => void) => () => {
     log.supervisor({ kind: "signal_received", signal });
     act();
   };
   return {
-    SIGHUP: hear("SIGHUP", reload),
-    SIGTERM: hear("SIGTERM", () => stop("SIGTERM")),
-    SIGINT: hear("SIGINT", () => stop("SIGINT")),
+    SIGHUP: createHandler("SIGHUP", reload),
+    SIGTERM: createHandler("SIGTERM", () => stop("SIGTERM")),
+    SIGINT: createHandler("SIGINT", () => stop("SIGINT")),
     SIGUSR1: () => {
       // Reopen the log first, so that the line about the signal is the first in the new file.
       reopenLog();
-      hear("SIGUSR1", () => supervisor.reopenLogs())();
+      createHandler("SIGUSR1", () => supervisor.reopenLogs())();
     },
   };
 }

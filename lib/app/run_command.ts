@@ -7,8 +7,8 @@
 import type { Command } from "commander";
 import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";
-import { flagValues, loadByFlags, type LoadedByFlags } from "../cli/run_options.ts";
-import { problemLine } from "../config/rules/problem.ts";
+import { type ConfigFromFlags, getFlagValues, loadConfigFromFlags } from "../cli/run_options.ts";
+import { formatProblem } from "../config/rules/problem.ts";
 import { oneLine } from "../observe/words.ts";
 
 export const runExamples = `
@@ -24,16 +24,19 @@ startup, 4 no epoch became LIVE in time, 70 internal error.`;
 
 /** Runs `epochd run` with the parsed flags and resolves to the exit code. */
 export async function runCommand(command: Command, terminal: Terminal): Promise<number> {
-  return await runLoaded(await loadByFlags(flagValues(command), Deno.env.toObject()), terminal);
+  return await runWithConfig(await loadConfigFromFlags(getFlagValues(command), Deno.env.toObject()), terminal);
 }
 
 /** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
-export async function runLoaded({ loaded, chosen }: LoadedByFlags, terminal: Terminal): Promise<number> {
+export async function runWithConfig(
+  { loaded, chosenBaseId: chosen }: ConfigFromFlags,
+  terminal: Terminal,
+): Promise<number> {
   if (loaded.kind === "refused") {
-    for (const problem of loaded.problems) terminal.err(`error: ${oneLine(problemLine(problem))}\n`);
+    for (const problem of loaded.problems) terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
     return exitCode.usage;
   }
-  const { run } = await import("./run.ts");
+  const { runSupervisor: run } = await import("./run.ts");
   const code = await run(loaded, chosen);
   if (chosen !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).leaveBaseId(chosen);
   return code;

@@ -5,7 +5,7 @@ import { type Named, watchSlotFile } from "../adapters/peers/slot_file.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
-import { onlyService } from "../settings/service_schema.ts";
+import { defaultServiceName } from "../settings/service_schema.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
@@ -15,16 +15,16 @@ import type { RunningServices } from "../runtime/configuration/running_services.
 import { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
-import { assemble, type Assembled, type Self } from "./assemble.ts";
+import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
 import type { RefusedFound } from "../adapters/files/refused_file.ts";
 import type { Begun } from "../adapters/gate/recorded_gate.ts";
 
-interface Wired {
+interface ServiceEntry {
   config: ServiceConfig;
   readonly service: Service;
-  readonly assembled: Assembled;
+  readonly adapters: ServiceAdapters;
   readonly watches: Watches;
   readonly scrapes: SharedScrapes;
 }
@@ -34,11 +34,16 @@ const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch is servi
 
 /** The supervisor's services with their adapters and file watches. Adds, reconfigures and removes them at run time. */
 export class Services implements RunningServices {
-  readonly #wired = new Map<string, Wired>();
+  readonly #entries = new Map<string, ServiceEntry>();
   readonly #checks = new EnvoyChecks({ kept: 1_024 });
   readonly binaries: ServiceBinaries;
 
-  constructor(readonly supervisor: Supervisor, readonly log: Log, readonly self: Self, readonly succeeds = false) {
+  constructor(
+    readonly supervisor: Supervisor,
+    readonly log: Log,
+    readonly self: SupervisorIdentity,
+    readonly succeeds = false,
+  ) {
     this.binaries = new ServiceBinaries(supervisor, (fact) => log.supervisor(fact));
   }
 
@@ -51,55 +56,56 @@ export class Services implements RunningServices {
       const problem = servingProblem(thisPlace());
       if (problem !== undefined) return problem;
     }
-    const assembled = this.#assemble(name, config);
-    const { marker } = assembled;
+    const adapters = this.#createAdapters(name, config);
+    const { marker } = adapters;
     // Keep an existing ready marker during an epochd upgrade and in a pod with slots: it belongs to the serving Envoy.
     const stale = this.succeeds || config.slot !== undefined ? undefined : marker;
     const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale(() => {
       this.log.supervisor({ kind: "stale_marker_removed", path: stale.path });
     });
     if (problem !== undefined) return problem;
-    const slots = await assembled.slots?.prepare();
+    const slots = await adapters.binaryStore?.prepare();
     if (slots !== undefined && "problem" in slots) return slots.problem;
     for (const what of slots?.mended ?? []) this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
-    const { shownDigest } = assembled;
-    const links = assembled.slots && new SwitchedLinks(name, assembled.slots, (fact) => this.log.supervisor(fact));
-    const ports = { ...assembled.ports, links };
+    const { shownDigest } = adapters;
+    const links = adapters.binaryStore &&
+      new SwitchedLinks(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
+    const ports = { ...adapters.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
-    this.#followEpochs(name, service, assembled);
+    this.#followEpochs(name, service, adapters);
     // If the base ID is in use, this start will be refused. Do not count it, because the state directory may belong to
     // the running supervisor.
-    const isCounted = config.crossPod || !await assembled.isBaseIdInUse();
-    const { refused, instead } = await assembled.refused.begin(config.envoyConfig, { isCounted });
-    if (instead !== undefined) this.#tellInstead(name, instead);
+    const isCounted = config.crossPod || !await adapters.isBaseIdInUse();
+    const { refused, instead } = await adapters.refused.begin(config.envoyConfig, { isCounted });
+    if (instead !== undefined) this.#logFallbackBootstrap(name, instead);
     service.submit({ kind: "refused_found", refused, first: instead?.first });
-    const begun = await assembled.gate?.begin(config.slot !== undefined, { isCounted });
+    const begun = await adapters.gate?.begin(config.slot !== undefined, { isCounted });
     if (begun !== undefined) {
-      this.#tellFirst(name, begun);
+      this.#logInitialBootstrap(name, begun);
       service.submit({ kind: "gate_found", record: begun.record });
     }
-    const watches = new Watches(config, service, assembled, (fact) => this.log.supervisor(fact));
+    const watches = new Watches(config, service, adapters, (fact) => this.log.supervisor(fact));
     const queryEnvoy: QueryEnvoy = async (query) =>
-      service.newest === undefined ? NO_EPOCH : await assembled.envoyMetrics.scrape(service.newest, query);
+      service.newest === undefined ? NO_EPOCH : await adapters.envoyMetrics.scrape(service.newest, query);
     const scrapes = new SharedScrapes(queryEnvoy, this.supervisor.options.clock);
-    const wired: Wired = { config, service, assembled, watches, scrapes };
-    this.#wired.set(name, wired);
+    const entry: ServiceEntry = { config, service, adapters, watches, scrapes };
+    this.#entries.set(name, entry);
     if (config.slotFile !== undefined) {
-      const { first, close } = watchSlotFile(config.slotFile, (named) => this.#nameSlot(name, service, named));
+      const { first, close } = watchSlotFile(config.slotFile, (named) => this.#onSlotFileChange(name, service, named));
       watches.add(close);
       // Read the slot file before starting, so that the slot which it does not name lets the other one start first.
       await first;
     }
-    this.binaries.add(name, { service, assembled, links });
+    this.binaries.add(name, { service, adapters, links });
     return undefined;
   }
 
-  #tellInstead(service: string, { first, configured }: NonNullable<RefusedFound["instead"]>): void {
+  #logFallbackBootstrap(service: string, { first, configured }: NonNullable<RefusedFound["instead"]>): void {
     const { digest, refusal: { detail: why } } = configured;
     this.log.supervisor({ kind: "good_bootstrap_taken", service, bootstrap: first, refused: digest, why });
   }
 
-  #tellFirst(service: string, { first, problem }: Begun): void {
+  #logInitialBootstrap(service: string, { first, problem }: Begun): void {
     if (first === undefined) return;
     const { givenUp, from, snapshot } = first;
     if (givenUp !== undefined) this.log.supervisor({ kind: "admitted_given_up", service, bootstrap: givenUp });
@@ -113,10 +119,10 @@ export class Services implements RunningServices {
    * Updates the metrics adapters as the service's epochs change. Also hashes a new binary shortly after LIVE, so that
    * hashing does not delay the start.
    */
-  #followEpochs(name: string, service: Service, assembled: Assembled): void {
-    const { letGo, shownDigest, envoyMetrics, staleCount, handoffBegins } = assembled;
+  #followEpochs(name: string, service: Service, adapters: ServiceAdapters): void {
+    const { closeBinaries: letGo, shownDigest, envoyMetrics, staleCount, onHandoffStart: handoffBegins } = adapters;
     const { supervisor, log } = this;
-    const told = new Set<string>();
+    const hashedBinaries = new Set<string>();
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
       if (subject !== name) return;
       if (fact.kind === "ended") {
@@ -129,13 +135,13 @@ export class Services implements RunningServices {
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.entered(service.newest);
-        this.#wired.get(name)?.scrapes.onEpochLive();
+        this.#entries.get(name)?.scrapes.onEpochLive();
         staleCount.follow(service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
         const digest = service.newest?.plan.binaryDigest;
-        if (digest === undefined || told.has(digest)) return;
-        told.add(digest);
+        if (digest === undefined || hashedBinaries.has(digest)) return;
+        hashedBinaries.add(digest);
         void letGo().then(() => {
           const sha256 = shownDigest(digest);
           if (sha256 !== digest) log.supervisor({ kind: "executable_hashed", service: name, name: digest, sha256 });
@@ -144,7 +150,7 @@ export class Services implements RunningServices {
     });
   }
 
-  #nameSlot(name: string, service: Service, named: Named): void {
+  #onSlotFileChange(name: string, service: Service, named: Named): void {
     if (named.kind === "unusable") {
       return this.log.supervisor({ kind: "slot_file_unusable", service: name, problem: named.problem });
     }
@@ -152,17 +158,17 @@ export class Services implements RunningServices {
   }
 
   /** Starts the file watches of every service. */
-  watch(): void {
-    for (const { watches } of this.#wired.values()) watches.begin();
+  startWatches(): void {
+    for (const { watches } of this.#entries.values()) watches.start();
   }
 
   /** Stops the file watches and closes the adapters. Resolves once the ready markers are removed. */
   async close(): Promise<void> {
-    const all = [...this.#wired.values()];
+    const all = [...this.#entries.values()];
     for (const { watches } of all) watches.close();
     // A marker removal may still be pending. This one is queued behind it.
     await Promise.all([
-      ...all.flatMap(({ assembled: { marker, gate } }) => [marker?.remove(), gate?.close()]),
+      ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.close()]),
       this.binaries.close(),
     ]);
   }
@@ -172,11 +178,11 @@ export class Services implements RunningServices {
   }
 
   async preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined> {
-    const wired = this.stateOf(name) === "running" ? this.#wired.get(name) : undefined;
-    const assembled = wired?.assembled ?? this.#assemble(name, config);
-    const preflight = assembled.preflightBy(config);
+    const entry = this.stateOf(name) === "running" ? this.#entries.get(name) : undefined;
+    const adapters = entry?.adapters ?? this.#createAdapters(name, config);
+    const preflight = adapters.preflightForConfig(config);
     const { signal } = new AbortController();
-    const newest = wired?.service.newest;
+    const newest = entry?.service.newest;
     const full = await preflight.run({
       depth: "full",
       provenKeys: [],
@@ -185,60 +191,60 @@ export class Services implements RunningServices {
     }, signal);
     if (full.kind === "refused") return full.refusal;
     // A new service also needs a free base ID, unless it joins a peer's epoch.
-    if (wired !== undefined || config.crossPod) return undefined;
+    if (entry !== undefined || config.crossPod) return undefined;
     const first = await preflight.run({ depth: "first", provenKeys: [], joining: false }, signal);
     return first.kind === "refused" ? first.refusal : undefined;
   }
 
   async connections(name: string): Promise<number | undefined> {
-    const wired = this.#wired.get(name);
-    const newest = wired?.service.newest;
-    if (wired === undefined || newest === undefined) return undefined;
-    return (await wired.assembled.ports.admin.connections(newest.plan.admin, newest.pid))?.active;
+    const entry = this.#entries.get(name);
+    const newest = entry?.service.newest;
+    if (entry === undefined || newest === undefined) return undefined;
+    return (await entry.adapters.ports.admin.connections(newest.plan.admin, newest.pid))?.active;
   }
 
   /** Returns the connection counts of the serving and the draining epoch, or undefined if they are unavailable. */
   async connectionCount(name: string): Promise<ConnectionCount | undefined> {
-    const wired = this.#wired.get(name);
-    const newest = wired?.service.newest;
-    return newest === undefined ? undefined : await wired?.assembled.countConnections(newest, wired.service.hasParent);
+    const entry = this.#entries.get(name);
+    const newest = entry?.service.newest;
+    return newest === undefined ? undefined : await entry?.adapters.countConnections(newest, entry.service.hasParent);
   }
 
   async envoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
-    return await this.#wired.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
+    return await this.#entries.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
   }
 
   stateDirOf(name: string): string | undefined {
-    return this.#wired.get(name)?.config.stateDir;
+    return this.#entries.get(name)?.config.stateDir;
   }
 
   use(name: string, config: ServiceConfig): void {
-    const wired = this.#wired.get(name);
-    if (wired === undefined) return;
-    wired.config = config;
-    wired.assembled.use(config);
-    wired.service.apply(toSettings(config));
-    wired.watches.use(config);
+    const entry = this.#entries.get(name);
+    if (entry === undefined) return;
+    entry.config = config;
+    entry.adapters.applyConfig(config);
+    entry.service.apply(toSettings(config));
+    entry.watches.applyConfig(config);
   }
 
   async add(name: string, config: ServiceConfig): Promise<string | undefined> {
     const problem = await this.prepare(name, config);
     if (problem !== undefined) return problem;
     this.supervisor.begin(name);
-    const wired = this.#wired.get(name)!;
-    wired.watches.begin();
+    const entry = this.#entries.get(name)!;
+    entry.watches.start();
     // Stop these watches when this service stops. A later service with the same name has its own.
-    void wired.service.ended.then(() => wired.watches.close());
+    void entry.service.ended.then(() => entry.watches.close());
     return undefined;
   }
 
   remove(name: string): void {
-    const wired = this.#wired.get(name);
-    if (wired === undefined) return;
-    this.#wired.delete(name);
-    wired.watches.close();
-    const { marker, gate } = wired.assembled;
-    void wired.service.ended.then(() => Promise.all([marker?.remove(), gate?.close(), this.binaries.remove(name)]));
+    const entry = this.#entries.get(name);
+    if (entry === undefined) return;
+    this.#entries.delete(name);
+    entry.watches.close();
+    const { marker, gate } = entry.adapters;
+    void entry.service.ended.then(() => Promise.all([marker?.remove(), gate?.close(), this.binaries.remove(name)]));
     this.supervisor.remove(name);
   }
 
@@ -246,12 +252,18 @@ export class Services implements RunningServices {
     return this.supervisor.trigger(name, source, options);
   }
 
-  #assemble(name: string, config: ServiceConfig): Assembled {
-    const self = name === onlyService ? this.self : { ...this.self, node: `${this.self.node}/${name}` };
-    return assemble(config, this.#concurrencyOf(config), self, (fact) => this.log.supervisor(fact), this.#checks);
+  #createAdapters(name: string, config: ServiceConfig): ServiceAdapters {
+    const self = name === defaultServiceName ? this.self : { ...this.self, node: `${this.self.node}/${name}` };
+    return createServiceAdapters(
+      config,
+      this.#chooseConcurrency(config),
+      self,
+      (fact) => this.log.supervisor(fact),
+      this.#checks,
+    );
   }
 
-  #concurrencyOf(config: ServiceConfig): number {
+  #chooseConcurrency(config: ServiceConfig): number {
     if (config.concurrency !== undefined) return config.concurrency;
     const concurrency = countUsableCpus();
     this.log.supervisor({ kind: "concurrency_chosen", concurrency, why: "the number of CPUs available to epochd" });

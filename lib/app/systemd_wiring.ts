@@ -8,15 +8,15 @@ import type { UpgradeStatus } from "../runtime/upgrade/upgrade_status.ts";
  * Connects to systemd's notification socket. Returns undefined if NOTIFY_SOCKET is unset, or logs an error and returns
  * undefined if the socket is unusable.
  */
-export function openManager(
+export function connectToSystemd(
   supervisor: Supervisor,
   upgrade: () => UpgradeStatus | undefined,
-  tell: (fact: SupervisorFact) => void,
+  emit: (fact: SupervisorFact) => void,
   predecessorLives: (() => boolean) | undefined,
 ): Manager | undefined {
   const address = Deno.env.get("NOTIFY_SOCKET") ?? "";
   if (address === "") return undefined;
-  const problem = (text: string) => tell({ kind: "notify_failed", problem: text });
+  const problem = (text: string) => emit({ kind: "notify_failed", problem: text });
   const socket = openNotifySocket(address);
   if ("problem" in socket) {
     problem(socket.problem);
@@ -27,8 +27,8 @@ export function openManager(
     send: (text) => socket.send(text),
     monotonicUsec: () => socket.monotonicUsec(),
     status: () => {
-      const itself = upgrade();
-      return { ...supervisor.status(), ...(itself && { upgrade: itself }) };
+      const upgradeStatus = upgrade();
+      return { ...supervisor.status(), ...(upgradeStatus && { upgrade: upgradeStatus }) };
     },
     pulse: (seen) => supervisor.pulse(seen),
     problem,

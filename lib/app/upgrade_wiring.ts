@@ -2,7 +2,7 @@ import { SystemClock } from "../adapters/system/clock.ts";
 import { checkEpochd } from "../adapters/peers/epochd_file.ts";
 import { unsigned } from "../adapters/peers/epochd_signature.ts";
 import { startSuccessor, surroundings } from "../adapters/peers/successor_supervisor.ts";
-import { ownSocket, socketPlace } from "../config/api_socket.ts";
+import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.ts";
 import { isInPod } from "../config/core_settings.ts";
 import { runningExecutable } from "../install/succession.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
@@ -14,7 +14,7 @@ import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
-const ASK_MS = 2_000;
+const STATUS_TIMEOUT_MS = 2_000;
 
 /** Creates the controller for `epochd upgrade`, connected to this process's services, configuration and API socket. */
 export function wireUpgrade(
@@ -22,24 +22,27 @@ export function wireUpgrade(
   runningServices: RunningServices,
   binaries: Binaries,
   configuration: Configuration,
-  tell: (fact: SupervisorFact) => void,
+  emit: (fact: SupervisorFact) => void,
 ): Upgrade {
   const running = () => configuration.running.config;
   return new Upgrade({
     clock: new SystemClock(),
-    tell,
+    tell: emit,
     status: () => supervisor.status(),
     services: () => running().services,
     surroundings: () => surroundings(isInPod()),
     checkAhead: async () =>
-      await onTrial(binaries, Object.keys(running().services)) ?? await checkAhead(runningServices, configuration),
+      await refuseDuringProbation(binaries, Object.keys(running().services)) ??
+        await precheckSuccessorConfig(runningServices, configuration),
     check: async (executable) =>
       await unsigned(executable, running().upgradePublicKeys) ?? await checkEpochd(executable),
     runningExecutable,
     start: (executable) => startSuccessor(executable),
     ask: async (pid) => {
       const { connectTo } = await import("../api/client/client.ts");
-      const answer = await connectTo(ownSocket(socketPlace(running().apiSocket), pid, 0), { answerMs: ASK_MS })
+      const answer = await connectTo(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
+        answerMs: STATUS_TIMEOUT_MS,
+      })
         .status();
       return answer.kind === "ok" && answer.value.pid === pid ? answer.value.services : undefined;
     },
@@ -50,7 +53,10 @@ export function wireUpgrade(
  * Refuses an upgrade while a pushed binary is on probation. The new supervisor would consider the probation interrupted
  * and roll the binary back.
  */
-async function onTrial(binaries: Binaries, services: readonly string[]): Promise<UpgradeRefusal | undefined> {
+async function refuseDuringProbation(
+  binaries: Binaries,
+  services: readonly string[],
+): Promise<UpgradeRefusal | undefined> {
   for (const service of services) {
     const listed = await binaries.list(service);
     if (listed?.kind !== "listed" || listed.list.trial === undefined) continue;
@@ -64,7 +70,7 @@ async function onTrial(binaries: Binaries, services: readonly string[]): Promise
  * Runs the configuration and preflight checks that the new supervisor will run, so that the upgrade can be refused
  * before anything changes.
  */
-async function checkAhead(
+async function precheckSuccessorConfig(
   runningServices: RunningServices,
   configuration: Configuration,
 ): Promise<UpgradeRefusal | undefined> {

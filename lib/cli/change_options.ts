@@ -7,7 +7,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { Answer, Changed, ChangeQuestion } from "../api/client/client.ts";
 import type { Waited } from "../api/routes/outcome.ts";
-import { changeText } from "./output/change_text.ts";
+import { formatConfigChange } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";
 import { reportFailure } from "./output/failure.ts";
 import type { Terminal } from "./output/terminal.ts";
@@ -43,7 +43,7 @@ export function addChangeOptions(command: Command, withPersist: boolean): Comman
 }
 
 /** Converts a command's flags into the parameters of a configuration change request. */
-export function toQuestion({ wait, dryRun, force, persist }: ChangeFlags): ChangeQuestion {
+export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): ChangeQuestion {
   return {
     wait: wait === undefined ? "accepted" : wait === true ? "drained" : wait,
     dryRun: dryRun === true,
@@ -55,7 +55,7 @@ export function toQuestion({ wait, dryRun, force, persist }: ChangeFlags): Chang
 /** Prints the result of a configuration change and returns the exit code. */
 export function reportChange(answer: Answer<Changed>, json: boolean, terminal: Terminal): number {
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : changeText(answer.value, terminal));
+  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : formatConfigChange(answer.value, terminal));
   return exitCode.ok;
 }
 
@@ -63,10 +63,10 @@ export function waitOption(
   text =
     "wait until the new epoch is serving (live), the old epoch has exited (drained, the default), or the --verdict-window check is complete (verdict)",
 ): Option {
-  return new Option("--wait [UNTIL]", text).argParser(toUntil);
+  return new Option("--wait [UNTIL]", text).argParser(parseWaitTarget);
 }
 
-function toUntil(value: string): Waited {
+function parseWaitTarget(value: string): Waited {
   if (value === "live" || value === "drained" || value === "verdict") return value;
   throw new InvalidArgumentError("Expected live, drained or verdict.");
 }

@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import { apiSocketOption, reasonOption, socketOf } from "./options.ts";
+import { apiSocketOption, getApiSocket, reasonOption } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
 import type { Waited } from "../api/routes/outcome.ts";
 import { waitOption } from "./change_options.ts";
@@ -17,7 +17,7 @@ export async function addCommands(
   program: Command,
   wants: (name: string) => boolean,
   terminal: Terminal,
-  end: (code: number) => void,
+  setExitCode: (code: number) => void,
 ): Promise<void> {
   program.command("envoy").description("run as a drop-in replacement for the Envoy binary, with Envoy's flags")
     .helpOption(false);
@@ -27,7 +27,7 @@ export async function addCommands(
     const { addInstallOptions, installCommand, installExamples } = await import("./commands/install_command.ts");
     addInstallOptions(install);
     install.addHelpText("after", installExamples)
-      .action(async (options: InstallOptions) => end(await installCommand(options, terminal)));
+      .action(async (options: InstallOptions) => setExitCode(await installCommand(options, terminal)));
   }
 
   program.command("status").description("show the services and their epochs")
@@ -44,7 +44,7 @@ export async function addCommands(
     .action(async (options: { json?: true; watch?: true; check?: true; apiSocket?: string }) => {
       const { statusCommand } = await import("./commands/status_command.ts");
       const { json = false, watch = false, check = false } = options;
-      end(await statusCommand({ socket: socketOf(options), json, watch, check }, terminal));
+      setExitCode(await statusCommand({ socket: getApiSocket(options), json, watch, check }, terminal));
     });
 
   program.command("restart").description("hot restart Envoy")
@@ -67,9 +67,9 @@ export async function addCommands(
     .addHelpText("after", restartExamples)
     .action(async (options: RestartFlags) => {
       const { restartCommand } = await import("./commands/restart_command.ts");
-      end(
+      setExitCode(
         await restartCommand({
-          socket: socketOf(options),
+          socket: getApiSocket(options),
           force: options.force === true,
           drained: options.drained === true,
           dryRun: options.dryRun === true,
@@ -85,12 +85,12 @@ export async function addCommands(
 
   const takeover = program.command("takeover").description("make this slot take over from the pod's other slot");
   if (wants("takeover")) {
-    (await import("./commands/takeover_command.ts")).addTakeoverOptions(takeover, terminal, end);
+    (await import("./commands/takeover_command.ts")).addTakeoverOptions(takeover, terminal, setExitCode);
   }
 
   const drain = program.command("drain").description("terminate the draining epoch early");
   if (wants("drain")) {
-    (await import("./commands/drain_command.ts")).addDrainOptions(drain, terminal, end);
+    (await import("./commands/drain_command.ts")).addDrainOptions(drain, terminal, setExitCode);
   }
 
   const reload = program.command("reload").description("reload epochd.yaml and hot restart every service");
@@ -99,36 +99,38 @@ export async function addCommands(
   );
   if (wants("reload") || wants("rollback")) {
     const { addReloadOptions, addRollbackOptions } = await import("./commands/reload_command.ts");
-    addReloadOptions(reload, terminal, end);
-    addRollbackOptions(rollback, terminal, end);
+    addReloadOptions(reload, terminal, setExitCode);
+    addRollbackOptions(rollback, terminal, setExitCode);
   }
 
-  addBinaryCommands(program, terminal, end);
+  addBinaryCommands(program, terminal, setExitCode);
 
   const upgrade = program.command("upgrade").description("replace the running epochd with another epochd binary");
-  if (wants("upgrade")) (await import("./commands/upgrade_command.ts")).addUpgradeOptions(upgrade, terminal, end);
+  if (wants("upgrade")) {
+    (await import("./commands/upgrade_command.ts")).addUpgradeOptions(upgrade, terminal, setExitCode);
+  }
 
   const config = program.command("config").description("show, change, compare or validate the configuration");
-  if (wants("config")) (await import("./commands/config_commands.ts")).addConfigCommands(config, terminal, end);
+  if (wants("config")) (await import("./commands/config_commands.ts")).addConfigCommands(config, terminal, setExitCode);
 
-  const versionOf = program.command("version").description(
+  const version = program.command("version").description(
     "print epochd's version, commit, Deno version and architecture",
   );
   if (wants("version")) {
-    (await import("./commands/version_command.ts")).addVersionOptions(versionOf, terminal, end);
+    (await import("./commands/version_command.ts")).addVersionOptions(version, terminal, setExitCode);
   }
 
   const fleet = program.command("fleet").description(
     "show the nodes of a fleet, or pause, resume or abort its rollout",
   );
-  if (wants("fleet")) (await import("./fleet/fleet_command.ts")).addFleetCommands(fleet, terminal, end);
+  if (wants("fleet")) (await import("./fleet/fleet_command.ts")).addFleetCommands(fleet, terminal, setExitCode);
   const gate = program.command("gate").description("show or release this node's fleet lock");
-  if (wants("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, end);
+  if (wants("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, setExitCode);
 
   const key = program.command("key").description("create, list or revoke keys for the TCP API");
-  if (wants("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, end);
+  if (wants("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, setExitCode);
 
-  await addObserveCommands(program, wants, terminal, end);
+  await addObserveCommands(program, wants, terminal, setExitCode);
 }
 
 interface RestartFlags {

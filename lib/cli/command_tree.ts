@@ -12,10 +12,10 @@ export interface TreeOption {
   readonly names: readonly string[];
   readonly description: string;
   /** The kind of value that the option takes. Undefined if it takes none. */
-  readonly value?: Value;
+  readonly value?: ValueKind;
 }
 
-export type Value = { readonly kind: "file" | "directory" | "any" } | {
+export type ValueKind = { readonly kind: "file" | "directory" | "any" } | {
   readonly kind: "choice";
   readonly of: readonly string[];
 };
@@ -28,34 +28,34 @@ export interface TreeCommand {
   readonly options: readonly TreeOption[];
   readonly commands: readonly TreeCommand[];
   /** The kind of value that the first positional argument takes. */
-  readonly argument?: Value;
+  readonly argument?: ValueKind;
 }
 
 const shells = ["bash", "zsh", "fish"];
 /** Valid values of the options that use a custom parser, which commander therefore cannot list. */
-const known: Readonly<Record<string, readonly string[]>> = {
+const CUSTOM_CHOICES: Readonly<Record<string, readonly string[]>> = {
   "--wait": ["live", "drained", "verdict"],
   "--role": ["read", "operate", "admin"],
 };
 
 /** Builds the completion tree of a command. `parents` holds the names of its parent commands. */
-export function commandTree(command: Command, above: readonly string[] = []): TreeCommand {
-  const path = above.length === 0 && command.parent === null ? [] : [...above, command.name()];
+export function buildCommandTree(command: Command, parents: readonly string[] = []): TreeCommand {
+  const path = parents.length === 0 && command.parent === null ? [] : [...parents, command.name()];
   const options = command.options.filter(({ hidden }) => !hidden).map(toOption);
-  const argument = argumentOf(command);
+  const argument = getArgumentValueKind(command);
   return {
     path: path.join(" "),
     name: command.name(),
     description: firstLine(command.description()),
     options: [...options, { names: ["--help", "-h"], description: "print help and exit" }],
-    commands: command.commands.map((inner) => commandTree(inner, path)),
+    commands: command.commands.map((inner) => buildCommandTree(inner, path)),
     ...(argument === undefined ? {} : { argument }),
   };
 }
 
 /** Returns the command and all its subcommands, recursively. */
-export function allCommands(tree: TreeCommand): readonly TreeCommand[] {
-  return [tree, ...tree.commands.flatMap(allCommands)];
+export function flattenCommands(tree: TreeCommand): readonly TreeCommand[] {
+  return [tree, ...tree.commands.flatMap(flattenCommands)];
 }
 
 function toOption(option: Option): TreeOption {
@@ -64,28 +64,28 @@ function toOption(option: Option): TreeOption {
   return {
     names,
     description: firstLine(option.description),
-    ...(takesValue ? { value: valueOf(option) } : {}),
+    ...(takesValue ? { value: getOptionValueKind(option) } : {}),
   };
 }
 
-function valueOf({ long, flags, argChoices }: Option): Value {
+function getOptionValueKind({ long, flags, argChoices }: Option): ValueKind {
   const field = runFlags.find(({ field }) => `--${field.flag}` === long)?.field;
-  const choices = argChoices ?? known[long ?? ""] ?? field?.choices;
+  const choices = argChoices ?? CUSTOM_CHOICES[long ?? ""] ?? field?.choices;
   if (choices !== undefined) return { kind: "choice", of: choices };
-  return byPlaceholder(/[<[](\w+)/.exec(flags)?.[1] ?? "");
+  return placeholderToValueKind(/[<[](\w+)/.exec(flags)?.[1] ?? "");
 }
 
-function byPlaceholder(placeholder: string): Value {
+function placeholderToValueKind(placeholder: string): ValueKind {
   if (placeholder === "FILE") return { kind: "file" };
   return { kind: placeholder === "DIR" || placeholder === "DIRECTORY" ? "directory" : "any" };
 }
 
-function argumentOf(command: Command): Value | undefined {
+function getArgumentValueKind(command: Command): ValueKind | undefined {
   const first = command.registeredArguments[0];
   if (first === undefined) return undefined;
   if (command.name() === "completions") return { kind: "choice", of: shells };
   return first.argChoices === undefined
-    ? byPlaceholder(first.name().toUpperCase())
+    ? placeholderToValueKind(first.name().toUpperCase())
     : { kind: "choice", of: first.argChoices };
 }
 

@@ -1,9 +1,9 @@
 export interface Interrupt {
   /** Resolves on SIGINT or SIGTERM. */
-  readonly asked: Promise<void>;
-  readonly wasAsked: boolean;
+  readonly received: Promise<void>;
+  readonly wasReceived: boolean;
   /** Removes the signal handlers. */
-  end(): void;
+  dispose(): void;
 }
 
 /** Handles SIGINT and SIGTERM for a command that runs until it is interrupted. Either signal calls `stop`. */
@@ -11,18 +11,18 @@ export function onInterrupt(stop: () => void = () => {}): Interrupt {
   let wasAsked = false;
   let resolve: () => void;
   const asked = new Promise<void>((done) => resolve = done);
-  const hear = () => {
+  const onSignal = () => {
     wasAsked = true;
     stop();
     resolve();
   };
   const signals = ["SIGINT", "SIGTERM"] as const;
-  for (const signal of signals) Deno.addSignalListener(signal, hear);
+  for (const signal of signals) Deno.addSignalListener(signal, onSignal);
   return {
-    asked,
-    get wasAsked() {
+    received: asked,
+    get wasReceived() {
       return wasAsked;
     },
-    end: () => signals.forEach((signal) => Deno.removeSignalListener(signal, hear)),
+    dispose: () => signals.forEach((signal) => Deno.removeSignalListener(signal, onSignal)),
   };
 }

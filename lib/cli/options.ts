@@ -5,7 +5,7 @@
  */
 
 import { InvalidArgumentError, Option } from "commander";
-import { apiSocketOf, defaultApiSocket } from "../config/api_socket.ts";
+import { defaultApiSocket, resolveApiSocket } from "../config/api_socket.ts";
 import { type Client, connectTo } from "../api/client/client.ts";
 import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
@@ -17,25 +17,25 @@ export function apiSocketOption(): Option {
 }
 
 /** Returns the API socket's path from --api-socket, EPOCHD_API_SOCKET or the default. */
-export function socketOf(options: { readonly apiSocket?: string }): string {
-  return apiSocketOf(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
+export function getApiSocket(options: { readonly apiSocket?: string }): string {
+  return resolveApiSocket(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
 }
 
 export function reasonOption(): Option {
-  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(toReason);
+  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(parseReason);
 }
 
 /** Returns an API client for --api-socket that sends the --reason text with its requests. */
-export function askerOf(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
-  return connectTo(socketOf(flags), { reason: flags.reason });
+export function connectWithReason(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
+  return connectTo(getApiSocket(flags), { reason: flags.reason });
 }
 
-const longest = 200;
+const MAX_REASON_LENGTH = 200;
 
-function toReason(value: string): string {
+function parseReason(value: string): string {
   // deno-lint-ignore no-control-regex
-  if (value.length > 0 && value.length <= longest && !/[\x00-\x1f\x7f]/.test(value)) return value;
-  throw new InvalidArgumentError(`Expected 1 to ${longest} characters in one line.`);
+  if (value.length > 0 && value.length <= MAX_REASON_LENGTH && !/[\x00-\x1f\x7f]/.test(value)) return value;
+  throw new InvalidArgumentError(`Expected 1 to ${MAX_REASON_LENGTH} characters in one line.`);
 }
 
 export function sinceOption(): Option {
@@ -43,7 +43,7 @@ export function sinceOption(): Option {
     "--since <TIME>",
     "show only entries newer than a timestamp (2026-05-01T08:00:00Z) or a duration (2h30m)",
   )
-    .argParser((value) => toSince(value, Date.now()));
+    .argParser((value) => parseSince(value, Date.now()));
 }
 
 /**
@@ -52,7 +52,7 @@ export function sinceOption(): Option {
  *
  * @throws {InvalidArgumentError} If the value is neither a duration nor a timestamp.
  */
-export function toSince(value: string, nowMs: number): number {
+export function parseSince(value: string, nowMs: number): number {
   const agoMs = parseDurationMs(value);
   if (agoMs !== undefined) return nowMs - agoMs;
   const atMs = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/.test(value) ? Date.parse(value) : NaN;

@@ -6,8 +6,8 @@
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { FieldDescription, FieldGroup } from "../settings/field.ts";
-import { type FlagValues, runFlags, variableOf, type Variables } from "../config/fields/flags.ts";
-import { type Dialect, type Loaded, loadRunConfig } from "../config/load.ts";
+import { type FlagValues, runFlags, toVariableName, type Variables } from "../config/fields/flags.ts";
+import { type FlagDialect, type LoadedConfig, loadRunConfig } from "../config/load.ts";
 import type { Problem } from "../config/rules/problem.ts";
 
 /** The settings that --help shows, in addition to --config. The others appear only in --help-all. */
@@ -28,7 +28,9 @@ const COMMON_FLAGS: ReadonlySet<string> = new Set([
 /** Adds --config, --help-all and a flag for every setting to a command. */
 export function addRunOptions(command: Command): void {
   command.addOption(
-    once(new Option("--config <FILE>", "Path of epochd.yaml. Flags and environment variables override its settings")),
+    rejectRepeats(
+      new Option("--config <FILE>", "Path of epochd.yaml. Flags and environment variables override its settings"),
+    ),
   );
   const noWatch = new Option(
     "--no-watch-epochd-yaml",
@@ -53,38 +55,38 @@ export function addRunOptions(command: Command): void {
   });
 }
 
-export interface LoadedByFlags {
-  readonly loaded: Loaded;
+export interface ConfigFromFlags {
+  readonly loaded: LoadedConfig;
   /** The unused base ID that `--base-id auto` selected. */
-  readonly chosen?: number | undefined;
+  readonly chosenBaseId?: number | undefined;
 }
 
 /** Loads the configuration from flags, environment variables and epochd.yaml, resolving `--base-id auto` first. */
-export async function loadByFlags(given: FlagValues, variables: Variables): Promise<LoadedByFlags> {
-  return await loadChosen(given, variables, await chooseBaseId(given, variables));
+export async function loadConfigFromFlags(given: FlagValues, variables: Variables): Promise<ConfigFromFlags> {
+  return await loadConfigWithBaseId(given, variables, await chooseBaseId(given, variables));
 }
 
 /** Loads the configuration, using `chosenBaseId` (if defined) in place of `--base-id auto`. */
-export async function loadChosen(
+export async function loadConfigWithBaseId(
   given: FlagValues,
   variables: Variables,
-  chosen: number | undefined,
-  dialect?: Dialect,
-): Promise<LoadedByFlags> {
-  if (chosen === undefined) return { loaded: await loadRunConfig(given, variables, dialect) };
-  const loaded = await loadRunConfig({ ...given, "base-id": String(chosen) }, variables, dialect);
-  const problems = loaded.kind === "refused" ? [] : checkChosen(loaded);
-  return { loaded: problems.length > 0 ? { kind: "refused", problems } : loaded, chosen };
+  chosenBaseId: number | undefined,
+  dialect?: FlagDialect,
+): Promise<ConfigFromFlags> {
+  if (chosenBaseId === undefined) return { loaded: await loadRunConfig(given, variables, dialect) };
+  const loaded = await loadRunConfig({ ...given, "base-id": String(chosenBaseId) }, variables, dialect);
+  const problems = loaded.kind === "refused" ? [] : checkAutoBaseIdAllowed(loaded);
+  return { loaded: problems.length > 0 ? { kind: "refused", problems } : loaded, chosenBaseId };
 }
 
 /** Returns an unused base ID if the base ID is set to `auto`, and otherwise undefined. */
 export async function chooseBaseId(given: FlagValues, variables: Variables): Promise<number | undefined> {
-  if ((given["base-id"] ?? variables[variableOf("base-id")]) !== "auto") return undefined;
+  if ((given["base-id"] ?? variables[toVariableName("base-id")]) !== "auto") return undefined;
   const { findFreeBaseId } = await import("../adapters/envoy/free_base_id.ts");
   return await findFreeBaseId();
 }
 
-function checkChosen({ config }: Extract<Loaded, { kind: "loaded" }>): readonly Problem[] {
+function checkAutoBaseIdAllowed({ config }: Extract<LoadedConfig, { kind: "loaded" }>): readonly Problem[] {
   if (Object.values(config.services).every(({ crossPod }) => !crossPod)) return [];
   const expected =
     "expected a number: with --cross-pod or --on-supervisor-death serve, all supervisors must use the same base ID";
@@ -92,14 +94,14 @@ function checkChosen({ config }: Extract<Loaded, { kind: "loaded" }>): readonly 
 }
 
 function toOptions(field: FieldDescription): readonly Option[] {
-  const described = describe(field);
+  const described = formatFlagHelp(field);
   if (field.form !== "switch") {
-    return [once(new Option(`--${field.flag} <${field.placeholder ?? "VALUE"}>`, described), field)];
+    return [rejectRepeats(new Option(`--${field.flag} <${field.placeholder ?? "VALUE"}>`, described), field)];
   }
   return [new Option(`--${field.flag}`, described), new Option(`--no-${field.flag}`).hideHelp()];
 }
 
-function describe(field: FieldDescription): string {
+function formatFlagHelp(field: FieldDescription): string {
   const notes = [
     ...(field.choices === undefined ? [] : [field.choices.join(" | ")]),
     ...(field.required ? ["required"] : []),
@@ -115,7 +117,7 @@ function describe(field: FieldDescription): string {
  * Makes an option reject a second value, which would otherwise silently replace the first. A list setting collects its
  * values instead.
  */
-function once(option: Option, field?: FieldDescription): Option {
+function rejectRepeats(option: Option, field?: FieldDescription): Option {
   return option.argParser((value: string, previous: unknown) => {
     if (field?.form === "list") return [...(previous as string[] | undefined ?? []), value];
     if (previous !== undefined) {
@@ -126,7 +128,7 @@ function once(option: Option, field?: FieldDescription): Option {
 }
 
 /** Returns the flags that the user gave, by name without leading dashes. */
-export function flagValues(command: Command): FlagValues {
+export function getFlagValues(command: Command): FlagValues {
   const values: Record<string, string | boolean | readonly string[]> = {};
   for (const option of command.options) {
     const value: unknown = command.getOptionValue(option.attributeName());

@@ -10,23 +10,30 @@ import { checkEnvoyArgs } from "./rules/envoy_args.ts";
 import { checkSocketPath } from "./api_socket.ts";
 import { checkApiRules } from "./rules/api_rules.ts";
 import {
+  collectGivenFlags,
   CONFIG_VARIABLE,
+  findMistypedVariables,
   type FlagValues,
   type GivenFlag,
-  givenFlags,
-  mistypedVariables,
   runFlags,
   type Section,
   type Variables,
 } from "./fields/flags.ts";
 import { checkPaths, checkPublicKeys, findExecutable } from "./rules/paths.ts";
-import { firstOf, type IssueContext, type Namer, type Problem, shown, toProblems } from "./rules/problem.ts";
+import {
+  formatProblemValue,
+  type IssueContext,
+  type Problem,
+  type SourceNamer,
+  toProblems,
+  truncateProblems,
+} from "./rules/problem.ts";
 import { checkRules } from "./rules/rules.ts";
 import type { ListenConfig, RunConfig } from "./run_config.ts";
 import { type ConfigFields, configSchema, sectionFields, type SectionName, sectionNames } from "./fields/schema.ts";
 import { type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
 import {
-  onlyService,
+  defaultServiceName,
   serviceFieldDescriptions,
   type ServiceFields,
   serviceFields,
@@ -46,7 +53,7 @@ export interface ConfigOrigin {
   readonly flagService?: string;
 }
 
-export type Checked =
+export type CheckedConfig =
   | {
     readonly kind: "checked";
     readonly config: RunConfig;
@@ -56,7 +63,7 @@ export type Checked =
   }
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
-export type Loaded =
+export type LoadedConfig =
   | {
     readonly kind: "loaded";
     readonly config: RunConfig;
@@ -72,7 +79,7 @@ export type Loaded =
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
 /** The flag spellings and defaults of another command line than `epochd run`, such as that of `epochd envoy`. */
-export interface Dialect {
+export interface FlagDialect {
   readonly names: Readonly<Record<string, string>>;
   readonly defaults: FlagValues;
 }
@@ -81,10 +88,14 @@ export interface Dialect {
  * Loads and validates the configuration at startup. Flags override environment variables, which override epochd.yaml.
  * Returns invalid input as problems instead of throwing.
  */
-export async function loadRunConfig(values: FlagValues, variables: Variables, dialect?: Dialect): Promise<Loaded> {
-  const mistyped = mistypedVariables(variables);
+export async function loadRunConfig(
+  values: FlagValues,
+  variables: Variables,
+  dialect?: FlagDialect,
+): Promise<LoadedConfig> {
+  const mistyped = findMistypedVariables(variables);
   if (mistyped.length > 0) {
-    const problems = mistyped.map(({ name, meant }) => ({
+    const problems = mistyped.map(({ name, suggestion: meant }) => ({
       where: name,
       expected: `no such setting, did you mean ${meant}?`,
     }));
@@ -96,12 +107,12 @@ export async function loadRunConfig(values: FlagValues, variables: Variables, di
   const file = configPath === undefined ? undefined : await (await import("./file/file.ts")).readConfigFile(configPath);
   if (file?.kind === "refused") return file;
   const sections = file?.sections ?? {};
-  const names = Object.keys(sectionOf(sections.services) ?? {});
+  const names = Object.keys(asMapping(sections.services) ?? {});
   const origin: ConfigOrigin = {
-    flags: givenFlags(values, variables, dialect?.names),
-    defaults: givenFlags(dialect?.defaults ?? {}, {}),
+    flags: collectGivenFlags(values, variables, dialect?.names),
+    defaults: collectGivenFlags(dialect?.defaults ?? {}, {}),
     searchPath: variables.PATH ?? "",
-    ...(names.length > 1 ? {} : { flagService: names[0] ?? onlyService }),
+    ...(names.length > 1 ? {} : { flagService: names[0] ?? defaultServiceName }),
     ...(configPath === undefined ? {} : { configPath }),
   };
   const checked = checkSections(sections, origin);
@@ -123,10 +134,10 @@ export async function loadRunConfig(values: FlagValues, variables: Variables, di
  *
  * @param where The name of the configuration's source in error messages. Defaults to the path of epochd.yaml.
  */
-export function checkSections(sections: Sections, origin: ConfigOrigin, where = origin.configPath): Checked {
-  const taken = reservedKey(sections);
-  if (taken !== undefined) {
-    const name = taken.join(".");
+export function checkSections(sections: Sections, origin: ConfigOrigin, where = origin.configPath): CheckedConfig {
+  const protoPath = findProtoKey(sections);
+  if (protoPath !== undefined) {
+    const name = protoPath.join(".");
     const problem = {
       where: where === undefined ? name : `${where}: ${name}`,
       expected: "__proto__ is not allowed as a key",
@@ -134,42 +145,42 @@ export function checkSections(sections: Sections, origin: ConfigOrigin, where = 
     return { kind: "refused", problems: [problem] };
   }
   const merged = mergeFlags(sections, origin);
-  const context = issueContext(merged, where);
+  const context = createIssueContext(merged, where);
   // Zod's code generation costs more at startup than it saves (zod 4.6.7).
   const parsed = configSchema.safeParse(merged.raw, { jitless: true });
   const problems = [...merged.problems, ...(parsed.success ? [] : toProblems(parsed.error.issues, context))];
   if (problems.length > 0 || !parsed.success) return { kind: "refused", problems };
-  return finish(parsed.data, context.nameOf, origin, merged.given);
+  return checkAndBuildConfig(parsed.data, context.nameOf, origin, merged.given);
 }
 
 /** Returns the path of the first `__proto__` key, if any. Zod would drop such a key silently. */
-function reservedKey(value: unknown, path: readonly string[] = []): readonly string[] | undefined {
-  if (typeof value !== "object" || value === null || path.length > DEEPEST_KEY) return undefined;
+function findProtoKey(value: unknown, path: readonly string[] = []): readonly string[] | undefined {
+  if (typeof value !== "object" || value === null || path.length > MAX_KEY_DEPTH) return undefined;
   if (Object.hasOwn(value, "__proto__")) return [...path, "__proto__"];
   for (const [key, inner] of Object.entries(value)) {
-    const found = reservedKey(inner, [...path, key]);
+    const found = findProtoKey(inner, [...path, key]);
     if (found !== undefined) return found;
   }
   return undefined;
 }
 
 /** Depth of section, service and setting. The schema rejects any deeper mapping. */
-const DEEPEST_KEY = 3;
+const MAX_KEY_DEPTH = 3;
 
-function finish(
+function checkAndBuildConfig(
   fields: ConfigFields,
-  nameOf: Namer,
+  nameOf: SourceNamer,
   { searchPath, configPath }: ConfigOrigin,
   pinned: ReadonlyMap<string, string>,
-): Checked {
-  const api = absoluteApi(fields.api);
+): CheckedConfig {
+  const api = resolveApiPaths(fields.api);
   const problems: Problem[] = [
     ...checkRules(fields, nameOf),
     ...checkApiRules(fields, nameOf, Deno.version.deno),
   ];
   const wrongSocket = checkSocketPath(api.socket);
   if (wrongSocket !== undefined) {
-    problems.push({ where: nameOf(["api", "socket"]), value: shown(api.socket), expected: wrongSocket });
+    problems.push({ where: nameOf(["api", "socket"]), value: formatProblemValue(api.socket), expected: wrongSocket });
   }
   problems.push(...checkPublicKeys(fields.upgrade.public_keys, nameOf(["upgrade", "public_keys"])));
   const services: Record<string, ServiceConfig> = {};
@@ -179,18 +190,18 @@ function finish(
     if (wrong !== undefined) {
       problems.push({
         where: nameOfField("envoy_args"),
-        value: shown(wrong.value),
+        value: formatProblemValue(wrong.value),
         expected: `expected ${wrong.expected}`,
       });
     }
     problems.push(...checkPublicKeys(service.binary_public_keys, nameOfField("binary_public_keys")));
     const found = findExecutable(service.envoy_path, searchPath);
     const envoyPath = found === undefined ? undefined : absolutePath(found);
-    services[name] = toServiceConfig(name, absoluteService(service, envoyPath));
+    services[name] = toServiceConfig(name, resolveServicePaths(service, envoyPath));
     problems.push(...checkPaths(absolutePath(service.envoy_config), envoyPath, service.envoy_path, nameOfField));
   }
-  if (problems.length > 0) return { kind: "refused", problems: firstOf(problems, nameOf) };
-  const listen = listenConfig(api);
+  if (problems.length > 0) return { kind: "refused", problems: truncateProblems(problems, nameOf) };
+  const listen = buildListenConfig(api);
   return {
     kind: "checked",
     config: {
@@ -211,7 +222,7 @@ function finish(
 }
 
 /** Makes a service's paths absolute, because the working directory may be removed or replaced while epochd runs. */
-function absoluteService(service: ServiceFields, envoyPath: string | undefined): ServiceFields {
+function resolveServicePaths(service: ServiceFields, envoyPath: string | undefined): ServiceFields {
   const {
     envoy_path,
     envoy_config,
@@ -237,7 +248,7 @@ function absoluteService(service: ServiceFields, envoyPath: string | undefined):
   };
 }
 
-function absoluteApi(api: ConfigFields["api"]): ConfigFields["api"] {
+function resolveApiPaths(api: ConfigFields["api"]): ConfigFields["api"] {
   const { socket, tls_cert, tls_key, client_ca, keys_file } = api;
   return {
     ...api,
@@ -249,7 +260,7 @@ function absoluteApi(api: ConfigFields["api"]): ConfigFields["api"] {
   };
 }
 
-function listenConfig(api: ConfigFields["api"]): ListenConfig | undefined {
+function buildListenConfig(api: ConfigFields["api"]): ListenConfig | undefined {
   if (api.listen === undefined) return undefined;
   const { tls_cert: certPath, tls_key: keyPath, client_ca: clientCaPath, keys_file: keysPath } = api;
   return {
@@ -261,7 +272,7 @@ function listenConfig(api: ConfigFields["api"]): ListenConfig | undefined {
   };
 }
 
-interface Merged {
+interface MergedInput {
   /** The input for the schema: the file's values, overridden by flags. */
   readonly raw: Sections;
   /** Maps the dotted path of each setting that a flag or environment variable overrides to that flag or variable. */
@@ -272,20 +283,20 @@ interface Merged {
 function mergeFlags(
   sections: Sections,
   { flags, defaults = [], flagService, configPath }: ConfigOrigin,
-): Merged {
+): MergedInput {
   const given = new Map<string, string>();
   const problems: Problem[] = [];
-  const described = sectionOf(sections.services);
+  const described = asMapping(sections.services);
   const names = Object.keys(described ?? {});
   const overService: Record<string, unknown> = {};
   const overSection: Record<SectionName, Record<string, unknown>> = { api: {}, metrics: {}, upgrade: {}, log: {} };
-  for (const { section, field, value, by } of flags) {
+  for (const { section, field, value, source: by } of flags) {
     if (section !== "service") {
       overSection[section][field.key] = value;
       given.set(`${section}.${field.key}`, by);
     } else if (flagService === undefined) {
       const expected = `${configPath} describes ${names.length} services, expected services.NAME.${field.key} there`;
-      problems.push({ where: by, value: shown(value), expected });
+      problems.push({ where: by, value: formatProblemValue(value), expected });
     } else {
       overService[field.key] = value;
       given.set(`services.${flagService}.${field.key}`, by);
@@ -294,16 +305,17 @@ function mergeFlags(
   const under = (section: Section) =>
     Object.fromEntries(defaults.filter((one) => one.section === section).map(({ field, value }) => [field.key, value]));
   // Pass a malformed section through unchanged, so that the schema reports it.
-  const services = described === undefined || flagService === undefined
-    ? sections.services
-    : { ...described, ...overOne(described, flagService, [under("service"), overService], configPath === undefined) };
+  const services = described === undefined || flagService === undefined ? sections.services : {
+    ...described,
+    ...mergeService(described, flagService, [under("service"), overService], configPath === undefined),
+  };
   return {
     raw: {
       ...sections,
       ...(services === undefined ? {} : { services }),
       ...Object.assign(
         {},
-        ...sectionNames.map((name) => over(sections[name], [under(name), overSection[name]], false, name)),
+        ...sectionNames.map((name) => mergeSection(sections[name], [under(name), overSection[name]], false, name)),
       ),
     },
     given,
@@ -315,28 +327,28 @@ function mergeFlags(
  * Applies defaults and flags to the service `name`. Without a file (`always`), the flags alone define the service. If
  * the file defines only other services, this one was removed and is not recreated.
  */
-function overOne(services: Sections, name: string, values: Around, always: boolean): Sections {
+function mergeService(services: Sections, name: string, values: DefaultsAndFlags, always: boolean): Sections {
   const isThere = Object.hasOwn(services, name);
   if (!isThere && !always && Object.keys(services).length > 0) return {};
-  return over(isThere ? services[name] : undefined, values, always, name);
+  return mergeSection(isThere ? services[name] : undefined, values, always, name);
 }
 
 /** The defaults that the file's values override, and the flags that override the file's values. */
-type Around = readonly [under: Sections, over: Sections];
+type DefaultsAndFlags = readonly [under: Sections, over: Sections];
 
-function over(section: unknown, [under, above]: Around, always: boolean, name: string): Sections {
-  const fields = sectionOf(section);
+function mergeSection(section: unknown, [under, above]: DefaultsAndFlags, always: boolean, name: string): Sections {
+  const fields = asMapping(section);
   if (fields === undefined || (!always && Object.keys({ ...under, ...above }).length === 0)) return {};
   return { [name]: { ...under, ...fields, ...above } };
 }
 
 /** Returns `value` if it is a mapping, an empty mapping if it is null or undefined, and otherwise undefined. */
-function sectionOf(value: unknown): Readonly<Record<string, unknown>> | undefined {
+function asMapping(value: unknown): Readonly<Record<string, unknown>> | undefined {
   if (value === undefined || value === null) return {};
   return typeof value === "object" && !Array.isArray(value) ? value as Readonly<Record<string, unknown>> : undefined;
 }
 
-function issueContext(merged: Merged, configPath: string | undefined): IssueContext {
+function createIssueContext(merged: MergedInput, configPath: string | undefined): IssueContext {
   const flagOf = new Map(runFlags.map(({ section, field }) => [`${section}.${field.key}`, `--${field.flag}`]));
   return {
     raw: merged.raw,

@@ -12,7 +12,7 @@ import {
   socketPathIn,
 } from "../adapters/envoy/hot_restart_sockets.ts";
 import { boundFiles } from "../adapters/system/unix_names.ts";
-import { hotRestartSockets } from "../settings/service_config.ts";
+import { chooseHotRestartSockets } from "../settings/service_config.ts";
 import { fail, type Found, ok, unknown, warn } from "./finding.ts";
 import { type CheckedService, readText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
@@ -60,7 +60,7 @@ export async function checkBaseId(
  */
 export function checkHotRestartSockets({ config, serving }: CheckedService): Found {
   const { baseId, stateDir } = config;
-  const asked = hotRestartSockets(config);
+  const asked = chooseHotRestartSockets(config);
   const has = serving === undefined
     ? asked
     : boundFiles([socketFile(socketPathIn(stateDir), baseId, "parent", serving.epoch)]).length > 0

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { flagValue } from "../config/rules/envoy_args.ts";
+import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { runBounded } from "../adapters/processes/bounded_run.ts";
 import { readBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { slotsOf } from "../adapters/binary_store/slots.ts";
@@ -20,7 +20,7 @@ import { asTree, field, list, type Tree } from "../base/proto_json.ts";
  * LIVE without its configuration.
  */
 export async function checkBootstrap({ config, serving }: CheckedService): Promise<readonly Finding[]> {
-  const trees = readTrees(config.envoyConfig, flagValue(config.envoyArgs, "--config-yaml"));
+  const trees = readTrees(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
   if (trees === undefined) {
     const not = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
     return [{ check: "udp", ...not }, { check: "control_plane", ...not }];

@@ -1,5 +1,5 @@
 import { type NamedFile, namedFiles } from "../adapters/bootstrap/named_files.ts";
-import { flagValue } from "../config/rules/envoy_args.ts";
+import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { oneLine, plural } from "../observe/words.ts";
 import type { CheckedService } from "./checked_service.ts";
 import { type Found, ok, warn } from "./finding.ts";
@@ -10,7 +10,7 @@ import { type Found, ok, warn } from "./finding.ts";
  */
 export function checkNamedFiles({ config }: CheckedService): readonly Found[] {
   const { envoyConfig, envoyArgs, watchFiles } = config;
-  const files = namedFiles(envoyConfig, flagValue(envoyArgs, "--config-yaml"));
+  const files = namedFiles(envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
   if (files.length === 0) return [ok("the bootstrap refers to no files")];
   if (watchFiles) {
     return [

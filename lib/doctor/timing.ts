@@ -1,5 +1,5 @@
 import { formatDuration } from "../base/duration.ts";
-import { leastGraceMs, type Times, timingProblems } from "../config/rules/timing.ts";
+import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
 import { fail, type Found, ok, warn } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 
@@ -13,9 +13,9 @@ export function checkTiming({ config, inPod }: CheckedService): readonly Found[]
     parent_shutdown_time: parentShutdownTimeMs,
     grace_period: gracePeriodMs,
     pre_drain_delay: preDrainDelayMs,
-  } as Times;
+  } as TimingSettings;
   const [drain, parent] = [formatDuration(drainTimeMs), formatDuration(parentShutdownTimeMs)];
-  const findings = timingProblems(times, (key) => key).map(({ key, value, expected }) =>
+  const findings = findTimingProblems(times, (key) => key).map(({ key, value, expected }) =>
     fail(
       `${key} ${value}: ${expected}`,
       key === "grace_period" ? "raise terminationGracePeriodSeconds and --grace-period" : `raise ${key}`,
@@ -24,7 +24,9 @@ export function checkTiming({ config, inPod }: CheckedService): readonly Found[]
   if (gracePeriodMs === 0 && inPod) {
     findings.push(warn(
       "grace_period is not set in this pod, so epochd does not know when kubelet will kill it",
-      `set --grace-period to the pod's terminationGracePeriodSeconds, more than ${formatDuration(leastGraceMs(times))}`,
+      `set --grace-period to the pod's terminationGracePeriodSeconds, more than ${
+        formatDuration(minGracePeriodMs(times))
+      }`,
     ));
   }
   if (minGapMs === 0) {

@@ -9,7 +9,7 @@ export const roles = ["read", "operate", "admin"] as const;
 export type Role = typeof roles[number];
 
 /** Whether `role` is at least as privileged as `needed`. */
-export function mayDo(role: Role, needed: Role): boolean {
+export function hasRole(role: Role, needed: Role): boolean {
   return roles.indexOf(role) >= roles.indexOf(needed);
 }
 
@@ -43,7 +43,7 @@ export function parseClientRole(text: string): ClientRole | undefined {
 }
 
 /** Returns the highest role that the rules grant to a certificate, or undefined if no rule matches. */
-export function roleOf(names: CertificateNames, rules: readonly ClientRole[]): Role | undefined {
+export function findCertificateRole(names: CertificateNames, rules: readonly ClientRole[]): Role | undefined {
   const held = rules.filter(({ match }) =>
     "alternative" in match
       ? names.alternatives.includes(match.alternative)

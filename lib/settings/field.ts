@@ -40,11 +40,11 @@ export interface FieldMeta {
   /**
    * Why a static setting cannot change at run time. A clause for the error message: `the file is opened at startup`.
    */
-  readonly staticWhy?: string;
+  readonly staticReason?: string;
 }
 
 /** Attaches metadata to a setting's schema. Call it last: wrapping the result in another schema loses the metadata. */
-export function field<S extends z.ZodMiniType>(schema: S, meta: FieldMeta): S {
+export function defineField<S extends z.ZodMiniType>(schema: S, meta: FieldMeta): S {
   // Settings share the bare schemas in scalars.ts, so those must be cloned. Cloning every schema would add several
   // milliseconds to startup (zod 4.6.7).
   const isOwn = ["optional", "prefault"].includes(schema.def.type) && !z.globalRegistry.has(schema);
@@ -80,13 +80,13 @@ export function describeFields(shape: Readonly<Record<string, z.ZodMiniType>>): 
 function describeField(key: string, schema: z.ZodMiniType): FieldDescription {
   const meta = z.globalRegistry.get(schema) as FieldMeta | undefined;
   if (meta === undefined) throw new Error(`field ${key} has no description`);
-  const unwrapped = unwrap(schema);
+  const unwrapped = unwrapSchema(schema);
   const choices = unwrapped.inner instanceof z.ZodMiniEnum ? unwrapped.inner.options.map(String) : undefined;
   return {
     ...meta,
     key,
     flag: meta.flag ?? key.replaceAll("_", "-"),
-    form: formOf(unwrapped.inner),
+    form: detectForm(unwrapped.inner),
     required: unwrapped.required,
     ...(unwrapped.default === undefined ? {} : { default: unwrapped.default }),
     ...(choices === undefined ? {} : { choices }),
@@ -99,17 +99,17 @@ interface Unwrapped {
   readonly default?: string | number | boolean;
 }
 
-function unwrap(schema: unknown): Unwrapped {
+function unwrapSchema(schema: unknown): Unwrapped {
   if (schema instanceof z.ZodMiniPrefault || schema instanceof z.ZodMiniDefault) {
     const value = schema.def.defaultValue;
     const plain = typeof value === "string" || typeof value === "number" || typeof value === "boolean";
-    return { inner: unwrap(schema.def.innerType).inner, required: false, ...(plain ? { default: value } : {}) };
+    return { inner: unwrapSchema(schema.def.innerType).inner, required: false, ...(plain ? { default: value } : {}) };
   }
-  if (schema instanceof z.ZodMiniOptional) return { ...unwrap(schema.def.innerType), required: false };
+  if (schema instanceof z.ZodMiniOptional) return { ...unwrapSchema(schema.def.innerType), required: false };
   return { inner: schema, required: true };
 }
 
-function formOf(inner: unknown): FieldForm {
+function detectForm(inner: unknown): FieldForm {
   if (inner instanceof z.ZodMiniBoolean) return "switch";
   if (inner instanceof z.ZodMiniArray) return "list";
   if (inner instanceof z.ZodMiniNumber) return "integer";

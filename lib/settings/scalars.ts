@@ -19,21 +19,21 @@ declare const milliseconds: unique symbol;
 /** A parsed duration. The brand lets `ServiceConfig` add the suffix `Ms` to the names of duration settings. */
 export type Milliseconds = number & { readonly [milliseconds]: true };
 
-export interface DurationBounds {
+export interface DurationLimits {
   readonly minMs?: number;
   readonly maxMs?: number;
   /** The reason for the minimum, added to the error message. */
-  readonly minWhy?: string;
-  readonly maxWhy?: string;
+  readonly minReason?: string;
+  readonly maxReason?: string;
   /** Rejects fractions of a second, for durations that are passed to Envoy's flags. */
   readonly wholeSeconds?: boolean;
 }
 
 // Settings share these immutable schemas. Building them per setting adds several milliseconds to startup (zod 4.6.7).
-const NO_DURATION = { error: `expected a duration such as ${durationExamples}` };
+const DURATION_ERROR = { error: `expected a duration such as ${durationExamples}` };
 const DURATION = z.union(
-  [z.string().check(z.regex(durationPattern, NO_DURATION)), z.literal(0), z.literal("0")],
-  NO_DURATION,
+  [z.string().check(z.regex(durationPattern, DURATION_ERROR)), z.literal(0), z.literal("0")],
+  DURATION_ERROR,
 );
 const SWITCH = z.boolean({ error: "expected true or false" });
 const PATH = z.string({ error: "expected a path" }).check(
@@ -45,19 +45,19 @@ const PATH = z.string({ error: "expected a path" }).check(
 );
 
 /** Returns a schema that parses a duration such as `10s` into milliseconds. */
-export function duration(bounds: DurationBounds = {}) {
-  const { minMs = 0, maxMs = longestMs } = bounds;
+export function duration(limits: DurationLimits = {}) {
+  const { minMs = 0, maxMs = longestMs } = limits;
   return z.pipe(
     DURATION,
     z.transform((value, context): Milliseconds => {
       const ms = parseDurationMs(String(value));
       const problem = ms === undefined
-        ? `${NO_DURATION.error} (whole milliseconds, each unit once, larger units first)`
+        ? `${DURATION_ERROR.error} (whole milliseconds, each unit once, larger units first)`
         : ms < minMs
-        ? because(`expected at least ${formatDuration(minMs)}`, bounds.minWhy)
+        ? appendReason(`expected at least ${formatDuration(minMs)}`, limits.minReason)
         : ms > maxMs
-        ? because(`expected at most ${formatDuration(maxMs)}`, bounds.maxWhy)
-        : bounds.wholeSeconds && ms % 1000 !== 0
+        ? appendReason(`expected at most ${formatDuration(maxMs)}`, limits.maxReason)
+        : limits.wholeSeconds && ms % 1000 !== 0
         ? "expected whole seconds, as Envoy requires"
         : undefined;
       if (problem === undefined) return ms as Milliseconds;
@@ -73,10 +73,10 @@ export function integer(min: number, max: number) {
 }
 
 export function oneOf<const T extends readonly string[]>(...choices: T) {
-  return z.enum(choices, { error: `expected ${listed(choices)}` });
+  return z.enum(choices, { error: `expected ${joinAlternatives(choices)}` });
 }
 
-export function flagSwitch() {
+export function boolean() {
   return SWITCH;
 }
 
@@ -85,7 +85,7 @@ export function path() {
 }
 
 /** Returns a schema for a string that matches `pattern`. `expected` describes the pattern in the error message. */
-export function matching(pattern: RegExp, expected: string) {
+export function stringMatching(pattern: RegExp, expected: string) {
   return z.string({ error: "expected a string" }).check(z.regex(pattern, { error: `expected ${expected}` }));
 }
 
@@ -93,7 +93,7 @@ export function matching(pattern: RegExp, expected: string) {
  * Returns a schema for an HTTP or HTTPS URL. It rejects credentials, because every API client with the `read` role can
  * see the configuration.
  */
-export function webAddress() {
+export function httpUrl() {
   const error = "expected an address such as http://HOST:PORT, without user, query or fragment";
   return z.string({ error }).check(z.refine((text) => {
     const url = URL.parse(text);
@@ -103,18 +103,18 @@ export function webAddress() {
 }
 
 export function adminAddress() {
-  return parsed(parseAdminAddress, `expected ${adminAddressExamples}`);
+  return parsedStringSchema(parseAdminAddress, `expected ${adminAddressExamples}`);
 }
 
 export function listenAddress() {
-  return parsed<ListenAddress>(parseListenAddress, `expected ${listenAddressExamples}`);
+  return parsedStringSchema<ListenAddress>(parseListenAddress, `expected ${listenAddressExamples}`);
 }
 
 export function clientRole() {
-  return parsed<ClientRole>(parseClientRole, `expected ${clientRoleExamples}`);
+  return parsedStringSchema<ClientRole>(parseClientRole, `expected ${clientRoleExamples}`);
 }
 
-function parsed<T>(parse: (text: string) => T | undefined, error: string) {
+function parsedStringSchema<T>(parse: (text: string) => T | undefined, error: string) {
   return z.pipe(
     z.string({ error }),
     z.transform((text: string, context): T => {
@@ -134,9 +134,9 @@ export interface CrashBudget {
 /** Returns a schema that parses a restart count and a time window, such as `5 in 10m`. */
 export function crashBudget() {
   const error = "expected a number of restarts and a time, such as `5 in 10m`";
-  return parsed((text): CrashBudget | undefined => {
+  return parsedStringSchema((text): CrashBudget | undefined => {
     const [, restarts, window = ""] = /^(\d{1,4}) in (\S+)$/.exec(text) ?? [];
-    const windowMs = positiveMs(window);
+    const windowMs = parsePositiveMs(window);
     return windowMs === undefined ? undefined : { restarts: Number(restarts), windowMs };
   }, error);
 }
@@ -149,7 +149,7 @@ export interface Percentage {
 /** Returns a schema that parses a percentage such as `2%`. */
 export function percentage() {
   const error = "expected a percentage such as 2% or 0.5%";
-  return parsed((text): Percentage | undefined => {
+  return parsedStringSchema((text): Percentage | undefined => {
     const [, digits] = /^(\d{1,3}(?:\.\d{1,3})?) ?%$/.exec(text) ?? [];
     return digits !== undefined && Number(digits) <= 100 ? { percent: Number(digits) } : undefined;
   }, error);
@@ -160,24 +160,24 @@ export type Rollback = { readonly kind: "off" } | { readonly kind: "on_crash"; r
 /** Returns a schema that parses a rollback policy: `off`, or for example `on-crash-within 30s`. */
 export function rollback() {
   const error = "expected `off` or `on-crash-within` and a duration, such as `on-crash-within 30s`";
-  return parsed((text): Rollback | undefined => {
+  return parsedStringSchema((text): Rollback | undefined => {
     if (text === "off") return { kind: "off" };
     const [, within = ""] = /^on-crash-within (\S+)$/.exec(text) ?? [];
-    const withinMs = positiveMs(within);
+    const withinMs = parsePositiveMs(within);
     return withinMs === undefined ? undefined : { kind: "on_crash", withinMs };
   }, error);
 }
 
-function positiveMs(text: string): number | undefined {
+function parsePositiveMs(text: string): number | undefined {
   const ms = parseDurationMs(text);
   return ms !== undefined && ms > 0 && ms <= longestMs ? ms : undefined;
 }
 
 /** Joins alternatives for a message: `a, b or c`. */
-export function listed(choices: readonly string[]): string {
+export function joinAlternatives(choices: readonly string[]): string {
   return choices.length < 2 ? choices.join("") : `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`;
 }
 
-function because(expected: string, why: string | undefined): string {
-  return why === undefined ? expected : `${expected} (${why})`;
+function appendReason(expected: string, reason: string | undefined): string {
+  return reason === undefined ? expected : `${expected} (${reason})`;
 }

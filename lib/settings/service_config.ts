@@ -5,20 +5,20 @@
  */
 
 import type { Milliseconds } from "./scalars.ts";
-import { defaultStateDir, onlyService, serviceFieldDescriptions, type ServiceFields } from "./service_schema.ts";
+import { defaultServiceName, defaultStateDir, serviceFieldDescriptions, type ServiceFields } from "./service_schema.ts";
 
 type Camel<S extends string> = S extends `${infer Head}_${infer Tail}` ? `${Head}${Capitalize<Camel<Tail>>}` : S;
-type Name<K extends string, V> = [Extract<V, Milliseconds>] extends [never] ? Camel<K> : `${Camel<K>}Ms`;
-type Plain<V> = V extends Milliseconds ? number : V extends (infer E)[] ? readonly E[] : V;
+type PropertyName<K extends string, V> = [Extract<V, Milliseconds>] extends [never] ? Camel<K> : `${Camel<K>}Ms`;
+type PropertyValue<V> = V extends Milliseconds ? number : V extends (infer E)[] ? readonly E[] : V;
 
 /** A service's validated settings, in camel case and with durations in milliseconds. Unset settings are omitted. */
 export type ServiceConfig =
   & {
-    readonly [K in keyof ServiceFields as Name<K, ServiceFields[K]>]: Plain<ServiceFields[K]>;
+    readonly [K in keyof ServiceFields as PropertyName<K, ServiceFields[K]>]: PropertyValue<ServiceFields[K]>;
   }
   & { readonly stateDir: string };
 
-const names: ReadonlyMap<string, string> = new Map(
+const propertyNames: ReadonlyMap<string, string> = new Map(
   serviceFieldDescriptions.map(({ key, unit }) => [
     key,
     key.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()) + (unit === "ms" ? "Ms" : ""),
@@ -29,31 +29,33 @@ const names: ReadonlyMap<string, string> = new Map(
 export function toServiceConfig(name: string, given: ServiceFields): ServiceConfig {
   // Taking over from a killed supervisor or from the other slot uses the same mechanism as a cross-pod handoff.
   const cross_pod = given.cross_pod || given.on_supervisor_death === "serve" || given.slot !== undefined;
-  const fields: ServiceFields = { ...given, cross_pod, state_dir: stateDirOf(name, given) };
+  const fields: ServiceFields = { ...given, cross_pod, state_dir: resolveStateDir(name, given) };
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(entries.map(([key, value]) => [names.get(key)!, value])) as unknown as ServiceConfig;
+  return Object.fromEntries(
+    entries.map(([key, value]) => [propertyNames.get(key)!, value]),
+  ) as unknown as ServiceConfig;
 }
 
 /**
  * Returns a service's state directory. The default differs per service, because services that shared a directory would
  * prune each other's bootstrap snapshots.
  */
-export function stateDirOf(name: string, fields: ServiceFields): string {
-  return fields.state_dir ?? (name === onlyService ? defaultStateDir : `${defaultStateDir}-${name}`);
+export function resolveStateDir(name: string, fields: ServiceFields): string {
+  return fields.state_dir ?? (name === defaultServiceName ? defaultStateDir : `${defaultStateDir}-${name}`);
 }
 
 /**
  * Maximum length of a directory for hot restart sockets. A socket path may have 107 bytes, and Envoy appends up to 38
  * (`/envoy_udp_parent_` and 20 digits).
  */
-export const LONGEST_SOCKET_DIR_BYTES = 69;
+export const MAX_SOCKET_DIR_BYTES = 69;
 
 /** Returns the kind of hot restart sockets for a new epoch 0. Every later epoch uses its predecessor's kind. */
-export function hotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig): "files" | "abstract" {
-  return hotRestartSockets ?? (mayHoldSockets(stateDir) ? "files" : "abstract");
+export function chooseHotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig): "files" | "abstract" {
+  return hotRestartSockets ?? (canHoldSocketFiles(stateDir) ? "files" : "abstract");
 }
 
 /** Whether the directory's path is short enough for Envoy's hot restart socket files. */
-export function mayHoldSockets(directory: string): boolean {
-  return new TextEncoder().encode(directory).length <= LONGEST_SOCKET_DIR_BYTES;
+export function canHoldSocketFiles(directory: string): boolean {
+  return new TextEncoder().encode(directory).length <= MAX_SOCKET_DIR_BYTES;
 }

@@ -7,68 +7,71 @@
  */
 
 import * as z from "zod/mini";
-import { describeFields, field } from "./field.ts";
+import { defineField, describeFields } from "./field.ts";
 import {
   adminAddress,
+  boolean,
   crashBudget,
   duration,
-  flagSwitch,
+  httpUrl,
   integer,
-  matching,
   oneOf,
   path,
   percentage,
   rollback,
-  webAddress,
+  stringMatching,
 } from "./scalars.ts";
 
 /** The name of the service when epochd.yaml defines none, or there is no such file. */
-export const onlyService = "envoy";
+export const defaultServiceName = "envoy";
 export const defaultStateDir = "/run/epochd/state";
 
 /** Envoy names its shared memory and sockets after `base id * 10 + epoch % 3`, which must fit in 32 bits. */
-const LARGEST_BASE_ID = 429_496_728;
-const GATE_WHY = "it identifies the fleet lock that this node may be holding";
-const BELOW_ENVOYS_SECOND = "Envoy takes this value in whole seconds";
+const MAX_BASE_ID = 429_496_728;
+const GATE_STATIC_REASON = "it identifies the fleet lock that this node may be holding";
+const WHOLE_SECONDS_REASON = "Envoy takes this value in whole seconds";
 
 export const serviceFields = {
-  envoy_path: field(z.prefault(path(), "envoy"), {
+  envoy_path: defineField(z.prefault(path(), "envoy"), {
     description: "Path of the Envoy binary. A name without a slash is looked up in PATH",
     group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
-  envoy_config: field(path(), {
+  envoy_config: defineField(path(), {
     description: "Path of Envoy's bootstrap file, in YAML or JSON",
     group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "FILE",
   }),
-  envoy_args: field(z.prefault(z.array(z.string({ error: "expected a string" }), { error: "expected a list" }), []), {
-    description: "Additional argument to pass to Envoy. Give a flag and its value as two separate arguments",
-    group: "Envoy",
-    lifecycle: "hot-restart",
-    placeholder: "ARG",
-    flag: "envoy-arg",
-  }),
-  base_id: field(z.prefault(integer(0, LARGEST_BASE_ID), 0), {
+  envoy_args: defineField(
+    z.prefault(z.array(z.string({ error: "expected a string" }), { error: "expected a list" }), []),
+    {
+      description: "Additional argument to pass to Envoy. Give a flag and its value as two separate arguments",
+      group: "Envoy",
+      lifecycle: "hot-restart",
+      placeholder: "ARG",
+      flag: "envoy-arg",
+    },
+  ),
+  base_id: defineField(z.prefault(integer(0, MAX_BASE_ID), 0), {
     description:
       "Envoy's base ID, which must differ between the Envoy instances on a host. On the command line, `auto` selects an unused one",
     group: "Envoy",
     lifecycle: "static",
-    staticWhy: "a new epoch finds the serving epoch's shared memory and sockets by the base ID",
+    staticReason: "a new epoch finds the serving epoch's shared memory and sockets by the base ID",
     placeholder: "NUMBER",
   }),
-  concurrency: field(z.optional(integer(1, 4096)), {
+  concurrency: defineField(z.optional(integer(1, 4096)), {
     description: "Number of Envoy worker threads, the same in every epoch",
     group: "Envoy",
     lifecycle: "static",
-    staticWhy: "a new epoch must have as many workers as the epoch whose sockets it inherits",
+    staticReason: "a new epoch must have as many workers as the epoch whose sockets it inherits",
     placeholder: "NUMBER",
     defaultText: "the number of CPUs available to epochd",
   }),
-  drain_time: field(
-    z.prefault(duration({ minMs: 1000, minWhy: BELOW_ENVOYS_SECOND, wholeSeconds: true }), "30s"),
+  drain_time: defineField(
+    z.prefault(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true }), "30s"),
     {
       description: "Time during which the old epoch drains its connections after a hot restart",
       group: "Hot restart",
@@ -77,8 +80,8 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  parent_shutdown_time: field(
-    z.prefault(duration({ minMs: 1000, minWhy: BELOW_ENVOYS_SECOND, wholeSeconds: true }), "45s"),
+  parent_shutdown_time: defineField(
+    z.prefault(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true }), "45s"),
     {
       description:
         "Time after the new epoch becomes LIVE at which the old epoch is terminated and its remaining connections are closed",
@@ -88,46 +91,46 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  drain: field(z.prefault(oneOf("full_time", "until_empty"), "full_time"), {
+  drain: defineField(z.prefault(oneOf("full_time", "until_empty"), "full_time"), {
     description:
       "When the old epoch is terminated: at --parent-shutdown-time (full_time), or earlier if it has no connections left (until_empty)",
     group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
-  admin_address: field(z.optional(adminAddress()), {
+  admin_address: defineField(z.optional(adminAddress()), {
     description: "Address of Envoy's admin interface",
     group: "Envoy",
     lifecycle: "hot-restart",
     placeholder: "ADDRESS",
     defaultText: "the address in the bootstrap",
   }),
-  watch_config: field(z.prefault(flagSwitch(), true), {
+  watch_config: defineField(z.prefault(boolean(), true), {
     description: "Hot restart when the content of the bootstrap (--envoy-config) changes",
     group: "File watching",
     lifecycle: "dynamic",
   }),
-  watch_files: field(z.prefault(flagSwitch(), false), {
+  watch_files: defineField(z.prefault(boolean(), false), {
     description:
       "Hot restart when a file referenced by the bootstrap changes, such as a certificate, unless Envoy reloads that file itself",
     group: "File watching",
     lifecycle: "dynamic",
   }),
-  watch_binary: field(z.prefault(flagSwitch(), false), {
+  watch_binary: defineField(z.prefault(boolean(), false), {
     description: "Hot restart when the content of the Envoy binary changes",
     group: "File watching",
     lifecycle: "dynamic",
   }),
-  binary_dir: field(z.optional(path()), {
+  binary_dir: defineField(z.optional(path()), {
     description:
       "Directory that stores the Envoy binaries uploaded with `epochd push`. If DIR/envoy/current/envoy exists, it is used instead of --envoy-path",
     group: "Binary store",
     lifecycle: "static",
-    staticWhy: "it holds the running binary and the binaries to roll back to",
+    staticReason: "it holds the running binary and the binaries to roll back to",
     placeholder: "DIR",
     defaultText: "none",
   }),
-  binary_public_keys: field(
+  binary_public_keys: defineField(
     z.prefault(z.array(path(), { error: "expected a list of keys" }), []),
     {
       description:
@@ -139,7 +142,7 @@ export const serviceFields = {
       defaultText: "none",
     },
   ),
-  binary_trial: field(z.prefault(duration(), "5m"), {
+  binary_trial: defineField(z.prefault(duration(), "5m"), {
     description:
       "Probation period of a new binary from --binary-dir, counted from LIVE. If Envoy crashes within it, epochd rolls back to the previous binary",
     group: "Rollback",
@@ -147,8 +150,8 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  debounce: field(
-    z.prefault(duration({ maxMs: 5000, maxWhy: "a change is never delayed for longer" }), "500ms"),
+  debounce: defineField(
+    z.prefault(duration({ maxMs: 5000, maxReason: "a change is never delayed for longer" }), "500ms"),
     {
       description: "Time for which a changed file must remain unchanged before epochd applies it",
       group: "File watching",
@@ -157,47 +160,47 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  cross_pod: field(z.prefault(flagSwitch(), false), {
+  cross_pod: defineField(z.prefault(boolean(), false), {
     description:
       "Enable hot restarts between pods. The pods must share the base ID, the state directory, /dev/shm and the network namespace",
     group: "Pods and slots",
     lifecycle: "static",
-    staticWhy: "epochd decides at startup whether to join another pod's epoch",
+    staticReason: "epochd decides at startup whether to join another pod's epoch",
   }),
-  slot: field(z.optional(oneOf("a", "b")), {
+  slot: defineField(z.optional(oneOf("a", "b")), {
     description:
       "Name of this container in a pod with two Envoy containers. One slot serves while the other is on standby, ready to take over",
     group: "Pods and slots",
     lifecycle: "static",
-    staticWhy: "the pod's other container has the other slot",
+    staticReason: "the pod's other container has the other slot",
     placeholder: "SLOT",
     defaultText: "none",
   }),
-  slot_file: field(z.optional(path()), {
+  slot_file: defineField(z.optional(path()), {
     description:
       "File that contains the slot that should serve: `a`, `b`, or nothing for no preference. Usually a pod annotation in a downward API volume",
     group: "Pods and slots",
     lifecycle: "static",
-    staticWhy: "the pod's volume mounts are fixed",
+    staticReason: "the pod's volume mounts are fixed",
     placeholder: "FILE",
     defaultText: "none",
   }),
-  slot_failover: field(z.prefault(oneOf("on", "off"), "on"), {
+  slot_failover: defineField(z.prefault(oneOf("on", "off"), "on"), {
     description:
       "Whether the standby slot starts Envoy when the serving slot dies. If off, recovery is left to kubelet",
     group: "Pods and slots",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  grace_period: field(z.prefault(duration(), "0s"), {
+  grace_period: defineField(z.prefault(duration(), "0s"), {
     description: "The pod's terminationGracePeriodSeconds: the time between SIGTERM and SIGKILL. 0s means no limit",
     group: "Readiness and shutdown",
     lifecycle: "static",
-    staticWhy: "a running pod's grace period is fixed",
+    staticReason: "a running pod's grace period is fixed",
     placeholder: "DURATION",
     unit: "ms",
   }),
-  when_superseded: field(z.optional(oneOf("wait", "exit")), {
+  when_superseded: defineField(z.optional(oneOf("wait", "exit")), {
     description:
       "Action after another supervisor has taken over: wait for SIGTERM without running Envoy, or exit with status 0",
     group: "Pods and slots",
@@ -205,24 +208,24 @@ export const serviceFields = {
     placeholder: "POLICY",
     defaultText: "wait in a Kubernetes pod, where exiting would restart the container, otherwise exit",
   }),
-  on_supervisor_death: field(z.prefault(oneOf("end", "serve"), "end"), {
+  on_supervisor_death: defineField(z.prefault(oneOf("end", "serve"), "end"), {
     description:
       "What happens to Envoy if epochd dies: it is terminated (end), or keeps serving until the next epochd takes over (serve, not for pods)",
     group: "Failure handling",
     lifecycle: "static",
-    staticWhy: "it determined how the serving epoch was started",
+    staticReason: "it determined how the serving epoch was started",
     placeholder: "POLICY",
   }),
-  hot_restart_sockets: field(z.optional(oneOf("files", "abstract")), {
+  hot_restart_sockets: defineField(z.optional(oneOf("files", "abstract")), {
     description:
       "Type of Envoy's hot restart sockets: files in the state directory, which other users cannot access, or abstract sockets, which every process in the network namespace can access",
     group: "Hot restart",
     lifecycle: "static",
-    staticWhy: "all epochs of a hot restart chain must use the same type of socket",
+    staticReason: "all epochs of a hot restart chain must use the same type of socket",
     placeholder: "KIND",
     defaultText: "files, or abstract if the state directory's path is too long",
   }),
-  jitter: field(z.prefault(duration(), "0s"), {
+  jitter: defineField(z.prefault(duration(), "0s"), {
     description:
       "Maximum random delay before a hot restart that is triggered by a change to the bootstrap, the binary or epochd.yaml",
     group: "File watching",
@@ -230,96 +233,96 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  gate_url: field(z.optional(webAddress()), {
+  gate_url: defineField(z.optional(httpUrl()), {
     description:
       "URL of a FleetLock server, such as airlock, that limits how many nodes hot restart at the same time after a file, setting or binary changes",
     group: "Fleet",
     lifecycle: "static",
-    staticWhy: GATE_WHY,
+    staticReason: GATE_STATIC_REASON,
     placeholder: "URL",
     defaultText: "none",
   }),
-  gate_group: field(
+  gate_group: defineField(
     z.prefault(
-      matching(/^[a-zA-Z0-9.-]{1,253}$/, "letters, digits, `.` and `-`"),
+      stringMatching(/^[a-zA-Z0-9.-]{1,253}$/, "letters, digits, `.` and `-`"),
       "default",
     ),
     {
       description: "FleetLock group to which this node belongs",
       group: "Fleet",
       lifecycle: "static",
-      staticWhy: GATE_WHY,
+      staticReason: GATE_STATIC_REASON,
       placeholder: "NAME",
     },
   ),
-  gate_id: field(
-    z.optional(matching(/^[\x21-\x7e]{1,253}$/, "a name without spaces")),
+  gate_id: defineField(
+    z.optional(stringMatching(/^[\x21-\x7e]{1,253}$/, "a name without spaces")),
     {
       description:
         "ID under which this node acquires the fleet lock. Must be unique to the node and stable across restarts",
       group: "Fleet",
       lifecycle: "static",
-      staticWhy: GATE_WHY,
+      staticReason: GATE_STATIC_REASON,
       placeholder: "NAME",
-      defaultText: `the host name, followed by /NAME for a service not named ${onlyService}`,
+      defaultText: `the host name, followed by /NAME for a service not named ${defaultServiceName}`,
     },
   ),
-  gate_approved: field(z.optional(path()), {
+  gate_approved: defineField(z.optional(path()), {
     description:
       "File that lists the digests of the bootstraps approved for this node, or `*` for all. Usually a pod annotation in a downward API volume",
     group: "Fleet",
     lifecycle: "static",
-    staticWhy: "the pod's volume mounts are fixed",
+    staticReason: "the pod's volume mounts are fixed",
     placeholder: "FILE",
     defaultText: "none",
   }),
-  gate_bootstrap: field(z.optional(path()), {
+  gate_bootstrap: defineField(z.optional(path()), {
     description:
       "File that contains the bootstrap last rolled out to the whole fleet. A node without an approved bootstrap starts with it, then requests approval for --envoy-config",
     group: "Fleet",
     lifecycle: "static",
-    staticWhy: "it is used only for a node's first epoch",
+    staticReason: "it is used only for a node's first epoch",
     placeholder: "FILE",
     defaultText: "none",
   }),
-  gate_wait: field(z.prefault(duration(), "5m"), {
+  gate_wait: defineField(z.prefault(duration(), "5m"), {
     description: "Time for which the fleet gate may be unreachable before --gate-when-unreachable applies",
     group: "Fleet",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
-  gate_when_unreachable: field(z.prefault(oneOf("wait", "go"), "wait"), {
+  gate_when_unreachable: defineField(z.prefault(oneOf("wait", "go"), "wait"), {
     description:
       "Action when the fleet gate is still unreachable after --gate-wait: keep the hot restart queued (wait), or proceed without approval (go)",
     group: "Fleet",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  ready_marker: field(z.optional(path()), {
+  ready_marker: defineField(z.optional(path()), {
     description: "File that epochd updates periodically while the service is ready. epochd-probe checks it",
     group: "Readiness and shutdown",
     lifecycle: "static",
-    staticWhy: "the readiness probe's path is fixed when the pod starts",
+    staticReason: "the readiness probe's path is fixed when the pod starts",
     placeholder: "FILE",
     defaultText: "none",
   }),
-  state_dir: field(z.optional(path()), {
+  state_dir: defineField(z.optional(path()), {
     description: "Directory for runtime state, such as bootstrap snapshots and the handoff history",
     group: "Envoy",
     lifecycle: "static",
-    staticWhy: "it holds the bootstrap snapshots needed for restarts and rollbacks",
+    staticReason: "it holds the bootstrap snapshots needed for restarts and rollbacks",
     placeholder: "DIR",
-    defaultText: `${defaultStateDir}, followed by -NAME for a service not named ${onlyService}`,
+    defaultText: `${defaultStateDir}, followed by -NAME for a service not named ${defaultServiceName}`,
   }),
-  live_timeout: field(z.prefault(duration({ minMs: 1000 }), "60s"), {
+  live_timeout: defineField(z.prefault(duration({ minMs: 1000 }), "60s"), {
     description: "Maximum time for a new epoch to become LIVE",
     group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
-  watchdog: field(z.prefault(duration({ minMs: 100 }), "3s"), {
+  watchdog: defineField(z.prefault(duration({ minMs: 100 }), "3s"), {
     description:
       "Time without a response from the serving epoch's admin interface after which the epoch is considered hung",
     group: "Failure handling",
@@ -327,7 +330,7 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  min_gap: field(
+  min_gap: defineField(
     z.prefault(
       z.union([z.literal("parent_shutdown_time"), duration()], {
         error: "expected `parent_shutdown_time` or a duration such as 10s",
@@ -343,14 +346,14 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  control_plane_wait: field(z.prefault(duration(), "30s"), {
+  control_plane_wait: defineField(z.prefault(duration(), "30s"), {
     description: "Maximum time that a hot restart waits for an unreachable control plane",
     group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
   }),
-  pre_drain_delay: field(z.prefault(duration(), "0s"), {
+  pre_drain_delay: defineField(z.prefault(duration(), "0s"), {
     description:
       "Delay between SIGTERM and the start of the drain. During it, Envoy keeps serving but the service is reported as not ready",
     group: "Readiness and shutdown",
@@ -358,54 +361,54 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  on_stop: field(z.prefault(oneOf("drain", "end"), "drain"), {
+  on_stop: defineField(z.prefault(oneOf("drain", "end"), "drain"), {
     description:
       "Action on SIGTERM: drain Envoy before terminating it (drain), or terminate it immediately, like a standalone Envoy (end)",
     group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  on_crash: field(z.prefault(oneOf("exit", "restart"), "exit"), {
+  on_crash: defineField(z.prefault(oneOf("exit", "restart"), "exit"), {
     description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  crash_budget: field(z.prefault(crashBudget(), "5 in 10m"), {
+  crash_budget: defineField(z.prefault(crashBudget(), "5 in 10m"), {
     description: "Maximum number of restarts with --on-crash restart before epochd exits, as `N in DURATION`",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "BUDGET",
   }),
-  on_lost_admin: field(z.prefault(oneOf("handoff", "keep"), "handoff"), {
+  on_lost_admin: defineField(z.prefault(oneOf("handoff", "keep"), "handoff"), {
     description:
       "Action when a failed new epoch has taken over the admin address: hot restart immediately (handoff), or keep serving without an admin interface (keep)",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  on_hang: field(z.prefault(oneOf("report", "kill"), "report"), {
+  on_hang: defineField(z.prefault(oneOf("report", "kill"), "report"), {
     description:
       "Action when the serving epoch hangs: log it and become not ready (report), or also kill the epoch (kill)",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  ready_when: field(z.prefault(oneOf("listeners", "live"), "listeners"), {
+  ready_when: defineField(z.prefault(oneOf("listeners", "live"), "listeners"), {
     description:
       "Readiness condition if listeners come from xDS: Envoy has a listener or the control plane has reported that there are none (listeners), or Envoy is LIVE (live)",
     group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  rollback: field(z.prefault(rollback(), "off"), {
+  rollback: defineField(z.prefault(rollback(), "off"), {
     description:
       "Roll back to the last good bootstrap and binary if a new epoch crashes within the given time after LIVE: `off`, or `on-crash-within DURATION`",
     group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "RULE",
   }),
-  verdict_window: field(
+  verdict_window: defineField(
     z.prefault(
       duration({ maxMs: 3_600_000 }).check(z.refine((ms) => ms === 0 || ms >= 1000, {
         error: "expected 0s (off) or at least 1s",
@@ -421,20 +424,20 @@ export const serviceFields = {
       unit: "ms",
     },
   ),
-  verdict_min_requests: field(z.prefault(integer(1, 1_000_000_000), 100), {
+  verdict_min_requests: defineField(z.prefault(integer(1, 1_000_000_000), 100), {
     description:
       "Minimum number of requests, handshakes or connections within --verdict-window that is needed for a verdict",
     group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "NUMBER",
   }),
-  verdict_max_error_ratio: field(z.prefault(percentage(), "2%"), {
+  verdict_max_error_ratio: defineField(z.prefault(percentage(), "2%"), {
     description: "Maximum increase in the error rate over the previous epoch, in percentage points",
     group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "PERCENTAGE",
   }),
-  verdict_slow_request: field(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
+  verdict_slow_request: defineField(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
     description:
       "Latency at which a request counts as slow. A new epoch is rolled back if its share of slow requests exceeds its predecessor's by more than --verdict-max-error-ratio. 0s disables the check",
     group: "Rollback",
@@ -442,13 +445,13 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  verdict_interrupt_drain: field(z.prefault(flagSwitch(), false), {
+  verdict_interrupt_drain: defineField(z.prefault(boolean(), false), {
     description:
       "After a bad verdict, roll back even if an older epoch is still draining, which closes that epoch's connections",
     group: "Rollback",
     lifecycle: "dynamic",
   }),
-  retry_limit: field(z.prefault(integer(0, 100), 3), {
+  retry_limit: defineField(z.prefault(integer(0, 100), 3), {
     description:
       "Maximum number of retries of a hot restart that failed because Envoy did not start or an address was in use. Applies only if retrying drains no connections",
     group: "Hot restart",

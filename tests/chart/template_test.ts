@@ -4,7 +4,7 @@ import { globSync } from "node:fs";
 import { basename, join } from "node:path";
 import { Command } from "commander";
 import { parseAllDocuments } from "yaml";
-import { addRunOptions, flagValues } from "../../lib/cli/run_options.ts";
+import { addRunOptions, getFlagValues } from "../../lib/cli/run_options.ts";
 import { sectionFields, type SectionName } from "../../lib/config/fields/schema.ts";
 import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { loadRunConfig } from "../../lib/config/load.ts";
@@ -210,7 +210,7 @@ async function checkSettings(text: string): Promise<void> {
   run.parse(args.slice(1), { from: "user" });
   // Envoy and its bootstrap are the image's and the pod's.
   const here = { "envoy-path": envoyPath(), "envoy-config": file };
-  const loaded = await loadRunConfig({ ...flagValues(run), config: file, ...here }, {});
+  const loaded = await loadRunConfig({ ...getFlagValues(run), config: file, ...here }, {});
   assert.ok(loaded.kind === "loaded", JSON.stringify(loaded));
   assert.equal(loaded.config.persist, false);
   const { services, ...sections } = loaded.sections as Record<string, Record<string, object>>;
@@ -221,7 +221,7 @@ async function checkSettings(text: string): Promise<void> {
     ),
   ];
   assert.ok(inFile.length >= 3);
-  const given = flagValues(run);
+  const given = getFlagValues(run);
   for (const { key, flag, lifecycle } of inFile) assert.ok(lifecycle !== "static" && !(flag in given), key);
 }
 

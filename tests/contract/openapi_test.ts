@@ -1,14 +1,14 @@
 // Owns: the API of a real supervisor against its own description: schemathesis asks everything that it allows, and much that it
 // does not. Must not: run where clients without a certificate would get in (then there is no TCP listener).
 import assert from "node:assert/strict";
-import { isOlder, leastTlsRuntime } from "../../lib/config/rules/api_rules.ts";
+import { isOlderVersion, minDenoForClientCerts } from "../../lib/config/rules/api_rules.ts";
 import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
 import { createConfigFixture } from "../integration/config/config_fixture.ts";
 import { findEvents } from "../integration/fixture.ts";
 import { freePorts } from "../support/ports.ts";
 import { bringSchemathesis } from "./schemathesis.ts";
 
-const tool = isOlder(Deno.version.deno, leastTlsRuntime)
+const tool = isOlderVersion(Deno.version.deno, minDenoForClientCerts)
   ? { why: `no TCP listener on Deno ${Deno.version.deno}` }
   : await bringSchemathesis();
 const reason = "why" in tool ? ` (skipped: ${tool.why})` : "";

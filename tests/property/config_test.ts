@@ -7,7 +7,7 @@ import { diffConfigs, isUnchanged } from "../../lib/config/rules/lifecycle.ts";
 import { mergePatch } from "../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../lib/config/load.ts";
 import { configSchema } from "../../lib/config/fields/schema.ts";
-import { writtenConfig } from "../../lib/config/fields/serialize.ts";
+import { serializeConfig } from "../../lib/config/fields/serialize.ts";
 import { type ConfigScene, configScene } from "../unit/runtime/config_scene.ts";
 
 const duration = fc.constantFrom("0s", "1s", "4s", "9s", "90s", "soon", null);
@@ -81,12 +81,12 @@ Deno.test("a configuration that is asked for is taken whole or not at all, and t
         const diff = diffConfigs(before.written, written);
         assert.deepEqual(diff.changes.filter(({ lifecycle }) => lifecycle === "static"), []);
         const again = configSchema.parse(written);
-        assert.deepEqual(writtenConfig(again), written, "what runs must be a configuration");
+        assert.deepEqual(serializeConfig(again), written, "what runs must be a configuration");
         // What another program wrote meanwhile is unknown until it is read.
         if (outcome.persisted && !isForeign) {
           const parsed = parseConfig(scene.text(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
-          const file = writtenConfig(configSchema.parse(parsed.sections));
+          const file = serializeConfig(configSchema.parse(parsed.sections));
           assert.ok(isUnchanged(diffConfigs(file, written)), "persisted, and the file says something else");
         }
         if (scene.text() !== before.text) {

@@ -3,9 +3,12 @@
 import { toSettings } from "../../lib/config/core_settings.ts";
 import type { Settings } from "../../lib/core/model/settings.ts";
 import { toServiceConfig } from "../../lib/settings/service_config.ts";
-import { onlyService, serviceSchema } from "../../lib/settings/service_schema.ts";
+import { defaultServiceName, serviceSchema } from "../../lib/settings/service_schema.ts";
 
-const defaultConfig = toServiceConfig(onlyService, serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }));
+const defaultConfig = toServiceConfig(
+  defaultServiceName,
+  serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }),
+);
 
 /** The schema's defaults in a pod, with a smaller crash budget and a longer retry backoff. */
 export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };

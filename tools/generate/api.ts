@@ -130,7 +130,9 @@ function curl({ method, path }: Operation): string {
 function staticTable(): string {
   const rows = (section: string, fields: readonly FieldDescription[]) =>
     fields.filter(({ lifecycle }) => lifecycle === "static")
-      .map(({ key, staticWhy = "it is fixed when epochd starts" }) => [`\`${section}.${key}\``, staticWhy]);
+      .map((
+        { key, staticReason: staticWhy = "it is fixed when epochd starts" },
+      ) => [`\`${section}.${key}\``, staticWhy]);
   return table(["field", "because"], [
     ...rows("services.NAME", serviceFieldDescriptions),
     ...sectionNames.flatMap((name) => rows(name, sectionFields[name])),

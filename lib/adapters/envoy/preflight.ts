@@ -11,7 +11,7 @@ import { readContent, sha256, statKey } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { argsIdentity, type EpochFlags } from "./argv.ts";
-import { flagValue } from "../../config/rules/envoy_args.ts";
+import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EnvoyChecks } from "./checks.ts";
 import { headerProblem } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
@@ -250,7 +250,7 @@ export class EnvoyPreflight implements Preflight {
   ): Step<Omit<Parsed, "kind" | "admin" | "missingAdminPaths"> & { readonly admin: AdminAddress }> {
     const { bootstrapPath, adminAddress, flags } = this.options;
     const no = (name: RefusalName, detail: string) => ({ kind: "no", refusal: refusal(name, detail) } as const);
-    const configYaml = flagValue(flags().userArgs, "--config-yaml");
+    const configYaml = findFlagValue(flags().userArgs, "--config-yaml");
     const of = `${bootstrap.digest} ${configYaml}`;
     // Parse only when the content has changed: YAML parsing blocks the event loop for about 1 ms per kilobyte.
     if (this.#parsed?.of !== of) {

@@ -6,7 +6,7 @@
 
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
-import { flagValue } from "../../config/rules/envoy_args.ts";
+import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
 import { masker } from "./mask.ts";
 
@@ -15,7 +15,7 @@ import { masker } from "./mask.ts";
  * are unknown, so the function returns an empty string.
  */
 export async function maskerOf(plan: Plan, flags: EpochFlags): Promise<(said: string) => string> {
-  const configYaml = flagValue(flags.userArgs, "--config-yaml");
+  const configYaml = findFlagValue(flags.userArgs, "--config-yaml");
   try {
     return masker([await readText(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
   } catch {

@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
-import { type ClientRole, type Role, roleOf } from "../../settings/client_role.ts";
+import { type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { certificateNames, nameOf } from "./certificate.ts";
 import type { Identify, Identity } from "./client_identity.ts";
@@ -56,7 +56,7 @@ export class Credentials {
     return (request) => {
       // Without it there would be no connection, so that no key helps either.
       if (stands?.() === false) return identity("a certificate that is valid no more");
-      const role = names === undefined ? undefined : roleOf(names, this.#rules);
+      const role = names === undefined ? undefined : findCertificateRole(names, this.#rules);
       if (names !== undefined && role !== undefined) return identity(`certificate ${nameOf(names)}`, role);
       const [, key] = /^Bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "") ?? [];
       const entry = key === undefined ? undefined : findKey(this.#keys, key);

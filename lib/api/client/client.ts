@@ -13,7 +13,7 @@ import {
 import { readLimited } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
-import type { WrittenConfig } from "../../config/fields/serialize.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { LedgerEntry } from "../../observe/ledger/ledger.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
@@ -159,7 +159,7 @@ export interface Client {
     options: { readonly to?: string; readonly force: boolean; readonly drained: boolean },
   ): Promise<Answer<SwitchAnswer>>;
   binaries(service: string): Promise<Answer<BinaryList>>;
-  config(): Promise<Answer<WrittenConfig>>;
+  config(): Promise<Answer<SerializedConfig>>;
   reload(question: ChangeQuestion): Promise<Answer<Changed>>;
   putConfig(config: unknown, question: ChangeQuestion): Promise<Answer<Changed>>;
   patchConfig(patch: unknown, question: ChangeQuestion): Promise<Answer<Changed>>;

@@ -3,13 +3,13 @@
 
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { livingHolder, moveLink } from "./socket_path.ts";
-import { ownerOf, type SocketPlace } from "../../config/api_socket.ts";
+import { parseSocketPid, type SocketLocation } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 
 const LOOK_MS = 1_000;
 
 export interface SocketLinkOptions {
-  readonly place: SocketPlace;
+  readonly place: SocketLocation;
   /** The socket that this supervisor listens on. */
   readonly socket: string;
   readonly tell: (fact: SupervisorFact) => void;
@@ -81,7 +81,7 @@ export class SocketLink {
     if (holder === this.#told) return undefined;
     this.#told = holder;
     if (holder === socket) tell({ kind: "api_listening", path: place.link });
-    else tell({ kind: "api_link_held", path: place.link, holder, pid: ownerOf(place, holder), socket });
+    else tell({ kind: "api_link_held", path: place.link, holder, pid: parseSocketPid(place, holder), socket });
     return undefined;
   }
 }

@@ -1,7 +1,12 @@
 // Owns: the directory of the API's unix socket, the link to it, and stale sockets beside it.
 // Must not: remove what another process holds, or listen itself.
 
-import { checkSocketPath, ownSocket, type SocketPlace, socketPlace } from "../../config/api_socket.ts";
+import {
+  checkSocketPath,
+  parseSocketLocation,
+  type SocketLocation,
+  supervisorSocketPath,
+} from "../../config/api_socket.ts";
 import { distrustAbove, thisTrust } from "../../adapters/files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 
@@ -9,7 +14,7 @@ import { reason } from "../../base/errors.ts";
  * Creates the directory (0700) where it is missing; else it must be this user's and not writable for others. A user who could replace it would
  * answer commands in epochd's place.
  */
-export function prepareDirectory(place: SocketPlace): string | undefined {
+export function prepareDirectory(place: SocketLocation): string | undefined {
   const above = distrustAbove(place.directory, thisTrust());
   if (above !== undefined) return above;
   try {
@@ -34,10 +39,10 @@ export function prepareDirectory(place: SocketPlace): string | undefined {
 
 /** Why no API can be had there, found out before anything else is started; nothing is left of it. */
 export function socketProblem(path: string): string | undefined {
-  const place = socketPlace(path);
+  const place = parseSocketLocation(path);
   const wrong = checkSocketPath(path) ?? prepareDirectory(place) ?? linkProblem(place);
   if (wrong !== undefined) return wrong;
-  const socket = ownSocket(place, Deno.pid, 0);
+  const socket = supervisorSocketPath(place, Deno.pid, 0);
   try {
     Deno.listen({ transport: "unix", path: socket }).close();
     // Deno 2.9.8 has removed it by then, 2.6.10 leaves it.
@@ -49,14 +54,14 @@ export function socketProblem(path: string): string | undefined {
   }
 }
 
-function linkProblem(place: SocketPlace): string | undefined {
+function linkProblem(place: SocketLocation): string | undefined {
   const info = lstat(place.link);
   if (info === undefined || info.isSymlink) return undefined;
   return `${place.link} exists and is no link of epochd: remove it or choose another path`;
 }
 
 /** Where the link leads, if that is `own` or a socket on which a process accepts. */
-export async function livingHolder(place: SocketPlace, own: string): Promise<string | undefined> {
+export async function livingHolder(place: SocketLocation, own: string): Promise<string | undefined> {
   const target = linkTarget(place.link);
   if (target === undefined) return undefined;
   const socket = target.startsWith("/") ? target : `${place.directory}/${target}`;
@@ -64,7 +69,7 @@ export async function livingHolder(place: SocketPlace, own: string): Promise<str
 }
 
 /** Moves the link onto `target`, atomically: at every moment it leads to one supervisor or the other. */
-export function moveLink(place: SocketPlace, target: string): string | undefined {
+export function moveLink(place: SocketLocation, target: string): string | undefined {
   try {
     const wrong = linkProblem(place);
     if (wrong !== undefined) return wrong;
@@ -82,7 +87,7 @@ export function moveLink(place: SocketPlace, target: string): string | undefined
 const YOUNG_MS = 5_000;
 
 /** Removes sockets whose supervisor has ended: no process accepts on them. */
-export async function removeStale(place: SocketPlace): Promise<readonly string[]> {
+export async function removeStale(place: SocketLocation): Promise<readonly string[]> {
   const removed: string[] = [];
   for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(place.directory)) {
     if (isFile || isDirectory || isSymlink || !name.startsWith(`${place.stem}-`) || !name.endsWith(".sock")) continue;

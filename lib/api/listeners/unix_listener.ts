@@ -5,7 +5,7 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";
 import { prepareDirectory, removeStale } from "./socket_path.ts";
-import { checkSocketPath, ownSocket, socketPlace } from "../../config/api_socket.ts";
+import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
 
@@ -41,12 +41,12 @@ async function bind(
   tell: (fact: SupervisorFact) => void,
   turn: Promise<void> | undefined,
 ): Promise<Bound> {
-  const place = socketPlace(path);
+  const place = parseSocketLocation(path);
   const wrong = checkSocketPath(path) ?? prepareDirectory(place);
   if (wrong !== undefined) return { problem: wrong };
   for (const stale of await removeStale(place)) tell({ kind: "stale_socket_removed", path: stale });
   for (let attempt = 0; attempt < NAME_ATTEMPTS; attempt++) {
-    const socket = ownSocket(place, Deno.pid, attempt);
+    const socket = supervisorSocketPath(place, Deno.pid, attempt);
     let listener: Deno.Listener;
     try {
       listener = listenPrivately(socket);

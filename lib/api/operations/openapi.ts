@@ -1,7 +1,7 @@
 // Owns: the API as OpenAPI 3.1, made of its operations and schemas. Must not: describe an operation itself.
 
 import * as z from "zod";
-import { describe } from "../../config/fields/json_schema.ts";
+import { exportFieldMeta } from "../../config/fields/json_schema.ts";
 import { version } from "../../base/version.ts";
 import { type Answer, type Operation, operations, problemType, type SchemaName } from "./operations.ts";
 import { schemas } from "./schemas.ts";
@@ -40,7 +40,7 @@ function jsonSchema(schema: z.core.$ZodType): Json {
   const { $schema: _, ...json } = z.toJSONSchema(schema, {
     io: "input",
     unrepresentable: "any",
-    override: ({ zodSchema, jsonSchema }) => describe(jsonSchema, z.globalRegistry.get(zodSchema)),
+    override: ({ zodSchema, jsonSchema }) => exportFieldMeta(jsonSchema, z.globalRegistry.get(zodSchema)),
   });
   return json;
 }

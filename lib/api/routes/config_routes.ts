@@ -2,11 +2,11 @@
 
 import type { ChangeDone, ChangeOutcome, ConfigRefusal } from "../../config/rules/change.ts";
 import { refuseChange } from "../../config/rules/change.ts";
-import { valueAt } from "../../config/file/edits.ts";
-import { sameValue } from "../../config/rules/lifecycle.ts";
+import { getValueAtPath } from "../../config/file/edits.ts";
+import { isSameValue } from "../../config/rules/lifecycle.ts";
 import type { Sections } from "../../config/load.ts";
 import { mergePatch } from "../../config/file/merge_patch.ts";
-import type { WrittenConfig } from "../../config/fields/serialize.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import { digestOf } from "../../runtime/configuration/config_summary.ts";
 import type { ChangeOptions } from "../../runtime/configuration/configuration.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";
@@ -195,12 +195,13 @@ function changed(
 }
 
 /** What GET showed as a default and PUT brings back unchanged stays a default, and is not written into the file. */
-function withoutEchoes(asked: Sections, document: Sections, written: WrittenConfig): Sections {
+function withoutEchoes(asked: Sections, document: Sections, written: SerializedConfig): Sections {
   const prune = (value: unknown, path: readonly string[], depth: number): unknown => {
     if (depth === 0 || typeof value !== "object" || value === null || Array.isArray(value)) return value;
     const kept = Object.entries(value).flatMap(([key, inner]) => {
       const place = [...path, key];
-      const isEcho = depth === 1 && valueAt(document, place) === undefined && sameValue(inner, valueAt(written, place));
+      const isEcho = depth === 1 && getValueAtPath(document, place) === undefined &&
+        isSameValue(inner, getValueAtPath(written, place));
       return isEcho ? [] : [[key, prune(inner, place, depth - 1)] as const];
     });
     return Object.fromEntries(kept);

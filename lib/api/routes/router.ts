@@ -2,7 +2,7 @@
 
 import { oneLine } from "../../observe/words.ts";
 import { type Context, Hono } from "hono";
-import { mayDo } from "../../settings/client_role.ts";
+import { hasRole } from "../../settings/client_role.ts";
 import { binaryHandlers } from "./binary_routes.ts";
 import { configHandlers } from "./config_routes.ts";
 import type { ApiContext, Env, Handle } from "./context.ts";
@@ -95,7 +95,7 @@ async function answer(
   if (foreign !== undefined) return deny(context, identity.who, c, foreign);
   if (operation.role === "none") return await checkedAnswer(c, operation, handle, identity);
   if (identity.role === undefined) return deny(context, identity.who, c, unknownClient);
-  if (!mayDo(identity.role, operation.role)) {
+  if (!hasRole(identity.role, operation.role)) {
     const detail =
       `${operation.method} ${c.req.path} needs the role ${operation.role}, this client has ${identity.role}`;
     return deny(context, identity.who, c, { status: 403, name: "forbidden", detail });

@@ -15,20 +15,20 @@ export interface BootstrapTexts {
  * A launcher may request port 0 and read the port from `--admin-address-path`. In that case all epochs use one free
  * port. Otherwise the admin listens on `socketPath`.
  */
-export function withAdmin({ file, configYaml }: BootstrapTexts, socketPath: string): string | undefined {
+export function addAdminAddress({ file, configYaml }: BootstrapTexts, socketPath: string): string | undefined {
   const bootstrap = parseBootstrap(file?.text ?? "{}", file?.path ?? "", configYaml);
   if (bootstrap.kind !== "parsed" || bootstrap.admin.kind === "found") return undefined;
   const { anyPortOf } = bootstrap.admin;
   const address = anyPortOf === undefined
     ? { pipe: { path: socketPath, mode: 0o600 } }
-    : { socket_address: { address: anyPortOf, port_value: freePort(anyPortOf) } };
+    : { socket_address: { address: anyPortOf, port_value: findFreePort(anyPortOf) } };
   const extra = readBootstrapYaml(configYaml ?? "");
   const tree = extra.kind === "read" ? asTree(extra.value) : undefined;
   // JSON is valid YAML, and its quoted strings cannot be misread as other types.
   return JSON.stringify({ ...tree, admin: { ...asTree(tree?.admin), address } });
 }
 
-function freePort(hostname: string): number {
+function findFreePort(hostname: string): number {
   using listener = Deno.listen({ hostname, port: 0 });
   return listener.addr.port;
 }

@@ -10,8 +10,8 @@ import { FileLock } from "../../adapters/files/flock.ts";
 import { readText } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
-import { withAdmin } from "./admin.ts";
-import type { Supervised } from "./command_line.ts";
+import { addAdminAddress } from "./admin.ts";
+import type { SupervisedArgs } from "./command_line.ts";
 
 /** Registers a cleanup function that runs when `epochd envoy` exits. */
 export type OnExit = (cleanUp: () => Promise<void>) => void;
@@ -28,8 +28,8 @@ const LOCKED_WITHIN_MS = 60_000;
  * @param stateDir Must have passed `prepareStateDir`.
  * @throws If a bootstrap from `--config-yaml` cannot be written to the state directory.
  */
-export async function bootstrapFlags(
-  { configYaml }: Supervised,
+export async function buildBootstrapFlags(
+  { configYaml }: SupervisedArgs,
   path: string | undefined,
   args: readonly string[],
   stateDir: string,
@@ -39,11 +39,11 @@ export async function bootstrapFlags(
   if (path !== undefined) {
     // Ignore a read error here. Loading the configuration reports it.
     const text = await readText(absolutePath(path)).catch(() => "");
-    const yaml = withAdmin({ file: { path, text }, configYaml }, socket) ?? configYaml;
+    const yaml = addAdminAddress({ file: { path, text }, configYaml }, socket) ?? configYaml;
     return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
   }
   if (configYaml === undefined) return { "envoy-arg": args };
-  const text = withAdmin({ configYaml }, socket) ?? configYaml;
+  const text = addAdminAddress({ configYaml }, socket) ?? configYaml;
   return { "envoy-config": await writeInlineBootstrap(stateDir, text, onExit), "envoy-arg": args };
 }
 

@@ -8,15 +8,15 @@ import { formatDuration } from "../../base/duration.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
 import { splitArgs } from "../../config/rules/envoy_args.ts";
 import { ENVOY_FLAGS } from "../../config/rules/envoy_flags.ts";
-import { type Problem, shown } from "../../config/rules/problem.ts";
+import { formatProblemValue, type Problem } from "../../config/rules/problem.ts";
 
-export type Translated =
+export type TranslatedArgs =
   /** Run Envoy directly, unsupervised. `why` is a notice for cases in which the user may have expected supervision. */
   | { readonly kind: "envoy_alone"; readonly why?: string }
   | { readonly kind: "refused"; readonly problem: Problem }
-  | ({ readonly kind: "supervised" } & Supervised);
+  | ({ readonly kind: "supervised" } & SupervisedArgs);
 
-export interface Supervised {
+export interface SupervisedArgs {
   readonly flags: Readonly<Record<string, string>>;
   /** The arguments that are passed to Envoy unchanged. */
   readonly passed: readonly string[];
@@ -28,7 +28,7 @@ export interface Supervised {
 }
 
 /** Maps command-line flags to the `epochd run` flags that have the same meaning and value syntax. */
-const SAME: Readonly<Record<string, string>> = {
+const EQUIVALENT_FLAGS: Readonly<Record<string, string>> = {
   "--config": "config",
   "--config-path": "envoy-config",
   "--base-id": "base-id",
@@ -38,14 +38,14 @@ const SAME: Readonly<Record<string, string>> = {
  * Envoy flags that epochd consumes in addition to the reserved ones. epochd already counts CPUs as --cpuset-threads
  * does.
  */
-const TAKEN = ["--config-yaml", "--cpuset-threads"];
+const CONSUMED_FLAGS = ["--config-yaml", "--cpuset-threads"];
 
 /**
  * Decides whether to supervise Envoy, run it directly or reject its command line, and translates the flags.
  *
  * @param hasBaseId Whether EPOCHD_BASE_ID is set, which overrides the launcher's `--disable-hot-restart`.
  */
-export function translate(args: readonly string[], hasBaseId = false): Translated {
+export function translateEnvoyArgs(args: readonly string[], hasBaseId = false): TranslatedArgs {
   const given = new Map<string, string | undefined>();
   const passed: string[] = [];
   for (const { flag, value, items } of splitArgs(args)) {
@@ -58,14 +58,16 @@ export function translate(args: readonly string[], hasBaseId = false): Translate
       ? "a flag of Envoy, or the value after one that takes a value"
       : flag.includes("=")
       ? "flag and value as two arguments, as Envoy reads them"
-      : (known?.takesValue === true || name in SAME) && value === undefined
+      : (known?.takesValue === true || name in EQUIVALENT_FLAGS) && value === undefined
       ? "a value after it"
       : given.has(name) && known?.repeatable !== true
       ? "it once: Envoy refuses a repeated flag"
       : undefined;
-    if (wrong !== undefined) return refused(flag, undefined, wrong);
+    if (wrong !== undefined) return refuseFlag(flag, undefined, wrong);
     given.set(name, value);
-    if (!(name in SAME || TAKEN.includes(name) || known?.reserved !== undefined)) passed.push(...items);
+    if (!(name in EQUIVALENT_FLAGS || CONSUMED_FLAGS.includes(name) || known?.reserved !== undefined)) {
+      passed.push(...items);
+    }
   }
   if (given.has("--hot-restart-version")) return { kind: "envoy_alone" };
   const mode = given.get("--mode") ?? "serve";
@@ -75,21 +77,24 @@ export function translate(args: readonly string[], hasBaseId = false): Translate
       "--disable-hot-restart: running Envoy without epochd, so hot restart is unavailable; set EPOCHD_BASE_ID=auto to override";
     return { kind: "envoy_alone", why };
   }
-  return supervised(given, passed);
+  return translateSupervised(given, passed);
 }
 
-function supervised(given: ReadonlyMap<string, string | undefined>, passed: readonly string[]): Translated {
+function translateSupervised(
+  given: ReadonlyMap<string, string | undefined>,
+  passed: readonly string[],
+): TranslatedArgs {
   const epoch = given.get("--restart-epoch") ?? "0";
-  if (epoch !== "0") return refused("--restart-epoch", epoch, "0: epochd numbers the epochs");
+  if (epoch !== "0") return refuseFlag("--restart-epoch", epoch, "0: epochd numbers the epochs");
   const socketPath = given.get("--socket-path");
   if (socketPath !== undefined) {
-    return refused(
+    return refuseFlag(
       "--socket-path",
       socketPath,
       "none: epochd chooses the hot restart sockets (EPOCHD_HOT_RESTART_SOCKETS)",
     );
   }
-  const times = timesOf(given.get("--drain-time-s"), given.get("--parent-shutdown-time-s"));
+  const times = deriveDrainTimes(given.get("--drain-time-s"), given.get("--parent-shutdown-time-s"));
   if ("kind" in times) return times;
   const flags: Record<string, string> = {};
   const names: Record<string, string> = {};
@@ -98,7 +103,7 @@ function supervised(given: ReadonlyMap<string, string | undefined>, passed: read
     flags[flag] = value;
     names[flag] = name;
   };
-  for (const [name, flag] of Object.entries(SAME)) take(flag, given.get(name), name);
+  for (const [name, flag] of Object.entries(EQUIVALENT_FLAGS)) take(flag, given.get(name), name);
   const concurrency = given.get("--concurrency");
   // Envoy treats a concurrency of 0 as 1.
   take("concurrency", concurrency === "0" ? "1" : concurrency, "--concurrency");
@@ -111,7 +116,7 @@ function supervised(given: ReadonlyMap<string, string | undefined>, passed: read
     passed,
     names,
     // Do not drain on SIGTERM: a launcher drains Envoy itself, and kills it if it does not exit promptly.
-    defaults: { "on-stop": "end", "api-optional": true, "log-level": logLevel(given.get("--log-level")) },
+    defaults: { "on-stop": "end", "api-optional": true, "log-level": toEpochdLogLevel(given.get("--log-level")) },
     configYaml: given.get("--config-yaml"),
   };
 }
@@ -126,29 +131,33 @@ interface Times {
  * in the defaults of Envoy (600 s and 900 s) and epochd (30 s and 45 s). Envoy accepts a drain time that is not the
  * shorter of the two, so such a value is clamped instead of rejected.
  */
-function timesOf(drainText: string | undefined, parentText: string | undefined): Times | Refused {
-  const [drain, parent] = [drainText, parentText].map((text) => text === undefined ? undefined : seconds(text));
-  if (Number.isNaN(drain)) return refused("--drain-time-s", drainText, "whole seconds");
-  if (Number.isNaN(parent)) return refused("--parent-shutdown-time-s", parentText, "whole seconds");
+function deriveDrainTimes(drainText: string | undefined, parentText: string | undefined): Times | Refused {
+  const [drain, parent] = [drainText, parentText].map((text) => text === undefined ? undefined : parseSeconds(text));
+  if (Number.isNaN(drain)) return refuseFlag("--drain-time-s", drainText, "whole seconds");
+  if (Number.isNaN(parent)) return refuseFlag("--parent-shutdown-time-s", parentText, "whole seconds");
   if (drain === undefined && parent === undefined) return {};
   const parentS = Math.max(2, parent ?? Math.ceil(drain! * 3 / 2));
   const drainS = Math.min(parentS - 1, Math.max(1, drain ?? Math.floor(parentS * 2 / 3)));
   return { drain: formatDuration(drainS * 1000), parent: formatDuration(parentS * 1000) };
 }
 
-function seconds(text: string): number {
+function parseSeconds(text: string): number {
   return /^\d{1,10}$/.test(text) ? Number(text) : NaN;
 }
 
 /** Maps Envoy's log level to epochd's, so that a launcher that silences Envoy also silences epochd. */
-function logLevel(envoys = "info"): string {
-  if (envoys === "warn" || envoys === "warning") return "warn";
-  return envoys === "error" || envoys === "critical" || envoys === "off" ? "error" : "info";
+function toEpochdLogLevel(envoyLevel = "info"): string {
+  if (envoyLevel === "warn" || envoyLevel === "warning") return "warn";
+  return envoyLevel === "error" || envoyLevel === "critical" || envoyLevel === "off" ? "error" : "info";
 }
 
-type Refused = Extract<Translated, { kind: "refused" }>;
+type Refused = Extract<TranslatedArgs, { kind: "refused" }>;
 
-function refused(where: string, value: string | undefined, expected: string): Refused {
-  const problem = { where, expected: `expected ${expected}`, ...(value === undefined ? {} : { value: shown(value) }) };
+function refuseFlag(where: string, value: string | undefined, expected: string): Refused {
+  const problem = {
+    where,
+    expected: `expected ${expected}`,
+    ...(value === undefined ? {} : { value: formatProblemValue(value) }),
+  };
   return { kind: "refused", problem };
 }

@@ -3,7 +3,7 @@ import type { SlotInfo } from "../../runtime/binaries/binaries.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";
-import { alignedRows } from "../output/table.ts";
+import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 export interface BinariesOptions {
@@ -30,9 +30,9 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
     (slot.sizeBytes / 1_000_000).toFixed(1),
     new Date(slot.atMs).toISOString().slice(0, 19).replace("T", " "),
     slot.signed ? "yes" : "no",
-    rolesOf(slot, trial?.to).join(", "),
+    getBinaryLabels(slot, trial?.to).join(", "),
   ]);
-  for (const line of alignedRows([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
+  for (const line of formatTable([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
   }
   const current = slots.some((slot) => slot.current);
@@ -40,7 +40,10 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
   return exitCode.ok;
 }
 
-function rolesOf({ digest, running, current, previous }: SlotInfo, onTrial: string | undefined): readonly string[] {
+function getBinaryLabels(
+  { digest, running, current, previous }: SlotInfo,
+  onTrial: string | undefined,
+): readonly string[] {
   return [
     ...(running ? ["running"] : []),
     ...(current ? ["current"] : []),

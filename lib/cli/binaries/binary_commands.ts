@@ -6,12 +6,12 @@
 
 import type { Command } from "commander";
 import type { Waited } from "../../api/routes/outcome.ts";
-import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
+import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import type { SwitchCommandOptions } from "./push_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 
-type End = (code: number) => void;
+type SetExitCode = (code: number) => void;
 
 export interface SwitchFlags {
   readonly wait?: true | Waited;
@@ -28,7 +28,7 @@ interface PushFlags extends SwitchFlags {
   readonly signature?: string;
 }
 
-export function addBinaryCommands(program: Command, terminal: Terminal, end: End): void {
+export function addBinaryCommands(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("push").description("upload an Envoy binary and hot restart into it")
     .argument("<FILE>", "path of the Envoy binary, or - to read it from standard input")
     .option("--sha256 <HEX>", "expected SHA-256 of the binary (default: computed from FILE)")
@@ -47,7 +47,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, end: End
     .action(async (file: string, flags: PushFlags) => {
       const { pushCommand } = await import("./push_command.ts");
       const { sha256, signature } = flags;
-      end(
+      setExitCode(
         await pushCommand({
           ...toSwitchOptions(flags),
           file,
@@ -64,7 +64,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, end: End
     .action(async (flags: SwitchFlags) => {
       const { binariesCommand } = await import("./binaries_command.ts");
       const { socket, service, json } = toSwitchOptions(flags);
-      end(await binariesCommand({ socket, json, ...(service === undefined ? {} : { service }) }, terminal));
+      setExitCode(await binariesCommand({ socket, json, ...(service === undefined ? {} : { service }) }, terminal));
     });
 }
 
@@ -72,7 +72,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, end: End
 export function toSwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
   const { wait, service, force, drained, json, reason } = flags;
   return {
-    socket: socketOf(flags),
+    socket: getApiSocket(flags),
     force: force === true,
     drained: drained === true,
     json: json === true,

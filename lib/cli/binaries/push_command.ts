@@ -11,10 +11,10 @@ import { oneLine, shortDigest } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";
-import { seeThrough } from "../output/request_progress.ts";
-import { tellPlan } from "../commands/restart_command.ts";
-import { painter, type Terminal } from "../output/terminal.ts";
-import { waitingText } from "../output/waiting_text.ts";
+import { waitForRestarts } from "../output/request_progress.ts";
+import { printDrainedRestartImpact } from "../commands/restart_command.ts";
+import { createPainter, type Terminal } from "../output/terminal.ts";
+import { formatQueueStatus } from "../output/waiting_text.ts";
 import { reason } from "../../base/errors.ts";
 
 export interface SwitchCommandOptions {
@@ -37,7 +37,7 @@ export interface PushOptions extends SwitchCommandOptions {
   readonly signature?: string;
 }
 
-interface Source {
+interface UploadSource {
   readonly pieces: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
   readonly sha256?: string;
@@ -47,18 +47,18 @@ interface Source {
 
 const BUFFER_BYTES = 262_144;
 /** Size limit of a minisign signature file. */
-const MOST_SIGNATURE_BYTES = 4_096;
+const MAX_SIGNATURE_BYTES = 4_096;
 
 /** Runs `epochd push` and resolves to the exit code. */
 export async function pushCommand(options: PushOptions, terminal: Terminal): Promise<number> {
-  const source = await openSource(options);
+  const source = await openUploadSource(options);
   if (typeof source === "string") {
     terminal.err(`error: ${oneLine(source)}\n`);
     return exitCode.usage;
   }
   try {
-    return await withService(options, terminal, async (client, service) => {
-      const progress = showSent(terminal, options.json, source.sizeBytes);
+    return await requestBinarySwitch(options, terminal, async (client, service) => {
+      const progress = createUploadProgress(terminal, options.json, source.sizeBytes);
       const answer = await client.push(service, {
         pieces: progress.count(source.pieces),
         force: options.force,
@@ -89,14 +89,14 @@ export async function rollBackBinaryCommand(
     terminal.err(`error: --to ${oneLine(to)}: expected 4 to 64 lower-case hex digits of a sha256, or installed\n`);
     return exitCode.usage;
   }
-  return await withService(
+  return await requestBinarySwitch(
     options,
     terminal,
     (client, service) => client.rollBackBinary(service, { force, drained, ...(to === undefined ? {} : { to }) }),
   );
 }
 
-async function withService(
+async function requestBinarySwitch(
   options: SwitchCommandOptions,
   terminal: Terminal,
   act: (client: Client, service: string) => ReturnType<Client["push"]>,
@@ -105,21 +105,23 @@ async function withService(
   const client = connectTo(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
-  const no = options.drained ? await tellPlan(client, chosen.service, options, terminal) : undefined;
-  if (no !== undefined) return no;
+  const failureCode = options.drained
+    ? await printDrainedRestartImpact(client, chosen.service, options, terminal)
+    : undefined;
+  if (failureCode !== undefined) return failureCode;
   // Subscribe before sending the request, so that no event is missed.
   const events = options.wait === undefined ? undefined : await client.events();
   if (events !== undefined && events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
     const answer = await act(client, chosen.service);
     if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json, about);
-    return await report(answer.value, options, events?.value, terminal);
+    return await reportBinarySwitch(answer.value, options, events?.value, terminal);
   } finally {
     events?.value.close();
   }
 }
 
-async function report(
+async function reportBinarySwitch(
   answer: SwitchAnswer,
   { socket, json, wait, drained }: SwitchCommandOptions,
   events: EventStream | undefined,
@@ -130,21 +132,26 @@ async function report(
     version === undefined ? "" : ` (${version})`
   }`;
   if (request === undefined || outcome === "unchanged" || wait === undefined || events === undefined) {
-    const said = outcome === "unchanged"
+    const message = outcome === "unchanged"
       ? `already current: service ${service} runs ${what}`
       : waiting === undefined
       ? `accepted: service ${service}, ${what}, request ${request}`
-      : `queued: service ${service}, ${what}, request ${request}: ${waitingText(waiting)}`;
-    terminal.out(json ? `${JSON.stringify(answer)}\n` : `${said}\n`);
+      : `queued: service ${service}, ${what}, request ${request}: ${formatQueueStatus(waiting)}`;
+    terminal.out(json ? `${JSON.stringify(answer)}\n` : `${message}\n`);
     return exitCode.ok;
   }
-  if (!json) terminal.out(`${painter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);
+  if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);
   const also = { ...(digest === undefined ? {} : { digest }), ...(version === undefined ? {} : { version }) };
-  return await seeThrough([{ service, request }], wait, { socket, json, drained, events, also }, terminal);
+  return await waitForRestarts(
+    [{ service, request }],
+    wait,
+    { socket, json, drained, events, extraJson: also },
+    terminal,
+  );
 }
 
 /** Opens the binary to upload and reads its signature. Returns an error message if an input is invalid. */
-async function openSource(options: PushOptions): Promise<Source | string> {
+async function openUploadSource(options: PushOptions): Promise<UploadSource | string> {
   const { file: path, sha256 } = options;
   if (sha256 !== undefined && !/^[0-9a-fA-F]{64}$/.test(sha256)) {
     return `--sha256 ${sha256}: expected 64 hexadecimal digits`;
@@ -175,7 +182,7 @@ async function openSource(options: PushOptions): Promise<Source | string> {
   }
   const close = () => file.close();
   try {
-    return { ...given, sha256: given.sha256 ?? await digestOf(file), sizeBytes, pieces: piecesOf(file), close };
+    return { ...given, sha256: given.sha256 ?? await hashFile(file), sizeBytes, pieces: readChunks(file), close };
   } catch (error) {
     close();
     return `push ${path}: ${reason(error)}`;
@@ -189,7 +196,7 @@ async function readSignature(
   if (signature === undefined && file === "-") return undefined;
   try {
     const info = await Deno.stat(path);
-    if (!info.isFile || info.size > MOST_SIGNATURE_BYTES) return `${path}: expected a minisign signature file`;
+    if (!info.isFile || info.size > MAX_SIGNATURE_BYTES) return `${path}: expected a minisign signature file`;
     return { text: await Deno.readTextFile(path) };
   } catch (error) {
     if (signature === undefined && error instanceof Deno.errors.NotFound) return undefined;
@@ -197,14 +204,14 @@ async function readSignature(
   }
 }
 
-async function digestOf(file: Deno.FsFile): Promise<string> {
+async function hashFile(file: Deno.FsFile): Promise<string> {
   const hash = createHash("sha256");
-  for await (const piece of piecesOf(file)) hash.update(piece);
+  for await (const piece of readChunks(file)) hash.update(piece);
   await file.seek(0, Deno.SeekMode.Start);
   return hash.digest("hex");
 }
 
-async function* piecesOf(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
+async function* readChunks(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
   const buffer = new Uint8Array(BUFFER_BYTES);
   for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {
     yield buffer.slice(0, count);
@@ -212,7 +219,7 @@ async function* piecesOf(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
 }
 
 /** Returns a wrapper for the upload's chunks that shows the progress on an interactive terminal. */
-function showSent(terminal: Terminal, json: boolean, sizeBytes: number | undefined) {
+function createUploadProgress(terminal: Terminal, json: boolean, sizeBytes: number | undefined) {
   const shows = terminal.interactive && !json;
   const megabytes = (bytes: number) => (bytes / 1_000_000).toFixed(1);
   let shownMs = -Infinity;

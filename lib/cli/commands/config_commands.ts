@@ -6,26 +6,28 @@
 
 import type { Command } from "commander";
 import { type ChangeQuestion, connectTo } from "../../api/client/client.ts";
-import { valueAt } from "../../config/file/edits.ts";
+import { getValueAtPath } from "../../config/file/edits.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import { nearest } from "../../base/nearest.ts";
-import { shown } from "../../config/fields/format_value.ts";
-import type { WrittenConfig } from "../../config/fields/serialize.ts";
+import { formatSettingValue } from "../../config/fields/format_value.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import { oneLine } from "../../observe/words.ts";
-import { apiSocketOption, askerOf, socketOf } from "../options.ts";
-import { addChangeOptions, type ChangeFlags, reportChange, toQuestion } from "../change_options.ts";
+import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
+import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import type { Terminal } from "../output/terminal.ts";
 
-type End = (code: number) => void;
+type SetExitCode = (code: number) => void;
 
-export function addConfigCommands(parent: Command, terminal: Terminal, end: End): void {
+export function addConfigCommands(parent: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   parent.addHelpText("after", examples);
   parent.command("get").description("print the running configuration or one of its fields")
     .argument("[FIELD]", "dotted path, such as services.edge.drain_time or services.edge")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
-    .action(async (field: string | undefined, flags: ChangeFlags) => end(await get(field, flags, terminal)));
+    .action(async (field: string | undefined, flags: ChangeFlags) =>
+      setExitCode(await getConfig(field, flags, terminal))
+    );
   addChangeOptions(
     parent.command("set").description(
       "change settings; dynamic settings apply immediately, others trigger a hot restart",
@@ -36,51 +38,55 @@ export function addConfigCommands(parent: Command, terminal: Terminal, end: End)
       ),
     true,
   ).addOption(apiSocketOption()).addHelpText("after", examples)
-    .action(async (fields: readonly string[], flags: ChangeFlags) => end(await set(fields, flags, terminal)));
+    .action(async (fields: readonly string[], flags: ChangeFlags) =>
+      setExitCode(await setConfig(fields, flags, terminal))
+    );
   parent.command("diff").description("show what would change if epochd.yaml or another file were applied")
     .argument("[FILE]", "file to compare with (default: the supervisor's epochd.yaml)")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", diffExamples)
-    .action(async (file: string | undefined, flags: ChangeFlags) => end(await diff(file, flags, terminal)));
+    .action(async (file: string | undefined, flags: ChangeFlags) =>
+      setExitCode(await diffConfig(file, flags, terminal))
+    );
   parent.command("schema").description("print the JSON Schema of epochd.yaml")
     .addHelpText("after", examples)
     .action(async () => {
       const { configJsonSchema } = await import("../../config/fields/json_schema.ts");
       terminal.out(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
-      end(exitCode.ok);
+      setExitCode(exitCode.ok);
     });
   parent.command("validate").description("validate a configuration file; does not need a running supervisor")
     .argument("<FILE>").option("--json", "print the result as JSON").addHelpText("after", validateExamples)
-    .action(async (file: string, flags: ChangeFlags) => end(await validate(file, flags, terminal)));
+    .action(async (file: string, flags: ChangeFlags) => setExitCode(await validateConfig(file, flags, terminal)));
 }
 
-async function get(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(socketOf(flags)).config();
+async function getConfig(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const answer = await connectTo(getApiSocket(flags)).config();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
-  const value = field === undefined ? answer.value : valueAt(answer.value, field.split("."));
-  if (value === undefined) return unknownField(field!, answer.value, terminal);
+  const value = field === undefined ? answer.value : getValueAtPath(answer.value, field.split("."));
+  if (value === undefined) return reportUnknownField(field!, answer.value, terminal);
   if (flags.json === true) terminal.out(`${JSON.stringify(value, undefined, 2)}\n`);
   else if (typeof value !== "object") terminal.out(`${value}\n`);
-  else terminal.out((await import("../output/yaml_text.ts")).yamlText(value));
+  else terminal.out((await import("../output/yaml_text.ts")).formatYaml(value));
   return exitCode.ok;
 }
 
-function unknownField(field: string, config: WrittenConfig, terminal: Terminal): number {
+function reportUnknownField(field: string, config: SerializedConfig, terminal: Terminal): number {
   const parts = field.split(".");
-  const known = fieldsOf(config, parts.length);
+  const known = listFieldPaths(config, parts.length);
   const meant = nearest(field, known);
   const hint = meant === undefined ? "epochd config get shows all fields" : `did you mean ${meant}?`;
   terminal.err(`error: ${oneLine(field)}: no such field, or it has no value; ${hint}\n`);
   return exitCode.usage;
 }
 
-function fieldsOf(value: unknown, depth: number): readonly string[] {
+function listFieldPaths(value: unknown, depth: number): readonly string[] {
   if (depth === 0 || typeof value !== "object" || value === null || Array.isArray(value)) return [""];
   return Object.entries(value).flatMap(([key, inner]) =>
-    fieldsOf(inner, depth - 1).map((rest) => rest === "" ? key : `${key}.${rest}`)
+    listFieldPaths(inner, depth - 1).map((rest) => rest === "" ? key : `${key}.${rest}`)
   );
 }
 
-async function set(fields: readonly string[], flags: ChangeFlags, terminal: Terminal): Promise<number> {
+async function setConfig(fields: readonly string[], flags: ChangeFlags, terminal: Terminal): Promise<number> {
   let patch: unknown = {};
   for (const text of fields) {
     const equals = text.indexOf("=");
@@ -89,11 +95,11 @@ async function set(fields: readonly string[], flags: ChangeFlags, terminal: Term
       terminal.err(`error: ${oneLine(text)}: expected FIELD=VALUE, for example services.edge.drain_time=20s\n`);
       return exitCode.usage;
     }
-    const value = toValue(text.slice(equals + 1));
+    const value = parseFieldValue(text.slice(equals + 1));
     patch = mergePatchKeepingNull(patch, path.reduceRight<unknown>((inner, key) => ({ [key]: inner }), value));
   }
   return reportChange(
-    await askerOf(flags).patchConfig(patch, toQuestion(flags)),
+    await connectWithReason(flags).patchConfig(patch, toChangeRequest(flags)),
     flags.json === true,
     terminal,
   );
@@ -111,7 +117,7 @@ function mergePatchKeepingNull(target: unknown, patch: unknown): unknown {
  * Parses the VALUE of FIELD=VALUE: null if empty, JSON if it is a boolean, integer, list or quoted string, and
  * otherwise the text itself.
  */
-function toValue(text: string): unknown {
+function parseFieldValue(text: string): unknown {
   if (text === "") return null;
   if (!/^(?:true|false|-?\d{1,15}|\[.*\]|".*")$/s.test(text)) return text;
   try {
@@ -121,10 +127,10 @@ function toValue(text: string): unknown {
   }
 }
 
-const outlook: ChangeQuestion = { wait: "accepted", dryRun: true, force: false };
+const DRY_RUN: ChangeQuestion = { wait: "accepted", dryRun: true, force: false };
 
-async function diff(file: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const client = connectTo(socketOf(flags));
+async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const client = connectTo(getApiSocket(flags));
   const json = flags.json === true;
   let answer;
   if (file === undefined) {
@@ -136,9 +142,9 @@ async function diff(file: string | undefined, flags: ChangeFlags, terminal: Term
       );
       return exitCode.usage;
     }
-    answer = await client.reload(outlook);
+    answer = await client.reload(DRY_RUN);
   } else {
-    const [{ readConfigFile }, { aboutFile, problemLine }] = await Promise.all([
+    const [{ readConfigFile }, { attributeToFile: aboutFile, formatProblem: problemLine }] = await Promise.all([
       import("../../config/file/file.ts"),
       import("../../config/rules/problem.ts"),
     ]);
@@ -147,7 +153,7 @@ async function diff(file: string | undefined, flags: ChangeFlags, terminal: Term
       for (const problem of read.problems) terminal.err(`error: ${oneLine(problemLine(aboutFile(problem)))}\n`);
       return exitCode.usage;
     }
-    answer = await client.putConfig(read.sections, { ...outlook, persist: false });
+    answer = await client.putConfig(read.sections, { ...DRY_RUN, persist: false });
   }
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
   const { changes, services } = answer.value;
@@ -156,7 +162,7 @@ async function diff(file: string | undefined, flags: ChangeFlags, terminal: Term
   else {
     if (changes.length + named.length === 0) terminal.out("no differences\n");
     for (const { field, running, asked, lifecycle } of changes) {
-      terminal.out(`${field}: ${shown(running)} -> ${shown(asked)} (${lifecycle})\n`);
+      terminal.out(`${field}: ${formatSettingValue(running)} -> ${formatSettingValue(asked)} (${lifecycle})\n`);
     }
     for (const [name, { action }] of named) {
       terminal.out(`services.${name}: ${action === "add" ? "added" : "removed"}\n`);
@@ -165,8 +171,8 @@ async function diff(file: string | undefined, flags: ChangeFlags, terminal: Term
   return changes.length + named.length === 0 ? exitCode.ok : exitCode.refused;
 }
 
-async function validate(file: string, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const [{ loadRunConfig }, { aboutFile, problemLine }] = await Promise.all([
+async function validateConfig(file: string, flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const [{ loadRunConfig }, { attributeToFile: aboutFile, formatProblem: problemLine }] = await Promise.all([
     import("../../config/load.ts"),
     import("../../config/rules/problem.ts"),
   ]);

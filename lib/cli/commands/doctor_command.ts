@@ -10,7 +10,7 @@ import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { connectTo } from "../../api/client/client.ts";
 import { parseAdminAddress } from "../../settings/address.ts";
 import { checkSections, type Sections } from "../../config/load.ts";
-import { type Problem, problemLine } from "../../config/rules/problem.ts";
+import { formatProblem, type Problem } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { examine } from "../../doctor/examine.ts";
@@ -18,11 +18,11 @@ import type { Finding } from "../../doctor/finding.ts";
 import type { CheckedService, Serving } from "../../doctor/checked_service.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
-import { socketOf } from "../options.ts";
+import { getApiSocket } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { addRunOptions, flagValues, loadByFlags } from "../run_options.ts";
-import { type Colour, painter, type Terminal } from "../output/terminal.ts";
+import { addRunOptions, getFlagValues, loadConfigFromFlags } from "../run_options.ts";
+import { type Colour, createPainter, type Terminal } from "../output/terminal.ts";
 
 interface Flags {
   readonly service?: string;
@@ -32,22 +32,22 @@ interface Flags {
 
 /** Flags that do not describe a service, and so do not switch doctor to checking a configuration given by flags. */
 // `--no-watch-epochd-yaml` is listed because it has the value true even if it was not given.
-const own = new Set(["service", "json", "api-socket", "watch-epochd-yaml"]);
+const NON_SERVICE_FLAGS = new Set(["service", "json", "api-socket", "watch-epochd-yaml"]);
 
-export function addDoctorOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addDoctorOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--service <NAME>", "check only this service").option("--json", "print the result as JSON");
   addRunOptions(command);
   command.addHelpText("after", examples)
-    .action(async () => end(await doctorCommand(command, command.opts<Flags>(), terminal)));
+    .action(async () => setExitCode(await doctorCommand(command, command.opts<Flags>(), terminal)));
 }
 
-interface Examined {
+interface ServiceFindings {
   readonly service: string;
   readonly findings: readonly Finding[];
 }
 
 async function doctorCommand(command: Command, flags: Flags, terminal: Terminal): Promise<number> {
-  const given = await settings(command, flags, terminal);
+  const given = await loadConfigToCheck(command, flags, terminal);
   if (typeof given === "number") return given;
   const { config, problems, status } = given;
   const names = Object.keys(config?.services ?? {});
@@ -55,43 +55,47 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
     terminal.err(`error: no service ${flags.service}, expected one of: ${names.join(", ")}\n`);
     return exitCode.usage;
   }
-  const examined: Examined[] = [];
+  const examined: ServiceFindings[] = [];
   for (const name of names) {
     if (flags.service !== undefined && name !== flags.service) continue;
     examined.push({ service: name, findings: await examine(await toCheckedService(name, config!, status)) });
   }
-  const wrong: readonly Finding[] = problems.map((problem) => ({
+  const configFindings: readonly Finding[] = problems.map((problem) => ({
     check: "configuration",
     verdict: "fail",
-    found: problemLine(problem),
+    found: formatProblem(problem),
     todo: "fix the configuration: `epochd run` would not start with it",
   }));
-  const all = [...wrong, ...examined.flatMap(({ findings }) => findings)];
+  const all = [...configFindings, ...examined.flatMap(({ findings }) => findings)];
   const fails = all.some(({ verdict }) => verdict === "fail");
   if (flags.json === true) {
     const supervisor = status === undefined ? {} : { supervisor: { pid: status.pid, version: status.version } };
     terminal.out(
-      `${JSON.stringify({ ok: !fails, ...supervisor, configuration: wrong, services: examined }, undefined, 2)}\n`,
+      `${
+        JSON.stringify({ ok: !fails, ...supervisor, configuration: configFindings, services: examined }, undefined, 2)
+      }\n`,
     );
-  } else terminal.out(textOf(wrong, examined, status, terminal));
+  } else terminal.out(formatFindings(configFindings, examined, status, terminal));
   return fails ? exitCode.refused : exitCode.ok;
 }
 
-interface Given {
+interface ConfigToCheck {
   /** Undefined if the configuration is invalid. */
   readonly config?: RunConfig;
   readonly problems: readonly Problem[];
   readonly status?: SupervisorStatus;
 }
 
-async function settings(command: Command, flags: Flags, terminal: Terminal): Promise<Given | number> {
-  const values = Object.fromEntries(Object.entries(flagValues(command)).filter(([name]) => !own.has(name)));
+async function loadConfigToCheck(command: Command, flags: Flags, terminal: Terminal): Promise<ConfigToCheck | number> {
+  const values = Object.fromEntries(
+    Object.entries(getFlagValues(command)).filter(([name]) => !NON_SERVICE_FLAGS.has(name)),
+  );
   if (Object.keys(values).length > 0) {
-    const { loaded } = await loadByFlags(values, Deno.env.toObject());
+    const { loaded } = await loadConfigFromFlags(values, Deno.env.toObject());
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
-  const socketOwner = findSocketOwner(socketOf(flags));
-  const client = connectTo(socketOf(flags));
+  const socketOwner = findSocketOwner(getApiSocket(flags));
+  const client = connectTo(getApiSocket(flags));
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
     const code = reportFailure(status, terminal, flags.json === true);
@@ -120,7 +124,7 @@ async function toCheckedService(
   status: SupervisorStatus | undefined,
 ): Promise<CheckedService> {
   const running = status?.services[name];
-  const serving = running === undefined ? undefined : await servingOf(running);
+  const serving = running === undefined ? undefined : await queryServingEpoch(running);
   return {
     service: name,
     config: config.services[name]!,
@@ -133,7 +137,7 @@ async function toCheckedService(
   };
 }
 
-async function servingOf({ epochs }: ServiceStatus): Promise<Serving | undefined> {
+async function queryServingEpoch({ epochs }: ServiceStatus): Promise<Serving | undefined> {
   const newest = epochs.find(({ role }) => role === "newest");
   const admin = newest === undefined ? undefined : parseAdminAddress(newest.admin);
   if (newest?.pid === undefined || admin === undefined) return undefined;
@@ -149,13 +153,13 @@ const colours: Readonly<Record<Finding["verdict"], Colour>> = {
   unknown: "dim",
 };
 
-function textOf(
-  wrong: readonly Finding[],
-  examined: readonly Examined[],
+function formatFindings(
+  configFindings: readonly Finding[],
+  examined: readonly ServiceFindings[],
   status: SupervisorStatus | undefined,
   terminal: Terminal,
 ): string {
-  const paint = painter(terminal.colour);
+  const paint = createPainter(terminal.colour);
   const of = status === undefined
     ? "no supervisor, checking flags and file"
     : `supervisor ${status.version}, pid ${status.pid}`;
@@ -164,12 +168,12 @@ function textOf(
     const text = `  ${mark}  ${check.replaceAll("_", " ").padEnd(19)}  ${oneLine(found)}`;
     return todo === undefined ? text : `${text}\n${" ".repeat(29)}${paint("bold", "->")} ${oneLine(todo)}`;
   };
-  const all = [...wrong, ...examined.flatMap(({ findings }) => findings)];
+  const all = [...configFindings, ...examined.flatMap(({ findings }) => findings)];
   const count = (verdict: Finding["verdict"]) => all.filter((finding) => finding.verdict === verdict).length;
   const unknown = count("unknown") === 0 ? "" : `, ${count("unknown")} unknown`;
   return [
     `${paint("bold", "epochd doctor")}: ${of}`,
-    ...wrong.map(line),
+    ...configFindings.map(line),
     ...examined.flatMap(({ service, findings }) => ["", paint("bold", service), ...findings.map(line)]),
     "",
     `${count("ok")} passed, ${count("warn")} warnings, ${count("fail")} failed${unknown}`,

@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
-import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
+import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -20,19 +20,19 @@ interface DrainFlags {
   readonly apiSocket?: string;
 }
 
-export function addDrainOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addDrainOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--finish", "terminate the draining epoch now and close its remaining connections")
     .option("--service <NAME>", "name of the service; required if there are several")
     .addOption(reasonOption())
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", drainExamples)
-    .action(async (flags: DrainFlags) => end(await finishDrain(flags, terminal)));
+    .action(async (flags: DrainFlags) => setExitCode(await finishDrain(flags, terminal)));
 }
 
 async function finishDrain(flags: DrainFlags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
-  const client = connectTo(socketOf(flags), { reason: flags.reason });
+  const client = connectTo(getApiSocket(flags), { reason: flags.reason });
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
   const answer = await client.finishDrain(chosen.service);

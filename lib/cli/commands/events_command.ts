@@ -31,22 +31,24 @@ export async function eventsCommand(options: EventsOptions, terminal: Terminal):
   }
   const past = await client.events({ afterSeq: 0, follow: false });
   if (past.kind !== "ok") return reportFailure(past, terminal, options.json);
-  const held: RecordedFact[] = [];
-  for await (const record of past.value.records) held.push(record);
-  const shown = held.filter((record) => isWanted(record, options) && record.wallMs >= (options.sinceMs ?? 0));
-  const oldest = held[0];
+  const pastEvents: RecordedFact[] = [];
+  for await (const record of past.value.records) pastEvents.push(record);
+  const shown = pastEvents.filter((record) =>
+    matchesService(record, options) && record.wallMs >= (options.sinceMs ?? 0)
+  );
+  const oldest = pastEvents[0];
   if (oldest !== undefined && oldest.seq > 1 && options.sinceMs !== undefined && oldest.wallMs > options.sinceMs) {
     terminal.err(`epochd no longer has events from before ${new Date(oldest.wallMs).toISOString()}; see its log\n`);
   }
   // `slice(-last)` would return every event if `last` is 0.
   for (const record of shown.slice(Math.max(0, shown.length - options.last))) {
-    terminal.out(lineOf(record, options, terminal));
+    terminal.out(formatEvent(record, options, terminal));
   }
   if (!options.follow) return exitCode.ok;
-  return await follow(client, status.value.pid, held.at(-1)?.seq ?? 0, options, terminal);
+  return await followEvents(client, status.value.pid, pastEvents.at(-1)?.seq ?? 0, options, terminal);
 }
 
-async function follow(
+async function followEvents(
   client: Client,
   pid: number,
   first: number,
@@ -59,45 +61,49 @@ async function follow(
   try {
     for (;;) {
       const events = await client.events({ afterSeq });
-      if (interrupt.wasAsked) break;
+      if (interrupt.wasReceived) break;
       if (events.kind !== "ok") {
         // The supervisor has exited, which is the normal end of --follow.
-        if (events.kind === "absent") return over(terminal);
+        if (events.kind === "absent") return reportSupervisorExit(terminal);
         return reportFailure(events, terminal, options.json);
       }
       close = () => events.value.close();
       for await (const record of events.value.records) {
         afterSeq = record.seq;
-        if (isWanted(record, options)) terminal.out(lineOf(record, options, terminal));
-        if (terminal.isGone === true) break;
+        if (matchesService(record, options)) terminal.out(formatEvent(record, options, terminal));
+        if (terminal.isPipeClosed === true) break;
       }
       close();
-      if (interrupt.wasAsked || terminal.isGone === true) break;
+      if (interrupt.wasReceived || terminal.isPipeClosed === true) break;
       // The server disconnects slow readers, so resume the stream, but only if the same supervisor is still running.
       const status = await client.status();
-      if (status.kind !== "ok" || status.value.pid !== pid) return over(terminal);
-      await new Promise((resolve) => setTimeout(resolve, RESUME_MS));
+      if (status.kind !== "ok" || status.value.pid !== pid) return reportSupervisorExit(terminal);
+      await new Promise((resolve) => setTimeout(resolve, RECONNECT_DELAY_MS));
     }
     return exitCode.ok;
   } finally {
-    interrupt.end();
+    interrupt.dispose();
   }
 }
 
 /** Delay before reconnecting to the event stream. A stopping supervisor closes its API before it exits. */
-const RESUME_MS = 250;
+const RECONNECT_DELAY_MS = 250;
 
-function over(terminal: Terminal): number {
+function reportSupervisorExit(terminal: Terminal): number {
   terminal.err("the supervisor has exited\n");
   return exitCode.ok;
 }
 
-function isWanted(record: RecordedFact, { service }: EventsOptions): boolean {
+function matchesService(record: RecordedFact, { service }: EventsOptions): boolean {
   return service === undefined || record.service === service;
 }
 
 /** Formats an event like a line of the supervisor's log. The JSON form adds the sequence number. */
-function lineOf({ seq, service, wallMs, fact }: RecordedFact, { json }: EventsOptions, { colour }: Terminal): string {
+function formatEvent(
+  { seq, service, wallMs, fact }: RecordedFact,
+  { json }: EventsOptions,
+  { colour }: Terminal,
+): string {
   const described = describe(fact);
   if (!json) {
     // A supervisor event that concerns a service already names it in the message.

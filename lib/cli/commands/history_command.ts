@@ -16,7 +16,7 @@ import { LedgerFile } from "../../observe/ledger/ledger_file.ts";
 import { oneLine, plural, showMs } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { alignedRows } from "../output/table.ts";
+import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 export const historyKinds = ["all", "handoff", "configuration"] as const;
@@ -33,19 +33,19 @@ export interface HistoryOptions {
   readonly stateDir?: string;
 }
 
-type Past = PastHandoff | PastConfig | PastRefusal;
+type HistoryItem = PastHandoff | PastConfig | PastRefusal;
 
 export async function historyCommand(options: HistoryOptions, terminal: Terminal): Promise<number> {
-  const found = await read(options, terminal);
+  const found = await readHistory(options, terminal);
   if (typeof found === "number") return found;
-  const past = merged(found, options);
+  const past = mergeHistory(found, options);
   if (options.json) terminal.out(`${JSON.stringify(past)}\n`);
   else if (past.length === 0) terminal.out("no history yet\n");
-  else for (const row of alignedRows([head, ...past.map(rowOf)])) terminal.out(`${row}\n`);
+  else for (const row of formatTable([TABLE_HEADER, ...past.map(toTableRow)])) terminal.out(`${row}\n`);
   return exitCode.ok;
 }
 
-async function read(options: HistoryOptions, terminal: Terminal): Promise<History | number> {
+async function readHistory(options: HistoryOptions, terminal: Terminal): Promise<History | number> {
   const { stateDir } = options;
   if (stateDir === undefined) {
     const answer = await connectTo(options.socket).history();
@@ -64,24 +64,29 @@ async function read(options: HistoryOptions, terminal: Terminal): Promise<Histor
 }
 
 /** Filters handoffs, configurations and refusals and merges them into one list, newest first. */
-function merged({ handoffs, configurations, refusals }: History, options: HistoryOptions): readonly Past[] {
+function mergeHistory(
+  { handoffs, configurations, refusals }: History,
+  options: HistoryOptions,
+): readonly HistoryItem[] {
   const { kind, service, last, sinceMs = 0 } = options;
-  const all: readonly Past[] = [
+  const all: readonly HistoryItem[] = [
     ...(kind === "configuration" ? [] : handoffs.filter((entry) => service === undefined || entry.service === service)),
     ...(kind === "handoff" ? [] : [...configurations, ...refusals]),
   ];
-  return all.filter((past) => Date.parse(atOf(past)) >= sinceMs).toSorted((a, b) => atOf(b).localeCompare(atOf(a)))
+  return all.filter((past) => Date.parse(getTimestamp(past)) >= sinceMs).toSorted((a, b) =>
+    getTimestamp(b).localeCompare(getTimestamp(a))
+  )
     .slice(0, last);
 }
 
-function atOf(past: Past): string {
+function getTimestamp(past: HistoryItem): string {
   return past.kind === "handoff" ? past.beganAt : past.at;
 }
 
-const head = ["TIME (UTC)", "WHAT", "OUTCOME", "BY", "WHO", "DETAILS"];
+const TABLE_HEADER = ["TIME (UTC)", "WHAT", "OUTCOME", "BY", "WHO", "DETAILS"];
 
-function rowOf(past: Past): readonly string[] {
-  const time = atOf(past).slice(0, 19).replace("T", " ");
+function toTableRow(past: HistoryItem): readonly string[] {
+  const time = getTimestamp(past).slice(0, 19).replace("T", " ");
   if (past.kind === "configuration") {
     const { id, source, who, why, reason, running } = past;
     return [
@@ -90,7 +95,7 @@ function rowOf(past: Past): readonly string[] {
       running ? "runs" : "replaced",
       source,
       oneLine(who),
-      oneLine(withReason(why, reason)),
+      oneLine(appendReason(why, reason)),
     ];
   }
   if (past.kind === "refusal") {
@@ -101,7 +106,7 @@ function rowOf(past: Past): readonly string[] {
       "refused",
       source,
       oneLine(who),
-      oneLine(withReason(`${refusal.name}: ${refusal.detail}`, past.reason)),
+      oneLine(appendReason(`${refusal.name}: ${refusal.detail}`, past.reason)),
     ];
   }
   const { service, from, to, slot, outcome, source, peer, who = "" } = past;
@@ -111,35 +116,39 @@ function rowOf(past: Past): readonly string[] {
     outcome.replace("_", " "),
     source,
     oneLine(peer ?? who),
-    oneLine(withReason(detailsOf(past), past.reason)),
+    oneLine(appendReason(formatHandoffDetails(past), past.reason)),
   ];
 }
 
-function withReason(text: string, reason: string | undefined): string {
+function appendReason(text: string, reason: string | undefined): string {
   return reason === undefined ? text : `${text} (reason: ${reason})`;
 }
 
-function detailsOf(entry: PastHandoff): string {
+function formatHandoffDetails(entry: PastHandoff): string {
   const { refusal, liveMs, drainMs, fromVersion, envoyVersion, connectionsAtDrain, connectionsAtEnd } = entry;
   const parts = [
     ...(refusal === undefined ? [] : [`${refusal.name}: ${oneLine(refusal.detail)}`]),
     ...(liveMs === undefined ? [] : [`LIVE after ${showMs(liveMs)}`]),
     ...(drainMs === undefined ? [] : [`drained ${showMs(drainMs)}`]),
-    ...connectionsOf(connectionsAtDrain, connectionsAtEnd, entry.outcome === "done"),
-    ...versionsOf(fromVersion, envoyVersion),
+    ...formatConnectionCounts(connectionsAtDrain, connectionsAtEnd, entry.outcome === "done"),
+    ...formatVersionChange(fromVersion, envoyVersion),
   ];
   return parts.join(", ");
 }
 
 /** Describes how many connections a handoff drained and how many remained. Those remaining at its end were cut. */
-function connectionsOf(atDrain: number | undefined, atEnd: number | undefined, isOver: boolean): readonly string[] {
+function formatConnectionCounts(
+  atDrain: number | undefined,
+  atEnd: number | undefined,
+  isOver: boolean,
+): readonly string[] {
   if (atDrain === undefined && atEnd === undefined) return [];
   const held = atDrain === undefined ? "" : `${plural(atDrain, "connection")} drained, `;
   if (atEnd === undefined) return [`${held}cut unknown`];
   return [isOver ? `${held}${atEnd} cut` : `${held}${atEnd} left`];
 }
 
-function versionsOf(from: string | undefined, to: string | undefined): readonly string[] {
+function formatVersionChange(from: string | undefined, to: string | undefined): readonly string[] {
   if (to === undefined) return [];
   return [from === undefined || from === to ? `Envoy ${to}` : `Envoy ${from} to ${to}`];
 }

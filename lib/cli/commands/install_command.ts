@@ -32,30 +32,36 @@ Exit codes: 0 success, 1 failed (the --to directory is unchanged), 2 usage error
 export function addInstallOptions(command: Command): void {
   command
     .option("--to <DIR>", "directory into which epochd, its three helpers and their library are copied, all or nothing")
-    .option("--host-dir <DIR>", "directory to create, accessible only to --owner (repeatable)", collect)
+    .option("--host-dir <DIR>", "directory to create, accessible only to --owner (repeatable)", appendValue)
     .option("--owner <UID:GID>", "owner of the directories given with --host-dir")
     .option("--json", "print the result as JSON");
 }
 
-function collect(value: string, previous: readonly string[] | undefined): readonly string[] {
+function appendValue(value: string, previous: readonly string[] | undefined): readonly string[] {
   return [...previous ?? [], value];
 }
 
 export async function installCommand(options: InstallOptions, terminal: Terminal): Promise<number> {
   const { to, hostDir = [], json = false } = options;
-  const misuse = (text: string) => {
+  const reportUsageError = (text: string) => {
     terminal.err(`error: ${oneLine(text)}\n`);
     return exitCode.usage;
   };
   if (to === undefined && hostDir.length === 0) {
-    return misuse("install: nothing to do, expected --to DIR or --host-dir DIR");
+    return reportUsageError("install: nothing to do, expected --to DIR or --host-dir DIR");
   }
-  if (to === "" || hostDir.includes("")) return misuse("install: the directory name is empty, expected a path");
+  if (to === "" || hostDir.includes("")) {
+    return reportUsageError("install: the directory name is empty, expected a path");
+  }
   const owner = parseOwner(options.owner ?? "");
   if (hostDir.length > 0 && owner === undefined) {
-    return misuse(`--owner ${options.owner ?? "is missing"}: expected numbers such as 65532:65532, for --host-dir`);
+    return reportUsageError(
+      `--owner ${options.owner ?? "is missing"}: expected numbers such as 65532:65532, for --host-dir`,
+    );
   }
-  if (hostDir.length === 0 && options.owner !== undefined) return misuse("--owner: expected --host-dir DIR with it");
+  if (hostDir.length === 0 && options.owner !== undefined) {
+    return reportUsageError("--owner: expected --host-dir DIR with it");
+  }
 
   const fail = (problem: string) => {
     if (json) terminal.out(`${JSON.stringify({ type: "urn:epochd:problem:install_failed", detail: problem })}\n`);

@@ -12,7 +12,7 @@ import { nearest } from "../../base/nearest.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
 import { oneLine } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
-import { alignedRows } from "../output/table.ts";
+import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
 import { reason } from "../../base/errors.ts";
 
@@ -23,10 +23,10 @@ interface KeyFlags {
   readonly json?: true;
 }
 
-type End = (code: number) => void;
-type Read = { readonly text: string; readonly entries: readonly KeyEntry[] };
+type SetExitCode = (code: number) => void;
+type KeysFile = { readonly text: string; readonly entries: readonly KeyEntry[] };
 
-export function addKeyCommands(parent: Command, terminal: Terminal, end: End): void {
+export function addKeyCommands(parent: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   parent.addHelpText("after", examples);
   parent.command("create").description("create a key and print it once; only its hash is stored")
     .argument("<ID>", "name of the key in the audit log: lower case letters, digits and -")
@@ -37,32 +37,34 @@ export function addKeyCommands(parent: Command, terminal: Terminal, end: End): v
       "after",
       examples,
     )
-    .action(async (id: string, flags: KeyFlags) => end(await create(id, flags, terminal)));
+    .action(async (id: string, flags: KeyFlags) => setExitCode(await createKeyCommand(id, flags, terminal)));
   parent.command("list").description("list the keys in a keys file, without secrets")
     .requiredOption("--file <FILE>").option("--json", "print the result as JSON").addHelpText("after", examples)
-    .action(async (flags: KeyFlags) => end(await list(flags, terminal)));
+    .action(async (flags: KeyFlags) => setExitCode(await listKeysCommand(flags, terminal)));
   parent.command("revoke").description("remove a key from a keys file; a running supervisor stops accepting it")
     .argument("<ID>").requiredOption("--file <FILE>").option("--json", "print the result as JSON").addHelpText(
       "after",
       examples,
     )
-    .action(async (id: string, flags: KeyFlags) => end(await revoke(id, flags, terminal)));
+    .action(async (id: string, flags: KeyFlags) => setExitCode(await revokeKeyCommand(id, flags, terminal)));
 }
 
-async function create(id: string, flags: KeyFlags, terminal: Terminal): Promise<number> {
+async function createKeyCommand(id: string, flags: KeyFlags, terminal: Terminal): Promise<number> {
   const role = roles.find((known) => known === flags.role);
   if (role === undefined) {
     const meant = nearest(flags.role ?? "", roles);
     const hint = meant === undefined ? "" : `, did you mean ${meant}?`;
-    return misuse(`--role ${flags.role}: expected ${roles.join(", ")}${hint}`, terminal);
+    return reportUsageError(`--role ${flags.role}: expected ${roles.join(", ")}${hint}`, terminal);
   }
-  if (!isKeyId(id)) return misuse(`${id}: expected an id of at most 32 lower case letters, digits and -`, terminal);
+  if (!isKeyId(id)) {
+    return reportUsageError(`${id}: expected an id of at most 32 lower case letters, digits and -`, terminal);
+  }
   const note = oneLine(flags.note ?? "").trim();
   const { key, entry } = createKey(id, role, note);
   const line = formatEntry(entry);
   if (flags.file !== undefined) {
-    const wrong = await append(flags.file, entry, line);
-    if (wrong !== undefined) return fail(wrong, terminal);
+    const problem = await appendKeyEntry(flags.file, entry, line);
+    if (problem !== undefined) return reportError(problem, terminal);
   }
   if (flags.json === true) {
     terminal.out(
@@ -80,7 +82,7 @@ async function create(id: string, flags: KeyFlags, terminal: Terminal): Promise<
   return exitCode.ok;
 }
 
-async function append(file: string, { id }: KeyEntry, line: string): Promise<string | undefined> {
+async function appendKeyEntry(file: string, { id }: KeyEntry, line: string): Promise<string | undefined> {
   const read = await readKeys(file);
   if ("problem" in read) {
     if (!read.isMissing) return read.problem;
@@ -95,34 +97,36 @@ async function append(file: string, { id }: KeyEntry, line: string): Promise<str
     return `${file} already has a key ${id}: revoke it, or choose another id`;
   }
   const gap = read.text === "" || read.text.endsWith("\n") ? "" : "\n";
-  return await rewrite(file, read, `${read.text}${gap}${line}\n`);
+  return await rewriteKeysFile(file, read, `${read.text}${gap}${line}\n`);
 }
 
-async function list(flags: KeyFlags, terminal: Terminal): Promise<number> {
+async function listKeysCommand(flags: KeyFlags, terminal: Terminal): Promise<number> {
   const read = await readKeys(flags.file!);
-  if ("problem" in read) return fail(read.problem, terminal);
+  if ("problem" in read) return reportError(read.problem, terminal);
   const keys = read.entries.map(({ id, role, note }) => ({ id, role, note }));
   if (flags.json === true) terminal.out(`${JSON.stringify(keys)}\n`);
   else {for (
-      const row of alignedRows([["ID", "ROLE", "NOTE"], ...keys.map(({ id, role, note }) => [id, role, note])])
+      const row of formatTable([["ID", "ROLE", "NOTE"], ...keys.map(({ id, role, note }) => [id, role, note])])
     ) terminal.out(`${row}\n`);}
   return exitCode.ok;
 }
 
-async function revoke(id: string, flags: KeyFlags, terminal: Terminal): Promise<number> {
+async function revokeKeyCommand(id: string, flags: KeyFlags, terminal: Terminal): Promise<number> {
   const file = flags.file!;
   const read = await readKeys(file);
-  if ("problem" in read) return fail(read.problem, terminal);
+  if ("problem" in read) return reportError(read.problem, terminal);
   const known = read.entries.map((entry) => entry.id);
-  if (!known.includes(id)) return fail(`${file} has no key ${id}, expected one of: ${known.join(", ")}`, terminal);
+  if (!known.includes(id)) {
+    return reportError(`${file} has no key ${id}, expected one of: ${known.join(", ")}`, terminal);
+  }
   const kept = read.text.split("\n").filter((line) => !new RegExp(`^\\s*${id}\\s`).test(line)).join("\n");
-  const wrong = await rewrite(file, read, kept);
-  if (wrong !== undefined) return fail(wrong, terminal);
+  const problem = await rewriteKeysFile(file, read, kept);
+  if (problem !== undefined) return reportError(problem, terminal);
   terminal.out(flags.json === true ? `${JSON.stringify({ id, revoked: true })}\n` : `revoked: ${id}\n`);
   return exitCode.ok;
 }
 
-async function rewrite(file: string, { text }: Read, next: string): Promise<string | undefined> {
+async function rewriteKeysFile(file: string, { text }: KeysFile, next: string): Promise<string | undefined> {
   const done = await replaceConfigFile(file, next, sha256(text));
   if (done.kind === "written") return undefined;
   return done.name === "config_file_changed"
@@ -130,7 +134,7 @@ async function rewrite(file: string, { text }: Read, next: string): Promise<stri
     : done.detail.split(";")[0];
 }
 
-async function readKeys(file: string): Promise<Read | { readonly problem: string; readonly isMissing: boolean }> {
+async function readKeys(file: string): Promise<KeysFile | { readonly problem: string; readonly isMissing: boolean }> {
   try {
     const text = await readText(file);
     const parsed = parseKeys(text);
@@ -143,12 +147,12 @@ async function readKeys(file: string): Promise<Read | { readonly problem: string
   }
 }
 
-function misuse(text: string, terminal: Terminal): number {
+function reportUsageError(text: string, terminal: Terminal): number {
   terminal.err(`error: ${oneLine(text)}\n`);
   return exitCode.usage;
 }
 
-function fail(text: string, terminal: Terminal): number {
+function reportError(text: string, terminal: Terminal): number {
   terminal.err(`error: ${oneLine(text)}\n`);
   return exitCode.refused;
 }

@@ -5,11 +5,11 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { apiSocketOption, sinceOption, socketOf } from "../options.ts";
+import { apiSocketOption, getApiSocket, sinceOption } from "../options.ts";
 import type { HistoryOptions } from "./history_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 
-type End = (code: number) => void;
+type SetExitCode = (code: number) => void;
 
 interface Flags {
   readonly follow?: true;
@@ -26,26 +26,26 @@ export async function addObserveCommands(
   program: Command,
   wants: (name: string) => boolean,
   terminal: Terminal,
-  end: End,
+  setExitCode: SetExitCode,
 ): Promise<void> {
-  addEvents(program, terminal, end);
-  addHistory(program, terminal, end);
+  addEventsCommand(program, terminal, setExitCode);
+  addHistoryCommand(program, terminal, setExitCode);
   const doctor = program.command("doctor").description("check for problems that would break the next hot restart");
   if (wants("doctor")) {
     const { addDoctorOptions } = await import("./doctor_command.ts");
-    addDoctorOptions(doctor, terminal, end);
+    addDoctorOptions(doctor, terminal, setExitCode);
   }
   program.command("completions").description("print a shell completion script")
-    .argument("<SHELL>", "bash, zsh or fish", toShell)
+    .argument("<SHELL>", "bash, zsh or fish", parseShell)
     .addHelpText("after", completionsExamples)
     .action(async (shell: "bash" | "zsh" | "fish") => {
-      const { completions } = await import("../completions.ts");
+      const { generateCompletions: completions } = await import("../completions.ts");
       terminal.out(completions(program, shell));
-      end(0);
+      setExitCode(0);
     });
 }
 
-function addEvents(program: Command, terminal: Terminal, end: End): void {
+function addEventsCommand(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("events").description("show past events, and new ones with --follow")
     .option("-f, --follow", "keep printing new events until interrupted or the supervisor exits")
     .option("--service <NAME>", "show only this service's events")
@@ -57,9 +57,9 @@ function addEvents(program: Command, terminal: Terminal, end: End): void {
     .action(async (flags: Flags) => {
       const { eventsCommand } = await import("./events_command.ts");
       const { service, since, follow = false, json = false } = flags;
-      end(
+      setExitCode(
         await eventsCommand({
-          socket: socketOf(flags),
+          socket: getApiSocket(flags),
           follow,
           json,
           last: flags.last ?? (since === undefined ? 50 : Infinity),
@@ -70,7 +70,7 @@ function addEvents(program: Command, terminal: Terminal, end: End): void {
     });
 }
 
-function addHistory(program: Command, terminal: Terminal, end: End): void {
+function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("history").description(
     "show recent handoffs and configuration changes",
   )
@@ -88,7 +88,7 @@ function addHistory(program: Command, terminal: Terminal, end: End): void {
       const { historyCommand } = await import("./history_command.ts");
       const { service, since, kind, stateDir, json = false } = flags;
       const options: HistoryOptions = {
-        socket: socketOf(flags),
+        socket: getApiSocket(flags),
         json,
         kind,
         last: flags.last ?? (since === undefined ? 30 : Infinity),
@@ -96,20 +96,20 @@ function addHistory(program: Command, terminal: Terminal, end: End): void {
         ...(service === undefined ? {} : { service }),
         ...(stateDir === undefined ? {} : { stateDir }),
       };
-      end(await historyCommand(options, terminal));
+      setExitCode(await historyCommand(options, terminal));
     });
 }
 
 function lastOption(description: string): Option {
-  return new Option("--last <NUMBER>", description).argParser(toCount);
+  return new Option("--last <NUMBER>", description).argParser(parseCount);
 }
 
-function toCount(value: string): number {
+function parseCount(value: string): number {
   if (!/^\d{1,6}$/.test(value)) throw new InvalidArgumentError("Expected a whole number.");
   return Number(value);
 }
 
-function toShell(value: string): string {
+function parseShell(value: string): string {
   if (["bash", "zsh", "fish"].includes(value)) return value;
   throw new InvalidArgumentError("Expected bash, zsh or fish.");
 }

@@ -7,24 +7,26 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
-import { apiSocketOption, askerOf, socketOf } from "../options.ts";
+import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
-import { addChangeOptions, type ChangeFlags, reportChange, toQuestion } from "../change_options.ts";
+import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { alignedRows } from "../output/table.ts";
+import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
 
-type End = (code: number) => void;
+type SetExitCode = (code: number) => void;
 
-export function addReloadOptions(command: Command, terminal: Terminal, end: End): void {
+export function addReloadOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   addChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", reloadExamples)
     .action(async (flags: ChangeFlags) => {
-      end(reportChange(await askerOf(flags).reload(toQuestion(flags)), flags.json === true, terminal));
+      setExitCode(
+        reportChange(await connectWithReason(flags).reload(toChangeRequest(flags)), flags.json === true, terminal),
+      );
     });
 }
 
-export function addRollbackOptions(command: Command, terminal: Terminal, end: End): void {
+export function addRollbackOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   command.argument("[TO]", "ID or digest prefix of the configuration (default: the previous one)")
     .option("--list", "list the configurations available for rollback")
     .option("--binary", "roll back the Envoy binary instead of the configuration (see `epochd binaries`)")
@@ -36,19 +38,23 @@ export function addRollbackOptions(command: Command, terminal: Terminal, end: En
     .option("--service <NAME>", "with --binary: name of the service; required if there are several");
   addChangeOptions(command, true).addOption(apiSocketOption()).addHelpText("after", rollbackExamples)
     .action(async (to: string | undefined, flags: ChangeFlags & RollbackFlags) => {
-      const wrong = misuse(to, flags);
-      if (wrong !== undefined) {
-        terminal.err(`error: ${wrong}\n`);
-        return end(exitCode.usage);
+      const problem = checkRollbackFlags(to, flags);
+      if (problem !== undefined) {
+        terminal.err(`error: ${problem}\n`);
+        return setExitCode(exitCode.usage);
       }
       if (flags.binary === true) {
         const { rollBackBinaryCommand } = await import("../binaries/push_command.ts");
         const target = flags.to === undefined ? {} : { to: flags.to };
-        return end(await rollBackBinaryCommand({ ...toSwitchOptions(flags), ...target }, terminal));
+        return setExitCode(await rollBackBinaryCommand({ ...toSwitchOptions(flags), ...target }, terminal));
       }
-      if (flags.list === true) return end(await list(flags, terminal));
-      end(
-        reportChange(await askerOf(flags).rollback(to, toQuestion(flags)), flags.json === true, terminal),
+      if (flags.list === true) return setExitCode(await listConfigurations(flags, terminal));
+      setExitCode(
+        reportChange(
+          await connectWithReason(flags).rollback(to, toChangeRequest(flags)),
+          flags.json === true,
+          terminal,
+        ),
       );
     });
 }
@@ -62,7 +68,7 @@ interface RollbackFlags {
 }
 
 /** Returns an error message if the arguments of `epochd rollback` conflict, or undefined. */
-function misuse(to: string | undefined, flags: ChangeFlags & RollbackFlags): string | undefined {
+function checkRollbackFlags(to: string | undefined, flags: ChangeFlags & RollbackFlags): string | undefined {
   if (flags.binary !== true) {
     const alone = (["to", "service", "drained"] as const).find((name) => flags[name] !== undefined);
     return alone === undefined ? undefined : `--${alone}: requires --binary`;
@@ -73,8 +79,8 @@ function misuse(to: string | undefined, flags: ChangeFlags & RollbackFlags): str
   return flags.persist === undefined ? undefined : "--persist: cannot be used with --binary";
 }
 
-async function list(flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(socketOf(flags)).history();
+async function listConfigurations(flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const answer = await connectTo(getApiSocket(flags)).history();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
   if (flags.json === true) {
     terminal.out(`${JSON.stringify(answer.value)}\n`);
@@ -88,7 +94,7 @@ async function list(flags: ChangeFlags, terminal: Terminal): Promise<number> {
     oneLine(who),
     oneLine(reason === undefined ? why : `${why} (${reason})`),
   ]);
-  for (const line of alignedRows([["ID", "ACCEPTED (UTC)", "DIGEST", "BY", "WHO", "CHANGES"], ...rows])) {
+  for (const line of formatTable([["ID", "ACCEPTED (UTC)", "DIGEST", "BY", "WHO", "CHANGES"], ...rows])) {
     terminal.out(`${line}\n`);
   }
   return exitCode.ok;

@@ -4,9 +4,9 @@ import { plural, showMs } from "../../observe/words.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { type Accepted, seeThrough } from "../output/request_progress.ts";
+import { type AcceptedRequest, waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { waitingText } from "../output/waiting_text.ts";
+import { formatQueueStatus } from "../output/waiting_text.ts";
 
 export interface RestartOptions {
   /** The text of --reason, for the audit log. */
@@ -34,27 +34,27 @@ export async function restartCommand(options: RestartOptions, terminal: Terminal
     return exitCode.usage;
   }
   const client = connectTo(options.socket, { reason: options.reason });
-  const services = await servicesOf(client, options, terminal);
+  const services = await selectServices(client, options, terminal);
   if (typeof services === "number") return services;
   if (options.drained) {
     for (const service of services) {
-      const refused = await tellPlan(client, service, options, terminal);
+      const refused = await printDrainedRestartImpact(client, service, options, terminal);
       if (refused !== undefined) return refused;
     }
     if (options.dryRun) return exitCode.ok;
   }
-  if (options.wait === undefined) return await ask(client, services, options, terminal);
+  if (options.wait === undefined) return await requestRestarts(client, services, options, terminal);
   // Subscribe before sending the request, so that no event is missed.
   const events = await client.events();
   if (events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
-    return await askAndFollow(client, services, options.wait, options, events.value, terminal);
+    return await requestRestartsAndWait(client, services, options.wait, options, events.value, terminal);
   } finally {
     events.value.close();
   }
 }
 
-async function servicesOf(
+async function selectServices(
   client: Client,
   options: RestartOptions,
   terminal: Terminal,
@@ -69,7 +69,7 @@ async function servicesOf(
 }
 
 /** Prints how many connections a drained restart would close. Returns an exit code if the query fails, or undefined. */
-export async function tellPlan(
+export async function printDrainedRestartImpact(
   client: Client,
   service: string,
   options: { readonly json: boolean; readonly dryRun?: boolean },
@@ -90,7 +90,7 @@ export async function tellPlan(
   return undefined;
 }
 
-async function ask(
+async function requestRestarts(
   client: Client,
   services: readonly string[],
   options: RestartOptions,
@@ -98,24 +98,24 @@ async function ask(
 ): Promise<number> {
   let code: number = exitCode.ok;
   for (const service of services) {
-    const answer = await client.restart(service, questionOf(options));
+    const answer = await client.restart(service, toRestartRequest(options));
     if (answer.kind !== "ok") code = reportFailure(answer, terminal, options.json);
     else if (options.json) terminal.out(`${JSON.stringify(answer.value)}\n`);
-    else terminal.out(acceptedText(answer.value));
+    else terminal.out(formatAccepted(answer.value));
   }
   return code;
 }
 
-function questionOf({ force, drained, gated = false }: RestartOptions) {
+function toRestartRequest({ force, drained, gated = false }: RestartOptions) {
   return { wait: "accepted", force, drained, gated } as const;
 }
 
-function acceptedText({ service, request, waiting }: Restarted): string {
+function formatAccepted({ service, request, waiting }: Restarted): string {
   const what = `service ${service}, request ${request}`;
-  return waiting === undefined ? `accepted: ${what}\n` : `queued: ${what}: ${waitingText(waiting)}\n`;
+  return waiting === undefined ? `accepted: ${what}\n` : `queued: ${what}: ${formatQueueStatus(waiting)}\n`;
 }
 
-async function askAndFollow(
+async function requestRestartsAndWait(
   client: Client,
   services: readonly string[],
   wait: Waited,
@@ -124,11 +124,11 @@ async function askAndFollow(
   terminal: Terminal,
 ): Promise<number> {
   let code: number = exitCode.ok;
-  const accepted: Accepted[] = [];
+  const accepted: AcceptedRequest[] = [];
   for (const service of services) {
-    const answer = await client.restart(service, questionOf(options));
+    const answer = await client.restart(service, toRestartRequest(options));
     if (answer.kind === "ok") accepted.push({ service, request: answer.value.request });
     else code = reportFailure(answer, terminal, options.json);
   }
-  return Math.max(code, await seeThrough(accepted, wait, { ...options, events }, terminal));
+  return Math.max(code, await waitForRestarts(accepted, wait, { ...options, events }, terminal));
 }

@@ -3,9 +3,9 @@ import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { oneLine } from "../../observe/words.ts";
-import { statusText } from "../output/status_text.ts";
-import { checkOf } from "../output/check_text.ts";
-import { painter, type Terminal } from "../output/terminal.ts";
+import { formatStatus } from "../output/status_text.ts";
+import { toMonitoringCheck } from "../output/check_text.ts";
+import { createPainter, type Terminal } from "../output/terminal.ts";
 
 export interface StatusOptions {
   readonly socket: string;
@@ -19,12 +19,12 @@ export interface StatusOptions {
 export async function statusCommand(options: StatusOptions, terminal: Terminal): Promise<number> {
   if (options.watch === true) return await (await import("../output/status_watch.ts")).watchStatus(options, terminal);
   const answer = await connectTo(options.socket).status();
-  if (options.check === true) return check(answer, options, terminal);
+  if (options.check === true) return printMonitoringCheck(answer, options, terminal);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json);
   terminal.out(
     options.json
       ? `${JSON.stringify(answer.value, undefined, 2)}\n`
-      : statusText(answer.value, Date.now(), painter(terminal.colour)),
+      : formatStatus(answer.value, Date.now(), createPainter(terminal.colour)),
   );
   return exitCode.ok;
 }
@@ -33,8 +33,8 @@ export async function statusCommand(options: StatusOptions, terminal: Terminal):
  * Prints the result of `status --check` and returns its exit code. Errors also go to stdout, where monitoring reads
  * them.
  */
-function check(answer: Answer<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
-  const { code, text } = answer.kind === "ok" ? checkOf(answer.value) : {
+function printMonitoringCheck(answer: Answer<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
+  const { code, text } = answer.kind === "ok" ? toMonitoringCheck(answer.value) : {
     code: CHECK_FAILED,
     text: `CRITICAL: ${oneLine(answer.kind === "absent" ? answer.why : answer.problem.detail)}`,
   };

@@ -7,12 +7,12 @@
 import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
-import { apiSocketOption, reasonOption, socketOf } from "../options.ts";
+import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { seeThrough } from "../output/request_progress.ts";
+import { waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 interface TakeoverFlags {
@@ -25,7 +25,7 @@ interface TakeoverFlags {
   readonly apiSocket?: string;
 }
 
-export function addTakeoverOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addTakeoverOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
   command.addOption(waitOption(until))
     .option("--service <NAME>", "name of the service; required if there are several")
@@ -38,11 +38,11 @@ export function addTakeoverOptions(command: Command, terminal: Terminal, end: (c
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", takeoverExamples)
-    .action(async (flags: TakeoverFlags) => end(await takeover(flags, terminal)));
+    .action(async (flags: TakeoverFlags) => setExitCode(await takeoverCommand(flags, terminal)));
 }
 
-async function takeover(flags: TakeoverFlags, terminal: Terminal): Promise<number> {
-  const socket = socketOf(flags);
+async function takeoverCommand(flags: TakeoverFlags, terminal: Terminal): Promise<number> {
+  const socket = getApiSocket(flags);
   const json = flags.json === true;
   const client = connectTo(socket, { reason: flags.reason });
   const service = await chooseService(client, { ...flags, json }, terminal);
@@ -69,7 +69,7 @@ async function takeover(flags: TakeoverFlags, terminal: Terminal): Promise<numbe
     }
     const wait = flags.wait === true ? "drained" : flags.wait;
     const how = { socket, json, events: events.value, drained };
-    return await seeThrough([{ ...service, request }], wait, how, terminal);
+    return await waitForRestarts([{ ...service, request }], wait, how, terminal);
   } finally {
     events.value.close();
   }

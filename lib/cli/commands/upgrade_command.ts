@@ -19,12 +19,12 @@ import {
 } from "../../install/succession.ts";
 import { oneLine } from "../../observe/words.ts";
 import { version as ownVersion } from "../../base/version.ts";
-import { apiSocketOption, askerOf, reasonOption, socketOf } from "../options.ts";
+import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { openProgress, type Progress } from "../output/progress.ts";
-import { painter, type Terminal } from "../output/terminal.ts";
-import { type End, followUpgrade } from "../output/upgrade_follow.ts";
+import { createPainter, type Terminal } from "../output/terminal.ts";
+import { followUpgrade, type UpgradeResult } from "../output/upgrade_follow.ts";
 
 interface Flags {
   readonly to: string;
@@ -36,7 +36,7 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
-export function addUpgradeOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addUpgradeOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--to <FILE>", "path of the new epochd binary")
     .option("--no-install", "do not replace the installed binary; the next start runs the old version")
     .option("--dry-run", "run all checks without starting the new epochd")
@@ -44,11 +44,11 @@ export function addUpgradeOptions(command: Command, terminal: Terminal, end: (co
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", upgradeExamples)
-    .action(async (flags: Flags) => end(await upgradeCommand(flags, terminal)));
+    .action(async (flags: Flags) => setExitCode(await upgradeCommand(flags, terminal)));
 }
 
 /** The installed epochd binary, and the staged copy that will replace it. */
-interface Place {
+interface StagedInstall {
   readonly installed: string;
   readonly staged: string;
 }
@@ -67,7 +67,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   };
   const checked = await checkEpochd(file);
   if (checked.kind === "refused") return refuse(checked.refusal.name, checked.refusal.detail);
-  const client = askerOf(flags);
+  const client = connectWithReason(flags);
   const status = await client.status();
   if (status.kind !== "ok") return reportFailure(status, terminal, json);
   const { pid, version, executable = "" } = status.value;
@@ -76,8 +76,8 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   // only prevent a write: this command never replaces any file but its own executable.
   const reported = installedPath(String(executable));
   const installed = installedPath(runningExecutable());
-  const isThere = !flags.install || reported === "" || await isSameFile(file, reported);
-  if (!isThere && !await isSameFile(reported, installed)) {
+  const skipsInstall = !flags.install || reported === "" || await isSameFile(file, reported);
+  if (!skipsInstall && !await isSameFile(reported, installed)) {
     return refuse(
       "install_failed",
       `this command replaces only its own executable (${installed || "it runs from source"}), but the supervisor ` +
@@ -87,7 +87,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   if (flags.dryRun === true) {
     const answer = await client.upgrade(file, { dryRun: true });
     if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-    const where = isThere ? "no file would be replaced" : `${installed} would be replaced`;
+    const where = skipsInstall ? "no file would be replaced" : `${installed} would be replaced`;
     terminal.out(
       json
         ? `${JSON.stringify({ outcome: "possible", ...answer.value })}\n`
@@ -97,49 +97,52 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   }
   const progress = json ? undefined : openProgress(terminal);
   progress?.step(`${file} is epochd ${checked.version}, ${version} runs with pid ${pid}`, "copying");
-  let place: Place | undefined;
-  if (!isThere) {
+  let staging: StagedInstall | undefined;
+  if (!skipsInstall) {
     const staged = await stage(file, installed);
     if (typeof staged === "string") {
       progress?.end();
       return refuse("install_failed", `${staged}; use --no-install to upgrade without replacing the installed file`);
     }
-    place = { installed, staged: staged.path };
+    staging = { installed, staged: staged.path };
     progress?.step(`copied to ${staged.path}`, "checks");
   }
-  const answer = await client.upgrade(place?.staged ?? file, { dryRun: false });
+  const answer = await client.upgrade(staging?.staged ?? file, { dryRun: false });
   if (answer.kind !== "ok") {
     progress?.end();
     // If there was no response, the staged binary may be running, so keep it.
-    if (answer.kind === "problem" && place !== undefined) await discard(place.staged);
+    if (answer.kind === "problem" && staging !== undefined) await discard(staging.staged);
     return reportFailure(answer, terminal, json);
   }
   const newPid = answer.value.pid ?? 0;
   progress?.step(`epochd ${answer.value.version} started with pid ${newPid}`, "taking over");
-  const ended = await followUpgrade({ socket: socketOf(flags), oldPid: pid, newPid, progress });
+  const ended = await followUpgrade({ socket: getApiSocket(flags), oldPid: pid, newPid, progress });
   if (ended.kind === "failed") {
     progress?.end();
-    if (place !== undefined && !ended.isAlive) await discard(place.staged);
+    if (staging !== undefined && !ended.isAlive) await discard(staging.staged);
     return refuse("upgrade_failed", ended.detail);
   }
-  return await conclude({ place, from: { version, pid }, to: { version: answer.value.version, pid: newPid } }, {
-    ended,
-    progress,
-    json,
-    terminal,
-  });
+  return await installAndReport(
+    { staging, from: { version, pid }, to: { version: answer.value.version, pid: newPid } },
+    {
+      ended,
+      progress,
+      json,
+      terminal,
+    },
+  );
 }
 
-interface Done {
-  readonly place: Place | undefined;
+interface CompletedUpgrade {
+  readonly staging: StagedInstall | undefined;
   readonly from: { readonly version: string; readonly pid: number };
   readonly to: { readonly version: string; readonly pid: number };
 }
 
-async function conclude(
-  { place, from, to }: Done,
+async function installAndReport(
+  { staging: place, from, to }: CompletedUpgrade,
   { progress, json, terminal }: {
-    readonly ended: End;
+    readonly ended: UpgradeResult;
     readonly progress: Progress | undefined;
     readonly json: boolean;
     readonly terminal: Terminal;
@@ -168,7 +171,7 @@ async function conclude(
     return exitCode.refused;
   }
   if (!json) {
-    const paint = painter(terminal.colour);
+    const paint = createPainter(terminal.colour);
     const text = `epochd ${to.version} (pid ${to.pid}) is serving, ${from.version} (pid ${from.pid}) has exited`;
     terminal.out(`${paint("green", "done")}: ${text}\n`);
   }

@@ -5,10 +5,10 @@ import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 /** Defines `epochd version`, which prints the build information of this binary without contacting a supervisor. */
-export function addVersionOptions(command: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addVersionOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--json", "print the result as JSON").action(({ json }: { json?: true }) => {
     const build = readBuild();
-    const told = {
+    const info = {
       version,
       commit: build?.commit ?? "source",
       deno: Deno.version.deno,
@@ -16,10 +16,10 @@ export function addVersionOptions(command: Command, terminal: Terminal, end: (co
       bundler: build?.bundler ?? Deno.version.deno,
       processor: Deno.build.arch,
     };
-    const lines = Object.entries(told).map(([name, value]) =>
+    const lines = Object.entries(info).map(([name, value]) =>
       `${name === "version" ? "epochd" : `${name}:`} ${value}\n`
     );
-    terminal.out(json ? `${JSON.stringify(told)}\n` : lines.join(""));
-    end(exitCode.ok);
+    terminal.out(json ? `${JSON.stringify(info)}\n` : lines.join(""));
+    setExitCode(exitCode.ok);
   });
 }

@@ -10,27 +10,27 @@ import { findExecutable } from "../../config/rules/paths.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { Member, NamedStatus } from "../../fleet/status.ts";
 import { exitCode } from "../exit_code.ts";
-import { fleetText } from "../output/fleet_text.ts";
-import { painter, type Terminal } from "../output/terminal.ts";
-import { askHosts, type HostsFlags } from "./hosts.ts";
+import { formatFleets } from "../output/fleet_text.ts";
+import { createPainter, type Terminal } from "../output/terminal.ts";
+import { type HostsFlags, queryHosts } from "./hosts.ts";
 
-interface Where {
+interface KubeFlags {
   readonly context?: string;
   readonly namespace?: string;
 }
 
-interface StatusFlags extends Where, Partial<HostsFlags> {
+interface StatusFlags extends KubeFlags, Partial<HostsFlags> {
   readonly json?: true;
 }
 
 /** The patch to the EnvoyFleet's spec for each subcommand. `resumedAt` makes the operator ignore earlier failures. */
-const ORDERS = {
+const SPEC_PATCHES = {
   pause: () => ({ paused: true }),
   abort: () => ({ abort: true, undo: false }),
   resume: () => ({ paused: false, abort: false, undo: false, resumedAt: `${new Date().toISOString().slice(0, 19)}Z` }),
 } as const;
 
-export function addFleetCommands(parent: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addFleetCommands(parent: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   parent.addHelpText("after", examples);
   const add = (name: string, description: string) =>
     parent.command(name).description(description)
@@ -51,7 +51,9 @@ export function addFleetCommands(parent: Command, terminal: Terminal, end: (code
     .option("--cert <FILE>", "with --hosts: client certificate with the read role, instead of --key")
     .option("--cert-key <FILE>", "private key for --cert")
     .option("--json", "print the result as JSON")
-    .action(async (fleet: string | undefined, flags: StatusFlags) => end(await status(fleet, flags, terminal)));
+    .action(async (fleet: string | undefined, flags: StatusFlags) =>
+      setExitCode(await printFleetStatus(fleet, flags, terminal))
+    );
   const descriptions = {
     pause: "start no more nodes; nodes in progress finish",
     resume: "continue the rollout after a pause, an abort or a failure",
@@ -59,59 +61,67 @@ export function addFleetCommands(parent: Command, terminal: Terminal, end: (code
   };
   for (const name of ["pause", "resume", "abort"] as const) {
     add(name, descriptions[name]).argument("<FLEET>")
-      .action(async (fleet: string, flags: Where) => end(await order(name, fleet, flags, terminal)));
+      .action(async (fleet: string, flags: KubeFlags) => setExitCode(await patchFleet(name, fleet, flags, terminal)));
   }
 }
 
-async function status(name: string | undefined, flags: StatusFlags, terminal: Terminal): Promise<number> {
+async function printFleetStatus(name: string | undefined, flags: StatusFlags, terminal: Terminal): Promise<number> {
   let fleets: readonly NamedStatus[];
   const { hosts } = flags;
-  const lonely = (["ca", "key", "cert", "certKey"] as const).find((flag) => flags[flag] !== undefined);
+  const hostsOnlyFlag = (["ca", "key", "cert", "certKey"] as const).find((flag) => flags[flag] !== undefined);
   if (hosts !== undefined) {
-    const asked = await askHosts({ ...flags, hosts });
-    if ("problem" in asked) return misuse(asked.problem, terminal);
-    fleets = [{ name: hosts, status: { members: [...asked.members] } }];
-  } else if (lonely !== undefined) {
-    return misuse(`--${lonely === "certKey" ? "cert-key" : lonely}: expected --hosts with it`, terminal);
+    const result = await queryHosts({ ...flags, hosts });
+    if ("problem" in result) return reportUsageError(result.problem, terminal);
+    fleets = [{ name: hosts, status: { members: [...result.members] } }];
+  } else if (hostsOnlyFlag !== undefined) {
+    return reportUsageError(
+      `--${hostsOnlyFlag === "certKey" ? "cert-key" : hostsOnlyFlag}: expected --hosts with it`,
+      terminal,
+    );
   } else {
-    const got = await kubectl([
-      ...place(flags),
+    const got = await runKubectl([
+      ...toKubectlFlags(flags),
       "get",
       "envoyfleets",
       ...(name === undefined ? [] : [name]),
       "-o",
       "json",
     ]);
-    if ("problem" in got) return fail(got.problem, terminal);
+    if ("problem" in got) return reportError(got.problem, terminal);
     const object = JSON.parse(got.text);
     // deno-lint-ignore no-explicit-any
     fleets = (object.items ?? [object]).map((one: any) => ({ name: one.metadata.name, status: one.status ?? {} }));
   }
   if (flags.json) terminal.out(`${JSON.stringify(fleets)}\n`);
   else {terminal.out(
-      fleets.length === 0 ? "no EnvoyFleet found\n" : fleetText(fleets, Date.now(), painter(terminal.colour)),
+      fleets.length === 0 ? "no EnvoyFleet found\n" : formatFleets(fleets, Date.now(), createPainter(terminal.colour)),
     );}
-  const isWell = ({ status }: NamedStatus) =>
+  const isHealthy = ({ status }: NamedStatus) =>
     status.phase !== "Stopped" && !(status.members ?? []).some(({ state }: Member) => state === "failed");
-  return fleets.every(isWell) ? exitCode.ok : exitCode.refused;
+  return fleets.every(isHealthy) ? exitCode.ok : exitCode.refused;
 }
 
-async function order(name: keyof typeof ORDERS, fleet: string, flags: Where, terminal: Terminal): Promise<number> {
-  const patch = JSON.stringify({ spec: ORDERS[name]() });
-  const done = await kubectl([...place(flags), "patch", "envoyfleet", fleet, "--type=merge", "-p", patch]);
-  if ("problem" in done) return fail(done.problem, terminal);
+async function patchFleet(
+  name: keyof typeof SPEC_PATCHES,
+  fleet: string,
+  flags: KubeFlags,
+  terminal: Terminal,
+): Promise<number> {
+  const patch = JSON.stringify({ spec: SPEC_PATCHES[name]() });
+  const done = await runKubectl([...toKubectlFlags(flags), "patch", "envoyfleet", fleet, "--type=merge", "-p", patch]);
+  if ("problem" in done) return reportError(done.problem, terminal);
   terminal.out(`${fleet}: ${name} requested; run epochd fleet status ${fleet} to see the result\n`);
   return exitCode.ok;
 }
 
-function place({ context, namespace }: Where): readonly string[] {
+function toKubectlFlags({ context, namespace }: KubeFlags): readonly string[] {
   return [
     ...(context === undefined ? [] : ["--context", context]),
     ...(namespace === undefined ? [] : ["--namespace", namespace]),
   ];
 }
 
-async function kubectl(args: readonly string[]): Promise<{ readonly text: string } | { readonly problem: string }> {
+async function runKubectl(args: readonly string[]): Promise<{ readonly text: string } | { readonly problem: string }> {
   const path = findExecutable("kubectl", Deno.env.get("PATH") ?? "");
   if (path === undefined) return { problem: "kubectl is not installed: expected it in PATH" };
   try {
@@ -123,12 +133,12 @@ async function kubectl(args: readonly string[]): Promise<{ readonly text: string
   }
 }
 
-function misuse(problem: string, terminal: Terminal): number {
+function reportUsageError(problem: string, terminal: Terminal): number {
   terminal.err(`error: ${problem}\n`);
   return exitCode.usage;
 }
 
-function fail(problem: string, terminal: Terminal): number {
+function reportError(problem: string, terminal: Terminal): number {
   terminal.err(`error: ${problem}\n`);
   return exitCode.refused;
 }

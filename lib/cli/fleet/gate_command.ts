@@ -8,12 +8,12 @@ import type { Command } from "commander";
 import { connectTo } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { showMs } from "../../observe/words.ts";
-import { apiSocketOption, askerOf, reasonOption, socketOf } from "../options.ts";
+import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { placeText } from "../output/status_text.ts";
-import { type Paint, painter, type Terminal } from "../output/terminal.ts";
-import { waitingText } from "../output/waiting_text.ts";
+import { formatFleetLock } from "../output/status_text.ts";
+import { createPainter, type Paint, type Terminal } from "../output/terminal.ts";
+import { formatQueueStatus } from "../output/waiting_text.ts";
 import { chooseService } from "../choose_service.ts";
 
 interface GateFlags {
@@ -23,11 +23,11 @@ interface GateFlags {
   readonly apiSocket?: string;
 }
 
-export function addGateCommands(parent: Command, terminal: Terminal, end: (code: number) => void): void {
+export function addGateCommands(parent: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   parent.addHelpText("after", examples);
   parent.command("status").description("show this node's fleet lock and any hot restart that is waiting for approval")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
-    .action(async (flags: GateFlags) => end(await status(flags, terminal)));
+    .action(async (flags: GateFlags) => setExitCode(await printGateStatus(flags, terminal)));
   parent.command("release").description(
     "release this node's fleet lock, even after a failed handoff, so that other nodes can proceed",
   )
@@ -36,11 +36,11 @@ export function addGateCommands(parent: Command, terminal: Terminal, end: (code:
       "after",
       examples,
     )
-    .action(async (flags: GateFlags) => end(await release(flags, terminal)));
+    .action(async (flags: GateFlags) => setExitCode(await releaseFleetLock(flags, terminal)));
 }
 
-async function status(flags: GateFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(socketOf(flags)).status();
+async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<number> {
+  const answer = await connectTo(getApiSocket(flags)).status();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
   const services = Object.entries(answer.value.services);
   if (flags.json) {
@@ -52,24 +52,24 @@ async function status(flags: GateFlags, terminal: Terminal): Promise<number> {
     terminal.out(`${JSON.stringify(shown)}\n`);
     return exitCode.ok;
   }
-  const paint = painter(terminal.colour);
-  for (const [name, service] of services) terminal.out(`${paint("bold", name)}: ${gateText(service, paint)}\n`);
+  const paint = createPainter(terminal.colour);
+  for (const [name, service] of services) terminal.out(`${paint("bold", name)}: ${formatGateStatus(service, paint)}\n`);
   return exitCode.ok;
 }
 
-function gateText({ gate, waiting }: ServiceStatus, paint: Paint): string {
+function formatGateStatus({ gate, waiting }: ServiceStatus, paint: Paint): string {
   if (gate === undefined) return "has no gate (--gate-url, --gate-approved)";
-  const place = placeText(gate, paint);
-  if (waiting?.reason !== "gate") return `${place}, no restart is waiting`;
+  const lockText = formatFleetLock(gate, paint);
+  if (waiting?.reason !== "gate") return `${lockText}, no restart is waiting`;
   const { sources, forMs } = waiting;
-  return `${place}\n  a restart triggered by ${sources.join(", ")} has waited ${showMs(forMs)}: ${
-    waitingText(waiting)
+  return `${lockText}\n  a restart triggered by ${sources.join(", ")} has waited ${showMs(forMs)}: ${
+    formatQueueStatus(waiting)
   }`;
 }
 
-async function release(flags: GateFlags, terminal: Terminal): Promise<number> {
+async function releaseFleetLock(flags: GateFlags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
-  const client = askerOf(flags);
+  const client = connectWithReason(flags);
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
   const answer = await client.releasePlace(chosen.service);

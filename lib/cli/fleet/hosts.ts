@@ -14,16 +14,16 @@ export interface HostsFlags {
   readonly certKey?: string;
 }
 
-const ANSWER_MS = 5_000;
-const AT_ONCE = 16;
+const REQUEST_TIMEOUT_MS = 5_000;
+const MAX_CONCURRENT_REQUESTS = 16;
 
-export type Asked = { readonly members: readonly Member[] } | { readonly problem: string };
+export type HostsResult = { readonly members: readonly Member[] } | { readonly problem: string };
 
 /**
  * Queries the status of every supervisor in the hosts file. An unreachable one becomes a member with the state
  * `silent`. Returns a problem if a flag or file is invalid.
  */
-export async function askHosts(flags: HostsFlags): Promise<Asked> {
+export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   const { cert, certKey, key } = flags;
   if ((cert === undefined) !== (certKey === undefined)) {
     return { problem: `${cert === undefined ? "--cert-key: expected --cert" : "--cert: expected --cert-key"} with it` };
@@ -32,15 +32,15 @@ export async function askHosts(flags: HostsFlags): Promise<Asked> {
     return { problem: "--hosts: expected --key, or --cert and --cert-key: the API requires authentication" };
   }
   let login: Pick<RemoteAddress, "authority" | "key" | "certificate">;
-  let hosts: readonly Named[];
+  let hosts: readonly HostEntry[];
   try {
-    hosts = hostsIn(textOf("--hosts", flags.hosts));
-    const pem = (flag: string, path: string) => textOf(flag, path, /^-----BEGIN .+-----$/m, "PEM");
+    hosts = parseHostsFile(readFlagFile("--hosts", flags.hosts));
+    const pem = (flag: string, path: string) => readFlagFile(flag, path, /^-----BEGIN .+-----$/m, "PEM");
     login = {
       ...(flags.ca === undefined ? {} : { authority: pem("--ca", flags.ca) }),
       ...(key === undefined
         ? {}
-        : { key: textOf("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create") }),
+        : { key: readFlagFile("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create") }),
       ...(cert === undefined ? {} : { certificate: { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) } }),
     };
   } catch (error) {
@@ -48,11 +48,11 @@ export async function askHosts(flags: HostsFlags): Promise<Asked> {
   }
   const members = new Array<readonly Member[]>(hosts.length);
   const next = hosts.entries();
-  await Promise.all(Array.from({ length: AT_ONCE }, async () => {
+  await Promise.all(Array.from({ length: MAX_CONCURRENT_REQUESTS }, async () => {
     for (const [at, { name, host, port }] of next) {
-      const answer = await readRemote({ ...login, host, port, serverName: host }, "/v1/status", ANSWER_MS);
+      const answer = await readRemote({ ...login, host, port, serverName: host }, "/v1/status", REQUEST_TIMEOUT_MS);
       members[at] = answer.kind === "ok"
-        ? membersOf(name, answer.value)
+        ? toFleetMembers(name, answer.value)
         : [{ node: name, state: "silent", problem: answer.why }];
     }
   }));
@@ -60,18 +60,18 @@ export async function askHosts(flags: HostsFlags): Promise<Asked> {
 }
 
 /** Converts a supervisor's status into one fleet member per service. The service is named only if there are several. */
-function membersOf(node: string, status: unknown): readonly Member[] {
+function toFleetMembers(node: string, status: unknown): readonly Member[] {
   const readings = readingsOf(status);
   if (readings.size < 2) return [{ node, ...memberOfReading(readingOf(status), Date.now()) }];
   return [...readings].map(([service, reading]) => ({ node, service, ...memberOfReading(reading, Date.now()) }));
 }
 
-interface Named extends Pick<ListenAddress, "host" | "port"> {
+interface HostEntry extends Pick<ListenAddress, "host" | "port"> {
   /** The `HOST:PORT` line from the hosts file. The port distinguishes two supervisors on one host. */
   readonly name: string;
 }
 
-function hostsIn(text: string): readonly Named[] {
+function parseHostsFile(text: string): readonly HostEntry[] {
   const names = text.split("\n").map((line) => line.replace(/#.*/, "").trim()).filter((line) => line !== "");
   if (names.length === 0) throw new Error("--hosts: expected a line HOST:PORT for each supervisor, found none");
   return names.map((name) => {
@@ -81,7 +81,7 @@ function hostsIn(text: string): readonly Named[] {
   });
 }
 
-function textOf(flag: string, path: string, form = /^/, expected = ""): string {
+function readFlagFile(flag: string, path: string, form = /^/, expected = ""): string {
   let text: string;
   try {
     text = readTextNow(path).trim();

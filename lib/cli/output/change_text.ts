@@ -1,11 +1,11 @@
 import type { Changed } from "../../api/client/client.ts";
-import { shown } from "../../config/fields/format_value.ts";
+import { formatSettingValue } from "../../config/fields/format_value.ts";
 import { plural, showMs } from "../../observe/words.ts";
-import { painter, type Terminal } from "./terminal.ts";
-import { waitingText } from "./waiting_text.ts";
+import { createPainter, type Terminal } from "./terminal.ts";
+import { formatQueueStatus } from "./waiting_text.ts";
 
 /** The additional fields of a service's result when the request waited for the new epoch. */
-interface Waited {
+interface WaitResult {
   readonly outcome?: string;
   readonly from?: number;
   readonly to?: number;
@@ -22,21 +22,21 @@ const actions = {
 } as const;
 
 /** Formats the result of a configuration change: the changed settings and the effect on each service. */
-export function changeText(changed: Changed, terminal: Terminal): string {
-  const paint = painter(terminal.colour);
+export function formatConfigChange(changed: Changed, terminal: Terminal): string {
+  const paint = createPainter(terminal.colour);
   const { dryRun, verdict, changes, services, persisted } = changed;
   const fields = changes.map(({ field, running, asked, lifecycle }) =>
-    `  ${field}: ${shown(running)} -> ${shown(asked)} (${lifecycle})`
+    `  ${field}: ${formatSettingValue(running)} -> ${formatSettingValue(asked)} (${lifecycle})`
   );
   const named = Object.entries(services).filter(([, { action }]) => action !== "none").map(([name, service]) => {
-    const { outcome, from, to, tookMs, verdict } = service as Waited;
+    const { outcome, from, to, tookMs, verdict } = service as WaitResult;
     const connections = service.connections === undefined ? "" : `, ${plural(service.connections, "connection")} open`;
     const epochs = outcome === undefined
       ? ""
       : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${showMs(tookMs)}`}${
         outcome === "drained" ? `, epoch ${from} has exited` : verdict === undefined ? "" : `, verdict: ${verdict}`
       }`;
-    const queued = service.waiting === undefined ? "" : `, queued: ${waitingText(service.waiting)}`;
+    const queued = service.waiting === undefined ? "" : `, queued: ${formatQueueStatus(service.waiting)}`;
     return `  ${name} ${actions[service.action]}${connections}${epochs}${queued}`;
   });
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this configuration is already running\n`;

@@ -2,14 +2,14 @@ import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 
-export interface Check {
+export interface MonitoringCheck {
   readonly code: 0 | 1 | 2;
   /** A one-line summary without a trailing newline. */
   readonly text: string;
 }
 
 /** Summarizes a supervisor's status as a Nagios plugin result: 0 for OK, 1 for WARNING and 2 for CRITICAL. */
-export function checkOf({ services, config, stopping }: SupervisorStatus): Check {
+export function toMonitoringCheck({ services, config, stopping }: SupervisorStatus): MonitoringCheck {
   const all = Object.entries(services);
   const critical = all.filter(([, service]) => !service.ready && !isHealthyStandby(service)).map((
     [name, { phase, note }],

@@ -1,6 +1,6 @@
 import type { Member, NamedStatus } from "../../fleet/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
-import { alignedRows } from "./table.ts";
+import { formatTable } from "./table.ts";
 import type { Colour, Paint } from "./terminal.ts";
 
 const STATE_COLOURS: Readonly<Record<Member["state"], Colour>> = {
@@ -12,20 +12,20 @@ const STATE_COLOURS: Readonly<Record<Member["state"], Colour>> = {
 };
 
 /** Formats each fleet as a summary line and a table of its nodes, for `epochd fleet status`. */
-export function fleetText(fleets: readonly NamedStatus[], nowMs: number, paint: Paint): string {
-  return `${fleets.map((fleet) => oneFleet(fleet, nowMs, paint)).join("\n\n")}\n`;
+export function formatFleets(fleets: readonly NamedStatus[], nowMs: number, paint: Paint): string {
+  return `${fleets.map((fleet) => formatFleet(fleet, nowMs, paint)).join("\n\n")}\n`;
 }
 
-function oneFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint): string {
+function formatFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint): string {
   const { phase, updated = 0, nodes = 0, conditions = [], members = [] } = status;
   const head = phase === undefined
     ? paint("bold", name)
     : `${paint("bold", name)}: ${phase}, ${updated} of ${nodes} nodes`;
-  const told = conditions.filter(({ type, status }) => (type === "Current") !== (status === "True"))
+  const conditionLines = conditions.filter(({ type, status }) => (type === "Current") !== (status === "True"))
     .map(({ type, message }) => `  ${paint(type === "Stopped" ? "red" : "yellow", oneLine(message))}`);
-  const usual = { envoy: mostOf(members, "envoy"), bootstrap: mostOf(members, "bootstrap") };
+  const usual = { envoy: findMostCommon(members, "envoy"), bootstrap: findMostCommon(members, "bootstrap") };
   const rows = members.map((member) => [
-    nameOf(member),
+    formatMemberName(member),
     member.state,
     member.envoy ?? "-",
     member.bootstrap ?? "-",
@@ -36,10 +36,10 @@ function oneFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint): s
     oneLine(member.problem ?? ""),
   ]);
   const titles = ["NODE", "STATE", "ENVOY", "BOOTSTRAP", "EPOCH", "LIVE FOR", "VERDICT", "REFUSED", ""];
-  const [first = "", ...lines] = alignedRows([titles, ...rows]);
+  const [first = "", ...lines] = formatTable([titles, ...rows]);
   const coloured = lines.map((line, at) => {
     const { state, envoy, bootstrap } = members[at]!;
-    const name = nameOf(members[at]!);
+    const name = formatMemberName(members[at]!);
     const marked: [string | undefined, Colour][] = [[state, STATE_COLOURS[state]]];
     // Highlight values that differ from those of most nodes.
     if (envoy !== usual.envoy) marked.push([envoy, "yellow"]);
@@ -50,14 +50,14 @@ function oneFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint): s
         line.slice(name.length),
       );
   });
-  return [head, ...told, ...[first, ...coloured].map((line) => `  ${line}`)].join("\n");
+  return [head, ...conditionLines, ...[first, ...coloured].map((line) => `  ${line}`)].join("\n");
 }
 
-function nameOf({ node, service }: Member): string {
+function formatMemberName({ node, service }: Member): string {
   return service === undefined ? node : `${node} ${service}`;
 }
 
-function mostOf(members: readonly Member[], key: "envoy" | "bootstrap"): string | undefined {
+function findMostCommon(members: readonly Member[], key: "envoy" | "bootstrap"): string | undefined {
   const counts = new Map<string, number>();
   for (const { [key]: value } of members) if (value !== undefined) counts.set(value, (counts.get(value) ?? 0) + 1);
   return [...counts].toSorted(([, one], [, other]) => other - one)[0]?.[0];

@@ -7,7 +7,7 @@
 import type { RecordedFact } from "../../observe/record.ts";
 import { describe } from "../../observe/log/describe.ts";
 
-export interface Phase {
+export interface ProgressStep {
   /** The label of the activity that starts now. Undefined after the last step. */
   readonly next: string | undefined;
   /** The message for the step that has just completed. */
@@ -26,20 +26,23 @@ type Stage = "elsewhere" | "waiting" | "running" | "draining";
  * Returns a function that takes the event stream's records in order and returns a progress step for those that belong
  * to this request.
  */
-export function followPhases(service: string, request: string): (record: RecordedFact) => Phase | undefined {
+export function createStepTracker(
+  service: string,
+  request: string,
+): (record: RecordedFact) => ProgressStep | undefined {
   let stage: Stage = "elsewhere";
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if ("requests" in fact) {
       if (!fact.requests.includes(request)) return undefined;
-      stage = stageAfter(fact.kind);
+      stage = getStageAfter(fact.kind);
     }
     const next = steps[stage][fact.kind];
     return next === undefined ? undefined : { done: describe(fact).message, next: next === "" ? undefined : next };
   };
 }
 
-function stageAfter(kind: Kind): Stage {
+function getStageAfter(kind: Kind): Stage {
   if (kind === "trigger_accepted" || kind === "trigger_coalesced") return "waiting";
   if (kind === "handoff_began" || kind === "drained_restart") return "running";
   return kind === "handoff_live" ? "draining" : "elsewhere";

@@ -1,5 +1,5 @@
 import { oneLine, showMs } from "../../observe/words.ts";
-import { painter, type Terminal } from "./terminal.ts";
+import { createPainter, type Terminal } from "./terminal.ts";
 
 export interface Progress {
   /** Prints the completed step `done`, and shows `next` as the current activity. */
@@ -14,7 +14,7 @@ const REDRAW_MS = 100;
  * Starts a progress display that prints one line per step. On a terminal it also shows a timer for the current step.
  */
 export function openProgress(terminal: Terminal, nowMs: () => number = () => performance.now()): Progress {
-  const paint = painter(terminal.colour);
+  const paint = createPainter(terminal.colour);
   const beganMs = nowMs();
   let current: string | undefined;
   let sinceMs = beganMs;

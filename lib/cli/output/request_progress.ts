@@ -9,37 +9,37 @@ import { followRequest, type Outcome, type Waited } from "../../api/routes/outco
 import { oneLine, showMs } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
-import { followPhases } from "./handoff_steps.ts";
+import { createStepTracker } from "./handoff_steps.ts";
 import { openProgress } from "./progress.ts";
-import { painter, type Terminal } from "./terminal.ts";
+import { createPainter, type Terminal } from "./terminal.ts";
 
 /** A restart request that the supervisor has accepted. */
-export interface Accepted {
+export interface AcceptedRequest {
   readonly service: string;
   readonly request: string;
 }
 
-export interface SeeThrough {
+export interface WaitOptions {
   readonly socket: string;
   readonly json: boolean;
   readonly events: EventStream;
   /** Whether this is a drained restart, in which the old epoch exits before the new one starts. */
   readonly drained?: boolean;
   /** Additional fields for the JSON output. */
-  readonly also?: Readonly<Record<string, unknown>>;
+  readonly extraJson?: Readonly<Record<string, unknown>>;
 }
 
 /** Prints the progress of the restart requests and then the outcome of each. Resolves to the exit code. */
-export async function seeThrough(
-  accepted: readonly Accepted[],
+export async function waitForRestarts(
+  accepted: readonly AcceptedRequest[],
   wait: Waited,
-  options: SeeThrough,
+  options: WaitOptions,
   terminal: Terminal,
 ): Promise<number> {
   const followed = accepted.map(({ service, request }) => ({
     label: accepted.length === 1 ? "" : `${service}: `,
     outcomeOf: followRequest(service, request, wait),
-    phaseOf: followPhases(service, request),
+    phaseOf: createStepTracker(service, request),
   }));
   const outcomes = new Map<typeof followed[number], Outcome>();
   const progress = options.json ? undefined : openProgress(terminal);
@@ -56,18 +56,20 @@ export async function seeThrough(
     }
   }
   progress?.end();
-  const codes = followed.map((one, at) => report(accepted[at]!, one.label, outcomes.get(one), options, terminal));
+  const codes = followed.map((one, at) =>
+    reportOutcome(accepted[at]!, one.label, outcomes.get(one), options, terminal)
+  );
   return Math.max(exitCode.ok, ...codes);
 }
 
-function report(
-  { service, request }: Accepted,
+function reportOutcome(
+  { service, request }: AcceptedRequest,
   label: string,
   outcome: Outcome | undefined,
-  options: SeeThrough,
+  options: WaitOptions,
   terminal: Terminal,
 ): number {
-  const paint = painter(terminal.colour);
+  const paint = createPainter(terminal.colour);
   if (outcome === undefined) {
     const why = `the supervisor at ${options.socket} exited before request ${request} completed`;
     return reportFailure({ kind: "absent", why }, terminal, options.json);
@@ -76,7 +78,7 @@ function report(
     const { name, detail } = outcome.refusal;
     if (options.json) {
       terminal.out(
-        `${JSON.stringify({ service, request, ...options.also, outcome: "refused", refusal: name, detail })}\n`,
+        `${JSON.stringify({ service, request, ...options.extraJson, outcome: "refused", refusal: name, detail })}\n`,
       );
     }
     terminal.err(`${label}${paint("red", "refused")} (${name}): ${oneLine(detail)}\n`);
@@ -84,7 +86,7 @@ function report(
   }
   const { kind, ...values } = outcome;
   if (options.json) {
-    terminal.out(`${JSON.stringify({ service, request, ...options.also, outcome: kind, ...values })}\n`);
+    terminal.out(`${JSON.stringify({ service, request, ...options.extraJson, outcome: kind, ...values })}\n`);
   } else if (outcome.kind === "live") {
     const before = `epoch ${outcome.from} ${options.drained === true ? "has already exited" : "is draining"}`;
     const what = `epoch ${outcome.to} is LIVE after ${showMs(outcome.tookMs)}, ${before}`;

@@ -1,5 +1,5 @@
 import type { WatchMode } from "../../core/model/event.ts";
-import { shown } from "../../config/fields/format_value.ts";
+import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
@@ -7,28 +7,28 @@ import { envoyVersion } from "../../core/model/epoch.ts";
 import { oneLine, plural, shortDigest, showMs } from "../../observe/words.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
-import { alignedRows } from "./table.ts";
+import { formatTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";
-import { waitingText } from "./waiting_text.ts";
+import { formatQueueStatus } from "./waiting_text.ts";
 
 /** Formats a supervisor's status for `epochd status`. `nowMs` is the current Unix time in milliseconds. */
-export function statusText(status: SupervisorStatus, nowMs: number, paint: Paint): string {
+export function formatStatus(status: SupervisorStatus, nowMs: number, paint: Paint): string {
   const up = showMs(Math.max(0, nowMs - status.startedAtMs));
   const head = `epochd ${status.version}, pid ${status.pid}, up ${up}${status.stopping ? ", stopping" : ""}`;
   const services = Object.entries(status.services).map(([name, service]) =>
-    serviceText(name, service, paint, status.connections?.[name])
+    formatService(name, service, paint, status.connections?.[name])
   );
-  const config = configText(status.config, paint);
+  const config = formatConfigDrift(status.config, paint);
   return `${[paint("bold", head), ...(config === "" ? [] : [config]), ...services].join("\n\n")}\n`;
 }
 
 /**
  * Describes how epochd.yaml differs from the running configuration and why it was rejected. Empty if neither applies.
  */
-function configText(config: ConfigSummary | undefined, paint: Paint): string {
+function formatConfigDrift(config: ConfigSummary | undefined, paint: Paint): string {
   const differences =
     config?.differences?.map(({ field, running, file }) =>
-      `  ${field} is ${shown(running)}, but ${shown(file)} in the file`
+      `  ${field} is ${formatSettingValue(running)}, but ${formatSettingValue(file)} in the file`
     ) ?? [];
   const { path = "epochd.yaml", refused } = config ?? {};
   return [
@@ -41,29 +41,31 @@ function configText(config: ConfigSummary | undefined, paint: Paint): string {
   ].join("\n");
 }
 
-function serviceText(name: string, service: ServiceStatus, paint: Paint, connectionCount?: ConnectionCount): string {
+function formatService(name: string, service: ServiceStatus, paint: Paint, connectionCount?: ConnectionCount): string {
   const ready = service.ready
     ? paint("green", "ready")
     : isHealthyStandby(service)
     ? paint("green", "on standby")
     : paint("red", "not ready");
   const phase = service.step === undefined ? service.phase : `${service.phase} (${service.step})`;
-  const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${countsOf(service)}`];
+  const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${formatHandoffCounts(service)}`];
   if (service.note !== undefined) lines.push(`  ${paint("yellow", oneLine(service.note))}`);
   if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
-  if (service.keptSockets !== undefined) lines.push(`  ${keptSocketsText(service.keptSockets)}`);
+  if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedSockets(service.keptSockets)}`);
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
-  if (service.epochs.length > 0) lines.push(...epochRows(service, connectionCount).map((row) => `  ${row}`));
-  if (service.drain !== undefined) lines.push(`  ${drainText(service.drain)}`);
-  if (service.verdict !== undefined) lines.push(`  ${verdictText(service.verdict, paint)}`);
+  if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
+  if (service.drain !== undefined) lines.push(`  ${formatDrain(service.drain)}`);
+  if (service.verdict !== undefined) lines.push(`  ${formatVerdict(service.verdict, paint)}`);
   if (service.gate?.place === "held" || service.gate?.place === "kept") {
-    lines.push(`  ${placeText(service.gate, paint)}`);
+    lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
-  if (service.loaded !== undefined) lines.push(...loadedLines(service.loaded, paint).map((line) => `  ${line}`));
+  if (service.loaded !== undefined) {
+    lines.push(...formatLoadedResources(service.loaded, paint).map((line) => `  ${line}`));
+  }
   if (service.waiting !== undefined) {
     const { sources, forMs } = service.waiting;
     const since = `has waited ${showMs(forMs)}`;
-    lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${waitingText(service.waiting)}`);
+    lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${formatQueueStatus(service.waiting)}`);
   }
   for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
     const of = [
@@ -75,13 +77,15 @@ function serviceText(name: string, service: ServiceStatus, paint: Paint, connect
   }
   for (const { subject, mode, content } of service.watch) {
     lines.push(
-      `  watching the ${subject === "binary" ? "executable" : subject} by ${modeText(mode)}: ${digestOrText(content)}`,
+      `  watching the ${subject === "binary" ? "executable" : subject} by ${formatWatchMode(mode)}: ${
+        formatWatchedContent(content)
+      }`,
     );
   }
   return lines.join("\n");
 }
 
-function drainText({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
+function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
   const why = {
     connections: `drains until it is empty, ${plural(connections, "connection")} left`,
     listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
@@ -91,7 +95,7 @@ function drainText({ epoch, heldBy, connections, problem }: NonNullable<ServiceS
   return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${oneLine(problem)}`}`;
 }
 
-function verdictText({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
+function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
   if (outcome === "awaited") {
     const when = inMs === undefined ? "once enough requests are counted" : `in ${showMs(inMs)}`;
     return `verdict on epoch ${epoch} ${when}`;
@@ -110,7 +114,10 @@ function verdictText({ epoch, outcome, inMs, why = "", agoMs = 0, back }: Verdic
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */
-export function placeText({ place, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>, paint: Paint): string {
+export function formatFleetLock(
+  { place, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>,
+  paint: Paint,
+): string {
   switch (place) {
     case "none":
       return "holds no fleet lock";
@@ -123,7 +130,7 @@ export function placeText({ place, forMs = 0, why = "" }: NonNullable<ServiceSta
   }
 }
 
-function loadedLines(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint): readonly string[] {
+function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint): readonly string[] {
   const { listeners, clusters, controlPlane, rejected } = loaded;
   const since = controlPlane === undefined
     ? ""
@@ -140,22 +147,22 @@ function loadedLines(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint)
   ];
 }
 
-function keptSocketsText(kept: "files" | "abstract"): string {
+function formatInheritedSockets(kept: "files" | "abstract"): string {
   const what = kept === "files" ? "files in the state directory" : "abstract sockets, open to every local process";
   return `its hot restart sockets are ${what}, inherited from the joined epoch; epochd restart --drained changes them`;
 }
 
 /** Formats the handoff and refusal counts. A change that was refused before Envoy was spawned is not a handoff. */
-function countsOf({ handoffs, refusals }: ServiceStatus): string {
+function formatHandoffCounts({ handoffs, refusals }: ServiceStatus): string {
   return `${plural(handoffs, "handoff")}${refusals > 0 ? `, ${refusals} refused` : ""}`;
 }
 
 /** Formats a watched file's state, which is either its digest (shortened here) or the reason why it is unusable. */
-function digestOrText(content: string): string {
+function formatWatchedContent(content: string): string {
   return /^[0-9a-f]{64}$/.test(content) ? shortDigest(content) : oneLine(content);
 }
 
-function epochRows(service: ServiceStatus, connectionCount: ConnectionCount | undefined): readonly string[] {
+function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCount | undefined): readonly string[] {
   const drains = service.epochs.some(({ endsInMs }) => endsInMs !== undefined);
   const head = [
     "EPOCH",
@@ -175,21 +182,21 @@ function epochRows(service: ServiceStatus, connectionCount: ConnectionCount | un
     String(epoch.pid ?? "-"),
     epoch.version === undefined ? "-" : envoyVersion(epoch.version),
     showMs(epoch.ageMs),
-    ...(connectionCount === undefined ? [] : [connectionsOf(epoch.role, connectionCount)]),
+    ...(connectionCount === undefined ? [] : [formatEpochConnections(epoch.role, connectionCount)]),
     ...(drains ? [epoch.endsInMs === undefined ? "-" : showMs(epoch.endsInMs)] : []),
     shortDigest(epoch.bootstrapDigest),
     shortDigest(epoch.binaryDigest),
     oneLine(epoch.admin),
   ]);
-  return alignedRows([head, ...rows]);
+  return formatTable([head, ...rows]);
 }
 
 /** Formats one epoch's connection count. Envoy reports only the total of all epochs and the predecessor's share. */
-export function connectionsOf(role: Role, { active, draining }: ConnectionCount): string {
+export function formatEpochConnections(role: Role, { active, draining }: ConnectionCount): string {
   if (role === "newest") return String(Math.max(0, active - (draining ?? 0)));
   return role === "predecessor" && draining !== undefined ? String(draining) : "-";
 }
 
-function modeText(mode: WatchMode): string {
+function formatWatchMode(mode: WatchMode): string {
   return mode === "mount" ? "polling (bind-mounted file: replacing it on the host is not detected)" : mode;
 }

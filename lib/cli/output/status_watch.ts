@@ -13,16 +13,16 @@ import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
 import { type Interrupt, onInterrupt } from "../interrupt.ts";
-import { connectionsOf, statusText } from "./status_text.ts";
-import { alignedRows } from "./table.ts";
-import { type Paint, painter, type Terminal } from "./terminal.ts";
+import { formatEpochConnections, formatStatus } from "./status_text.ts";
+import { formatTable } from "./table.ts";
+import { createPainter, type Paint, type Terminal } from "./terminal.ts";
 
-const EVERY_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 const SHOWN_HANDOFFS = 8;
 /**
  * How long to keep polling the handoff history after a status change, because its entries are completed slightly later.
  */
-const SETTLES_MS = 3_000;
+const HISTORY_SETTLE_MS = 3_000;
 
 export interface WatchOptions {
   readonly socket: string;
@@ -33,23 +33,27 @@ export async function watchStatus(options: WatchOptions, terminal: Terminal): Pr
   const client = connectTo(options.socket);
   const first = await client.status({ connections: true });
   if (first.kind !== "ok") return reportFailure(first, terminal, options.json);
-  const show = options.json ? jsonLines(terminal) : terminal.interactive ? screen(terminal) : plainLines(terminal);
-  const bell = openBell();
-  const interrupt = onInterrupt(() => bell.ring());
-  const changes = followChanges(client, () => bell.ring());
+  const renderer = options.json
+    ? createJsonRenderer(terminal)
+    : terminal.interactive
+    ? createScreenRenderer(terminal)
+    : createLineRenderer(terminal);
+  const notifier = createNotifier();
+  const interrupt = onInterrupt(() => notifier.notify());
+  const changes = subscribeToEvents(client, () => notifier.notify());
   try {
-    return await watch(client, show, bell, interrupt, options, terminal);
+    return await pollAndRender(client, renderer, notifier, interrupt, options, terminal);
   } finally {
     changes.close();
-    interrupt.end();
-    show.end();
+    interrupt.dispose();
+    renderer.end();
   }
 }
 
-async function watch(
+async function pollAndRender(
   client: Client,
-  show: Show,
-  bell: Bell,
+  renderer: Renderer,
+  notifier: Notifier,
   interrupt: Interrupt,
   { json }: WatchOptions,
   terminal: Terminal,
@@ -64,53 +68,53 @@ async function watch(
       const now = JSON.stringify(
         Object.values(answer.value.services).map((service) => [service.handoffs, service.step]),
       );
-      if (now !== handoffs) historyUntilMs = performance.now() + SETTLES_MS;
+      if (now !== handoffs) historyUntilMs = performance.now() + HISTORY_SETTLE_MS;
       handoffs = now;
       if (performance.now() < historyUntilMs) {
         const past = await client.history();
         if (past.kind === "ok") history = past.value;
       }
-      show.status(answer.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
+      renderer.renderStatus(answer.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
     } else if (!terminal.interactive || json) {
       terminal.err("the supervisor has exited\n");
       return exitCode.ok;
-    } else show.absent(answer.why);
-    if (!interrupt.wasAsked && terminal.isGone !== true) await bell.wait(EVERY_MS);
-    if (interrupt.wasAsked || terminal.isGone === true) return exitCode.ok;
+    } else renderer.renderUnreachable(answer.why);
+    if (!interrupt.wasReceived && terminal.isPipeClosed !== true) await notifier.wait(POLL_INTERVAL_MS);
+    if (interrupt.wasReceived || terminal.isPipeClosed === true) return exitCode.ok;
   }
 }
 
-interface Bell {
-  ring(): void;
+interface Notifier {
+  notify(): void;
   /** Waits for `notify` or the timeout. Returns immediately if `notify` was called since the last wait. */
-  wait(boundMs: number): Promise<void>;
+  wait(timeoutMs: number): Promise<void>;
 }
 
-function openBell(): Bell {
-  let rang = false;
+function createNotifier(): Notifier {
+  let isNotified = false;
   let wake = () => {};
   return {
-    ring() {
-      rang = true;
+    notify() {
+      isNotified = true;
       wake();
     },
-    async wait(boundMs) {
-      if (!rang) {
+    async wait(timeoutMs) {
+      if (!isNotified) {
         await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, boundMs);
+          const timer = setTimeout(resolve, timeoutMs);
           wake = () => {
             clearTimeout(timer);
             resolve();
           };
         });
       }
-      rang = false;
+      isNotified = false;
     },
   };
 }
 
 /** Calls `notify` for each supervisor event, and reconnects to the event stream until it is closed. */
-function followChanges(client: Client, ring: () => void): { close(): void } {
+function subscribeToEvents(client: Client, notify: () => void): { close(): void } {
   let closed = false;
   let close = () => {};
   void (async () => {
@@ -119,9 +123,9 @@ function followChanges(client: Client, ring: () => void): { close(): void } {
       if (events.kind === "ok") {
         close = () => events.value.close();
         if (closed) close();
-        for await (const _ of events.value.records) ring();
+        for await (const _ of events.value.records) notify();
       }
-      if (!closed) await new Promise((resolve) => setTimeout(resolve, EVERY_MS));
+      if (!closed) await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
     }
   })();
   return {
@@ -132,39 +136,43 @@ function followChanges(client: Client, ring: () => void): { close(): void } {
   };
 }
 
-interface Show {
-  status(status: SupervisorStatus, handoffs: readonly PastHandoff[]): void;
-  absent(why: string): void;
+interface Renderer {
+  renderStatus(renderStatus: SupervisorStatus, handoffs: readonly PastHandoff[]): void;
+  renderUnreachable(why: string): void;
   end(): void;
 }
 
-function jsonLines(terminal: Terminal): Show {
+function createJsonRenderer(terminal: Terminal): Renderer {
   return {
-    status: (status) => terminal.out(`${JSON.stringify(status)}\n`),
-    absent: () => {},
+    renderStatus: (status) => terminal.out(`${JSON.stringify(status)}\n`),
+    renderUnreachable: () => {},
     end: () => {},
   };
 }
 
 /** Returns a renderer that draws on the terminal's alternate screen, with the cursor hidden and line wrapping off. */
-function screen(terminal: Terminal): Show {
-  const paint = painter(terminal.colour);
+function createScreenRenderer(terminal: Terminal): Renderer {
+  const paint = createPainter(terminal.colour);
   terminal.out("\x1b[?1049h\x1b[?25l\x1b[?7l");
   const draw = (text: string) => {
-    const rows = consoleRows();
+    const rows = getTerminalHeight();
     const lines = text.trimEnd().split("\n").slice(0, rows).map((line) => `${line}\x1b[K`);
     terminal.out(`\x1b[H${lines.join("\r\n")}\x1b[J`);
   };
   return {
-    status: (status, handoffs) =>
-      draw(`${statusText(status, Date.now(), paint)}${countdowns(status, paint)}${handoffsText(handoffs, paint)}`),
-    absent: (why) =>
+    renderStatus: (status, handoffs) =>
+      draw(
+        `${formatStatus(status, Date.now(), paint)}${formatDrainCountdowns(status, paint)}${
+          formatRecentHandoffs(handoffs, paint)
+        }`,
+      ),
+    renderUnreachable: (why) =>
       draw(`${paint("red", "no response")}: ${oneLine(why)}\n\nretrying every second, press Ctrl-C to exit\n`),
     end: () => terminal.out("\x1b[?7h\x1b[?25h\x1b[?1049l"),
   };
 }
 
-function consoleRows(): number {
+function getTerminalHeight(): number {
   try {
     return Math.max(5, Deno.consoleSize().rows);
   } catch {
@@ -174,18 +182,18 @@ function consoleRows(): number {
 
 const BAR_CELLS = 30;
 
-function countdowns({ services }: SupervisorStatus, paint: Paint): string {
+function formatDrainCountdowns({ services }: SupervisorStatus, paint: Paint): string {
   return Object.entries(services).flatMap(([name, { epochs }]) =>
     epochs.filter(({ endsInMs }) => endsInMs !== undefined).map(({ epoch, endsInMs = 0 }) => {
-      const wholeMs = endsInMs + (epochs.find(({ role }) => role === "newest")?.liveForMs ?? 0);
-      const left = wholeMs === 0 ? 0 : Math.round(BAR_CELLS * endsInMs / wholeMs);
+      const totalMs = endsInMs + (epochs.find(({ role }) => role === "newest")?.liveForMs ?? 0);
+      const left = totalMs === 0 ? 0 : Math.round(BAR_CELLS * endsInMs / totalMs);
       const bar = `${"#".repeat(left)}${".".repeat(BAR_CELLS - left)}`;
       return `\n${name}: epoch ${epoch} drains  ${paint("yellow", bar)}  ends in ${showMs(endsInMs)}\n`;
     })
   ).join("");
 }
 
-function handoffsText(handoffs: readonly PastHandoff[], paint: Paint): string {
+function formatRecentHandoffs(handoffs: readonly PastHandoff[], paint: Paint): string {
   if (handoffs.length === 0) return "";
   const rows = handoffs.map((entry) => [
     entry.beganAt.slice(11, 19),
@@ -196,19 +204,19 @@ function handoffsText(handoffs: readonly PastHandoff[], paint: Paint): string {
     entry.drainMs === undefined ? "-" : showMs(entry.drainMs),
     entry.refusal === undefined ? "" : `${entry.refusal.name}: ${oneLine(entry.refusal.detail)}`,
   ]);
-  const table = alignedRows([["UTC", "HANDOFF", "OUTCOME", "BY", "LIVE", "DRAIN", ""], ...rows]);
+  const table = formatTable([["UTC", "HANDOFF", "OUTCOME", "BY", "LIVE", "DRAIN", ""], ...rows]);
   return `\n${paint("bold", "last handoffs")}\n${table.map((row) => `  ${row}\n`).join("")}`;
 }
 
 /**
  * Returns a renderer that prints a line whenever a service's state changes. Elapsed time does not count as a change.
  */
-function plainLines(terminal: Terminal): Show {
+function createLineRenderer(terminal: Terminal): Renderer {
   const before = new Map<string, string>();
   return {
-    status({ services, connections = {} }) {
+    renderStatus({ services, connections = {} }) {
       for (const [name, service] of Object.entries(services)) {
-        const text = summary(service, connections[name]);
+        const text = summarizeService(service, connections[name]);
         if (before.get(name) === text) continue;
         before.set(name, text);
         const ends = service.epochs.flatMap(({ epoch, endsInMs }) =>
@@ -217,16 +225,18 @@ function plainLines(terminal: Terminal): Show {
         terminal.out(`${new Date().toISOString()} ${name}: ${text}${ends.join("")}\n`);
       }
     },
-    absent: () => {},
+    renderUnreachable: () => {},
     end: () => {},
   };
 }
 
-function summary(service: ServiceStatus, connectionCount: ConnectionCount | undefined): string {
+function summarizeService(service: ServiceStatus, connectionCount: ConnectionCount | undefined): string {
   const { phase, step, ready, note, epochs } = service;
   const refused = currentRefusals(service);
   const each = epochs.map(({ epoch, role }) => {
-    const count = connectionCount === undefined ? "" : ` (${connectionsOf(role, connectionCount)} connections)`;
+    const count = connectionCount === undefined
+      ? ""
+      : ` (${formatEpochConnections(role, connectionCount)} connections)`;
     return `${role} ${epoch}${count}`;
   });
   return [

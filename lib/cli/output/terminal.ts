@@ -10,7 +10,7 @@ export interface Terminal {
   readonly interactive: boolean;
   readonly colour: boolean;
   /** Whether the reader of stdout has closed the pipe, as `| head -1` does. */
-  readonly isGone?: boolean;
+  readonly isPipeClosed?: boolean;
   out(text: string): void;
   err(text: string): void;
 }
@@ -28,7 +28,7 @@ export function openTerminal(): Terminal {
   let isGone = false;
   return {
     interactive,
-    get isGone() {
+    get isPipeClosed() {
       return isGone;
     },
     colour: interactive && (Deno.env.get("NO_COLOR") ?? "") === "" && Deno.env.get("TERM") !== "dumb",
@@ -56,6 +56,6 @@ const codes: Readonly<Record<Colour, number>> = { bold: 1, dim: 2, red: 31, gree
 export type Paint = (colour: Colour, text: string) => string;
 
 /** Returns a function that wraps text in ANSI colour codes, or leaves it unchanged if `colour` is false. */
-export function painter(colour: boolean): Paint {
+export function createPainter(colour: boolean): Paint {
   return (name, text) => colour ? `\x1b[${codes[name]}m${text}\x1b[0m` : text;
 }

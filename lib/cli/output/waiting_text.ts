@@ -2,13 +2,15 @@ import type { WaitingStatus } from "../../core/status/status.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
 
 /** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
-export function waitingText(waiting: WaitingStatus): string {
+export function formatQueueStatus(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
-  const turn = `${whyOf(waiting)}${startsInMs === undefined ? "" : `, starts in about ${showMs(startsInMs)}`}`;
-  return refusal === undefined ? turn : `${turn}, and will be refused (${refusal.name}): ${oneLine(refusal.detail)}`;
+  const text = `${formatQueueReason(waiting)}${
+    startsInMs === undefined ? "" : `, starts in about ${showMs(startsInMs)}`
+  }`;
+  return refusal === undefined ? text : `${text}, and will be refused (${refusal.name}): ${oneLine(refusal.detail)}`;
 }
 
-function whyOf({ reason, handoff, epoch, why }: WaitingStatus): string {
+function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): string {
   switch (reason) {
     case "handoff":
       return handoff === undefined ? "a handoff is in progress" : `handoff ${handoff} is in progress`;

@@ -32,13 +32,13 @@ export const runFlags: readonly Flag[] = [
 export interface GivenFlag extends Flag {
   readonly value: unknown;
   /** The flag or variable that the user set, such as `--drain-time` or `EPOCHD_DRAIN_TIME`. */
-  readonly by: string;
+  readonly source: string;
 }
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 
 /** Returns the environment variable for a flag: `EPOCHD_DRAIN_TIME` for `drain-time`. */
-export function variableOf(flag: string): string {
+export function toVariableName(flag: string): string {
   return `${PREFIX}${flag.toUpperCase().replaceAll("-", "_")}`;
 }
 
@@ -48,7 +48,7 @@ export function variableOf(flag: string): string {
  *
  * @param names The spelling to use in error messages, for flags that the user gave under another name.
  */
-export function givenFlags(
+export function collectGivenFlags(
   values: FlagValues,
   variables: Variables,
   names: Readonly<Record<string, string>> = {},
@@ -57,12 +57,14 @@ export function givenFlags(
     const { field } = flag;
     const value = values[field.flag];
     if (value !== undefined) {
-      return [{ ...flag, value: fieldValue(field, value), by: names[field.flag] ?? `--${field.flag}` }];
+      return [{ ...flag, value: convertFlagValue(field, value), by: names[field.flag] ?? `--${field.flag}` }];
     }
-    const by = variableOf(field.flag);
+    const by = toVariableName(field.flag);
     const text = variables[by];
     // An empty variable counts as unset, because that is how a container spec clears one.
-    return text === undefined || text === "" ? [] : [{ ...flag, value: fieldValue(field, fromText(field, text)), by }];
+    return text === undefined || text === ""
+      ? []
+      : [{ ...flag, value: convertFlagValue(field, parseVariableValue(field, text)), by }];
   });
 }
 
@@ -70,14 +72,14 @@ export function givenFlags(
  * Parses an environment variable: `true` or `false` for a boolean, one item per line for a list. An invalid value is
  * returned unchanged for the schema to reject.
  */
-function fromText({ form }: FieldDescription, text: string): string | boolean | readonly string[] {
+function parseVariableValue({ form }: FieldDescription, text: string): string | boolean | readonly string[] {
   if (form === "list") return text.split("\n").filter((line) => line !== "");
   return form === "switch" && (text === "true" || text === "false") ? text === "true" : text;
 }
 
 export interface MistypedVariable {
   readonly name: string;
-  readonly meant: string;
+  readonly suggestion: string;
 }
 
 /** Matches the variables that Kubernetes injects into every container if a Service is named `epochd`. */
@@ -87,8 +89,8 @@ const SERVICE_LINK = /_(?:SERVICE_HOST|SERVICE_PORT|PORT)(?:_|$)/;
  * Returns the unknown EPOCHD_* variables whose names are close to a setting's. Other unknown variables are assumed to
  * belong to another program.
  */
-export function mistypedVariables(variables: Variables): readonly MistypedVariable[] {
-  const known = [...runFlags.map(({ field }) => variableOf(field.flag)), CONFIG_VARIABLE];
+export function findMistypedVariables(variables: Variables): readonly MistypedVariable[] {
+  const known = [...runFlags.map(({ field }) => toVariableName(field.flag)), CONFIG_VARIABLE];
   return Object.keys(variables).flatMap((name) => {
     if (!name.startsWith(PREFIX) || known.includes(name) || SERVICE_LINK.test(name)) return [];
     const meant = nearest(name.slice(PREFIX.length), known.map((one) => one.slice(PREFIX.length)));
@@ -100,6 +102,6 @@ export function mistypedVariables(variables: Variables): readonly MistypedVariab
  * Converts the value of an integer setting to a number. An invalid value stays a string, so that the error can quote
  * it.
  */
-function fieldValue(field: FieldDescription, value: string | boolean | readonly string[]): unknown {
+function convertFlagValue(field: FieldDescription, value: string | boolean | readonly string[]): unknown {
   return field.form === "integer" && typeof value === "string" && /^[+-]?\d{1,15}$/.test(value) ? Number(value) : value;
 }

@@ -5,14 +5,14 @@ import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 
 type JsonSchema = z.core.JSONSchema.BaseSchema;
 
-const texts = { lifecycle: "x-lifecycle", unit: "x-unit", defaultText: "x-default" } as const;
-const unsaid = ["group", "placeholder", "flag", "expected", "staticWhy", ...Object.keys(texts)];
+const EXTENSION_NAMES = { lifecycle: "x-lifecycle", unit: "x-unit", defaultText: "x-default" } as const;
+const INTERNAL_KEYS = ["group", "placeholder", "flag", "expected", "staticWhy", ...Object.keys(EXTENSION_NAMES)];
 
 /** Returns the JSON Schema of epochd.yaml, with the extensions `x-lifecycle`, `x-flag`, `x-unit` and `x-default`. */
 export function configJsonSchema(): JsonSchema {
   const schema = z.toJSONSchema(configSchema, {
     io: "input",
-    override: ({ zodSchema, jsonSchema }) => describe(jsonSchema, z.globalRegistry.get(zodSchema)),
+    override: ({ zodSchema, jsonSchema }) => exportFieldMeta(jsonSchema, z.globalRegistry.get(zodSchema)),
   });
   const { services, ...sections } = schema.properties as Readonly<Record<string, JsonSchema>>;
   addFlags(services!.additionalProperties as JsonSchema, serviceFieldDescriptions);
@@ -28,11 +28,11 @@ function addFlags({ properties = {} }: JsonSchema, fields: readonly FieldDescrip
  * Cleans up the setting metadata that zod copies into a JSON Schema: public keys get an `x-` name, and internal keys
  * are removed.
  */
-export function describe(jsonSchema: JsonSchema, meta: unknown): void {
+export function exportFieldMeta(jsonSchema: JsonSchema, meta: unknown): void {
   const { ...given } = (meta ?? {}) as Partial<FieldMeta>;
-  for (const [key, name] of Object.entries(texts)) {
-    const value = given[key as keyof typeof texts];
+  for (const [key, name] of Object.entries(EXTENSION_NAMES)) {
+    const value = given[key as keyof typeof EXTENSION_NAMES];
     if (value !== undefined) jsonSchema[name] = value;
   }
-  for (const key of unsaid) delete jsonSchema[key];
+  for (const key of INTERNAL_KEYS) delete jsonSchema[key];
 }

@@ -7,67 +7,67 @@
 
 import * as z from "zod/mini";
 import { defaultApiSocket } from "../api_socket.ts";
-import { describeFields, field, type FieldDescription, type Lifecycle } from "../../settings/field.ts";
-import { clientRole, flagSwitch, listenAddress, oneOf, path } from "../../settings/scalars.ts";
+import { defineField, describeFields, type FieldDescription, type Lifecycle } from "../../settings/field.ts";
+import { boolean, clientRole, listenAddress, oneOf, path } from "../../settings/scalars.ts";
 import { serviceFieldDescriptions, serviceSchema } from "../../settings/service_schema.ts";
 
-const staticWhy = "the API listeners are created at startup";
+const staticReason = "the API listeners are created at startup";
 
 export const apiFields = {
-  socket: field(z.prefault(path(), defaultApiSocket), {
+  socket: defineField(z.prefault(path(), defaultApiSocket), {
     description: "Path of the API's unix socket. All commands also read it from EPOCHD_API_SOCKET",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "FILE",
     flag: "api-socket",
   }),
-  optional: field(z.prefault(flagSwitch(), false), {
+  optional: defineField(z.prefault(boolean(), false), {
     description: "Start without the API if its socket cannot be created, instead of exiting",
     group: "API",
     lifecycle: "static",
-    staticWhy: "the API socket is created at startup",
+    staticReason: "the API socket is created at startup",
     flag: "api-optional",
   }),
-  listen: field(z.optional(listenAddress()), {
+  listen: defineField(z.optional(listenAddress()), {
     description:
       "TCP address on which the API also listens. Requires client certificates or API keys, and TLS unless the address is loopback",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "ADDRESS",
     flag: "api-listen",
     defaultText: "none",
   }),
-  tls_cert: field(z.optional(path()), {
+  tls_cert: defineField(z.optional(path()), {
     description: "PEM certificate chain for --api-listen. Reloaded when the file changes",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "FILE",
     flag: "api-tls-cert",
     defaultText: "none",
   }),
-  tls_key: field(z.optional(path()), {
+  tls_key: defineField(z.optional(path()), {
     description: "PEM private key for --api-tls-cert. Reloaded when the file changes",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "FILE",
     flag: "api-tls-key",
     defaultText: "none",
   }),
-  client_ca: field(z.optional(path()), {
+  client_ca: defineField(z.optional(path()), {
     description:
       "PEM CA bundle for verifying client certificates. If set, clients must present a certificate. Reloaded when the file changes",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "FILE",
     flag: "api-client-ca",
     defaultText: "none",
   }),
-  client_roles: field(z.prefault(z.array(clientRole(), { error: "expected a list" }), []), {
+  client_roles: defineField(z.prefault(z.array(clientRole(), { error: "expected a list" }), []), {
     description:
       "Grants a role (read, operate or admin) to client certificates with this subject or subject alternative name",
     group: "API",
@@ -75,16 +75,16 @@ export const apiFields = {
     placeholder: "ROLE:NAME",
     flag: "api-client-role",
   }),
-  keys_file: field(z.optional(path()), {
+  keys_file: defineField(z.optional(path()), {
     description: "File of API key hashes, as written by `epochd key create`. Reloaded when the file changes",
     group: "API",
     lifecycle: "static",
-    staticWhy,
+    staticReason,
     placeholder: "FILE",
     flag: "api-keys-file",
     defaultText: "none",
   }),
-  persist: field(z.prefault(flagSwitch(), true), {
+  persist: defineField(z.prefault(boolean(), true), {
     description: "Write configuration changes made through the API back to epochd.yaml",
     group: "API",
     lifecycle: "dynamic",
@@ -93,12 +93,12 @@ export const apiFields = {
 } as const;
 
 export const metricsFields = {
-  listen: field(z.optional(listenAddress()), {
+  listen: defineField(z.optional(listenAddress()), {
     description:
       "TCP address that serves only the metrics of epochd and Envoy, over plain HTTP and without authentication",
     group: "Logging and metrics",
     lifecycle: "static",
-    staticWhy: "the metrics listener is created at startup",
+    staticReason: "the metrics listener is created at startup",
     placeholder: "ADDRESS",
     flag: "metrics-listen",
     defaultText: "none",
@@ -106,12 +106,12 @@ export const metricsFields = {
 } as const;
 
 export const upgradeFields = {
-  public_keys: field(z.prefault(z.array(path(), { error: "expected a list of keys" }), []), {
+  public_keys: defineField(z.prefault(z.array(path(), { error: "expected a list of keys" }), []), {
     description:
       "Minisign public key, as base64 or a file path. If set, `epochd upgrade` starts a new epochd only if one of these keys signed it",
     group: "API",
     lifecycle: "static",
-    staticWhy: "the keys that authorise an upgrade are fixed at startup",
+    staticReason: "the keys that authorise an upgrade are fixed at startup",
     placeholder: "KEY",
     flag: "upgrade-public-key",
     defaultText: "none",
@@ -119,24 +119,24 @@ export const upgradeFields = {
 } as const;
 
 export const logFields = {
-  file: field(z.optional(path()), {
+  file: defineField(z.optional(path()), {
     description:
       "File to which epochd appends its own log; reopened on SIGUSR1. Envoy's log and fatal errors still go to stderr",
     group: "Logging and metrics",
     lifecycle: "static",
-    staticWhy: "the log file is opened at startup",
+    staticReason: "the log file is opened at startup",
     placeholder: "FILE",
     flag: "log-file",
     defaultText: "stderr",
   }),
-  format: field(z.prefault(oneOf("auto", "text", "json"), "auto"), {
+  format: defineField(z.prefault(oneOf("auto", "text", "json"), "auto"), {
     description: "Format of epochd's own log. auto selects text on a terminal and json otherwise",
     group: "Logging and metrics",
     lifecycle: "dynamic",
     placeholder: "FORMAT",
     flag: "log-format",
   }),
-  level: field(z.prefault(oneOf("debug", "info", "warn", "error"), "info"), {
+  level: defineField(z.prefault(oneOf("debug", "info", "warn", "error"), "info"), {
     description: "Minimum severity of the messages in epochd's own log",
     group: "Logging and metrics",
     lifecycle: "dynamic",
@@ -155,14 +155,14 @@ export const sectionFields = {
 export type SectionName = keyof typeof sectionFields;
 export const sectionNames = Object.keys(sectionFields) as readonly SectionName[];
 
-const noSection = { error: "expected a mapping of settings" };
+const notMappingError = { error: "expected a mapping of settings" };
 
 export const configSchema = z.strictObject({
   services: z.record(z.string(), serviceSchema, { error: "expected a mapping from service names to their settings" }),
-  api: z.prefault(z.strictObject(apiFields, noSection), {}),
-  metrics: z.prefault(z.strictObject(metricsFields, noSection), {}),
-  upgrade: z.prefault(z.strictObject(upgradeFields, noSection), {}),
-  log: z.prefault(z.strictObject(logFields, noSection), {}),
+  api: z.prefault(z.strictObject(apiFields, notMappingError), {}),
+  metrics: z.prefault(z.strictObject(metricsFields, notMappingError), {}),
+  upgrade: z.prefault(z.strictObject(upgradeFields, notMappingError), {}),
+  log: z.prefault(z.strictObject(logFields, notMappingError), {}),
 });
 export type ConfigFields = z.output<typeof configSchema>;
 
@@ -178,12 +178,15 @@ export interface FieldRow {
 /** Returns one row per setting, for the reference table of epochd.yaml. */
 export function configFieldRows(): readonly FieldRow[] {
   return [
-    ...serviceFieldDescriptions.map((field) => row("services.NAME", field)),
-    ...sectionNames.flatMap((section) => sectionFields[section].map((field) => row(section, field))),
+    ...serviceFieldDescriptions.map((field) => toFieldRow("services.NAME", field)),
+    ...sectionNames.flatMap((section) => sectionFields[section].map((field) => toFieldRow(section, field))),
   ];
 }
 
-function row(section: string, { key, flag, lifecycle, required, description, ...field }: FieldDescription): FieldRow {
+function toFieldRow(
+  section: string,
+  { key, flag, lifecycle, required, description, ...field }: FieldDescription,
+): FieldRow {
   const value = field.default ?? field.defaultText ?? (required ? "required" : "");
   return { field: `${section}.${key}`, flag: `--${flag}`, lifecycle, default: String(value), description };
 }

@@ -13,27 +13,27 @@ export interface Edit {
  * @param diff The differences from the file to the new configuration.
  * @param document The new configuration as it was submitted, without defaults.
  */
-export function editsFor(diff: ConfigDiff, document: Sections): readonly Edit[] {
+export function computeEdits(diff: ConfigDiff, document: Sections): readonly Edit[] {
   const fields = diff.changes.map(({ field, service }): Edit => {
-    const path = pathOf(field, service);
-    const given = valueAt(document, path);
+    const path = splitFieldPath(field, service);
+    const given = getValueAtPath(document, path);
     return { path, ...(given === undefined ? {} : { value: given }) };
   });
   const removed = diff.removed.map((name): Edit => ({ path: ["services", name] }));
   const added = diff.added.map((name): Edit => ({
     path: ["services", name],
-    value: valueAt(document, ["services", name]) ?? {},
+    value: getValueAtPath(document, ["services", name]) ?? {},
   }));
   return [...removed, ...fields, ...added];
 }
 
 /** Splits a dotted setting name into keys. The service name stays one key, even if it were to contain a dot. */
-function pathOf(field: string, service: string | undefined): readonly string[] {
+function splitFieldPath(field: string, service: string | undefined): readonly string[] {
   return service === undefined ? field.split(".") : ["services", service, field.slice(`services.${service}.`.length)];
 }
 
 /** Returns the value at a path of own keys in nested objects, or undefined if there is none. */
-export function valueAt(sections: unknown, path: readonly string[]): unknown {
+export function getValueAtPath(sections: unknown, path: readonly string[]): unknown {
   let value = sections;
   for (const key of path) {
     if (typeof value !== "object" || value === null || !Object.hasOwn(value, key)) return undefined;

@@ -14,7 +14,7 @@ import { reason } from "../../base/errors.ts";
  * Size limit of epochd.yaml, the same as in the API. Parsing a larger file would block the event loop and delay the
  * ready marker's refresh.
  */
-export const LARGEST_CONFIG_BYTES = 262_144;
+export const MAX_CONFIG_BYTES = 262_144;
 
 export type FileContent =
   | {
@@ -29,7 +29,7 @@ export type FileContent =
 /** Reads and parses epochd.yaml. Returns I/O and syntax errors as problems instead of throwing. */
 export async function readConfigFile(path: string): Promise<FileContent> {
   const text = await readText(path);
-  if (typeof text !== "string") return refused("--config", path, text.problem);
+  if (typeof text !== "string") return refuseFile("--config", path, text.problem);
   const digest = sha256(text);
   const parsed = parseConfig(text, path);
   return parsed.kind === "parsed"
@@ -45,30 +45,30 @@ export type ParsedConfig =
 export function parseConfig(text: string, path: string): ParsedConfig {
   // The parser's own duplicate key check is quadratic (yaml 2): a file of 469 KB took 25 s.
   const document = parseDocument(text, { prettyErrors: true, uniqueKeys: false });
-  const faults = [...document.errors, ...document.warnings];
+  const errors = [...document.errors, ...document.warnings];
   // Report only the first error, because later ones are usually caused by it.
-  const [fault] = faults;
-  if (fault !== undefined) {
-    const more = faults.length === 1 ? "" : ` (the first of ${faults.length} errors)`;
-    return { kind: "refused", problems: [{ where: path, expected: `${faultText(fault.message)}${more}` }] };
+  const [firstError] = errors;
+  if (firstError !== undefined) {
+    const more = errors.length === 1 ? "" : ` (the first of ${errors.length} errors)`;
+    return { kind: "refused", problems: [{ where: path, expected: `${formatYamlError(firstError.message)}${more}` }] };
   }
-  const twice = repeatedKey(document, text);
-  if (twice !== undefined) return { kind: "refused", problems: [{ where: path, expected: twice }] };
+  const duplicate = findDuplicateKey(document, text);
+  if (duplicate !== undefined) return { kind: "refused", problems: [{ where: path, expected: duplicate }] };
   let value: unknown;
   try {
     value = document.toJS({ maxAliasCount: 100 });
   } catch (error) {
-    return refused("--config", path, firstLine(reason(error)));
+    return refuseFile("--config", path, firstLine(reason(error)));
   }
   if (value === null || value === undefined) return { kind: "parsed", sections: {} };
   if (typeof value !== "object" || Array.isArray(value)) {
-    return refused("--config", path, "expected the sections services, api and log");
+    return refuseFile("--config", path, "expected the sections services, api and log");
   }
   return { kind: "parsed", sections: value as Readonly<Record<string, unknown>> };
 }
 
 /** Returns an error message for the first duplicate key in any mapping, or undefined if there is none. */
-function repeatedKey(document: Document, text: string): string | undefined {
+function findDuplicateKey(document: Document, text: string): string | undefined {
   let found: string | undefined;
   visit(document, {
     Map(_, map) {
@@ -92,7 +92,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
     const info = await Deno.stat(path);
     if (info.isDirectory) return { problem: "is a directory, expected a file" };
     if (!info.isFile) return { problem: "is not a regular file" };
-    if (info.size > LARGEST_CONFIG_BYTES) return { problem: `is larger than ${LARGEST_CONFIG_BYTES} bytes` };
+    if (info.size > MAX_CONFIG_BYTES) return { problem: `is larger than ${MAX_CONFIG_BYTES} bytes` };
     return await Deno.readTextFile(path);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return { problem: "does not exist" };
@@ -101,7 +101,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
   }
 }
 
-function refused(
+function refuseFile(
   where: string,
   value: string,
   expected: string,
@@ -110,7 +110,7 @@ function refused(
 }
 
 /** Returns the first line of a YAML parser error, and rewords a stack overflow as excessive nesting. */
-function faultText(message: string): string {
+function formatYamlError(message: string): string {
   const text = firstLine(message);
   const at = /( at line \d+.*)?$/.exec(text)?.[0] ?? "";
   return /call stack|stack overflow/i.test(text) ? `is nested too deep${at}` : text;

@@ -15,18 +15,18 @@ export type Persisted =
  * @param expectedDigest SHA-256 of the content on which `text` is based.
  */
 export async function replaceConfigFile(path: string, text: string, expectedDigest: string): Promise<Persisted> {
-  const no = (name: "config_read_only" | "config_file_changed", detail: string): Persisted => {
+  const refuse = (name: "config_read_only" | "config_file_changed", detail: string): Persisted => {
     return { kind: "refused", name, detail };
   };
-  const changed = () =>
-    no(
+  const refuseAsChanged = () =>
+    refuse(
       "config_file_changed",
       `${path} was edited since epochd read it: reload it first, or use --no-persist (API: persist=false)`,
     );
-  const readOnly = (why: string) =>
-    no(
+  const refuseAsReadOnly = (cause: string) =>
+    refuse(
       "config_read_only",
-      `write ${path}: ${why}; with --no-persist (API: persist=false) the change applies until epochd exits`,
+      `write ${path}: ${cause}; with --no-persist (API: persist=false) the change applies until epochd exits`,
     );
   let target: string;
   let info: Deno.FileInfo;
@@ -35,10 +35,12 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
     target = await Deno.realPath(path);
     info = await Deno.stat(target);
   } catch (error) {
-    return readOnly(reason(error));
+    return refuseAsReadOnly(reason(error));
   }
   // Respect a read-only mode even as root, who could write to the file anyway.
-  if (((info.mode ?? 0o200) & 0o222) === 0) return readOnly(`it is read-only (mode ${octal(info.mode)})`);
+  if (((info.mode ?? 0o200) & 0o222) === 0) {
+    return refuseAsReadOnly(`it is read-only (mode ${formatFileMode(info.mode)})`);
+  }
   const temporary = `${target}.epochd-${Deno.pid}.tmp`;
   try {
     await Deno.remove(temporary).catch(() => {});
@@ -49,18 +51,18 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
     // Check for a concurrent edit as late as possible. A race of microseconds remains before the rename.
     if (sha256(await readText(target)) !== expectedDigest) {
       await Deno.remove(temporary);
-      return changed();
+      return refuseAsChanged();
     }
     await Deno.rename(temporary, target);
   } catch (error) {
     await Deno.remove(temporary).catch(() => {});
-    return readOnly(reason(error));
+    return refuseAsReadOnly(reason(error));
   }
   // Ignore file systems that cannot sync a directory. The content is already synced, and the rename is atomic.
   await syncDirectory(dirname(target)).catch(() => {});
   return { kind: "written", digest: sha256(text) };
 }
 
-function octal(mode: number | null): string {
+function formatFileMode(mode: number | null): string {
   return ((mode ?? 0) & 0o7777).toString(8).padStart(4, "0");
 }

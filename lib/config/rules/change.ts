@@ -5,8 +5,8 @@
  */
 
 import type { WaitingStatus } from "../../core/status/status.ts";
-import type { Written } from "../fields/serialize.ts";
-import type { FieldChange, ServiceAction, Verdict } from "./lifecycle.ts";
+import type { SerializedValue } from "../fields/serialize.ts";
+import type { ChangeImpact, FieldChange, ServiceAction } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
 
 /** Why a configuration change was refused. These names are part of the API, like the core's refusal names. */
@@ -26,8 +26,8 @@ export type ConfigRefusalName =
 /** A requested change to a setting that cannot change while epochd runs. */
 export interface StaticField {
   readonly field: string;
-  readonly running?: Written;
-  readonly asked?: Written;
+  readonly running?: SerializedValue;
+  readonly asked?: SerializedValue;
   readonly why: string;
   readonly remedy: string;
 }
@@ -56,7 +56,7 @@ export interface ServiceOutcome {
 export interface ChangeDone {
   readonly kind: "done";
   readonly dryRun: boolean;
-  readonly verdict: Exclude<Verdict, "refused">;
+  readonly verdict: Exclude<ChangeImpact, "refused">;
   readonly changes: readonly FieldChange[];
   readonly services: Readonly<Record<string, ServiceOutcome>>;
   /** Digest of the resulting configuration, used as its ETag. */

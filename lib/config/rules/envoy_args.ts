@@ -14,7 +14,7 @@ export interface ArgProblem {
 }
 
 /** Returns the value of the first occurrence of `flag` in Envoy's arguments, or undefined. */
-export function flagValue(userArgs: readonly string[], flag: string): string | undefined {
+export function findFlagValue(userArgs: readonly string[], flag: string): string | undefined {
   return splitArgs(userArgs).find((item) => item.flag === flag)?.value;
 }
 

@@ -16,8 +16,8 @@ export interface EnvoyFlag {
   readonly reserved?: string;
 }
 
-const use = (flag: string) => `epochd's own ${flag}`;
-const never = (why: string) => `no such flag: ${why}`;
+const useInstead = (flag: string) => `epochd's own ${flag}`;
+const forbidden = (reason: string) => `no such flag: ${reason}`;
 
 const SWITCHES = [
   "--allow-unknown-fields",
@@ -52,23 +52,23 @@ const VALUES = [
 ];
 
 const RESERVED: Readonly<Record<string, readonly [takesValue: boolean, reserved: string]>> = {
-  "-c": [true, use("--envoy-config")],
-  "--config-path": [true, use("--envoy-config")],
-  "--base-id": [true, use("--base-id")],
-  "--concurrency": [true, use("--concurrency")],
-  "--drain-time-s": [true, use("--drain-time")],
-  "--parent-shutdown-time-s": [true, use("--parent-shutdown-time")],
-  "--restart-epoch": [true, never("epochd numbers the epochs")],
-  "--mode": [true, never("epochd runs Envoy in serve mode and validates the bootstrap itself")],
-  "--use-dynamic-base-id": [false, use("--base-id")],
-  "--disable-hot-restart": [false, never("epochd requires hot restart")],
-  "--skip-hot-restart-on-no-parent": [false, never("epochd sets it when needed")],
-  "--skip-hot-restart-parent-stats": [false, never("counters must continue across a handoff")],
-  "--socket-path": [true, use("--hot-restart-sockets")],
-  "--hot-restart-version": [false, never("it prints and exits")],
-  "--version": [false, never("it prints and exits")],
-  "--help": [false, never("it prints and exits")],
-  "-h": [false, never("it prints and exits")],
+  "-c": [true, useInstead("--envoy-config")],
+  "--config-path": [true, useInstead("--envoy-config")],
+  "--base-id": [true, useInstead("--base-id")],
+  "--concurrency": [true, useInstead("--concurrency")],
+  "--drain-time-s": [true, useInstead("--drain-time")],
+  "--parent-shutdown-time-s": [true, useInstead("--parent-shutdown-time")],
+  "--restart-epoch": [true, forbidden("epochd numbers the epochs")],
+  "--mode": [true, forbidden("epochd runs Envoy in serve mode and validates the bootstrap itself")],
+  "--use-dynamic-base-id": [false, useInstead("--base-id")],
+  "--disable-hot-restart": [false, forbidden("epochd requires hot restart")],
+  "--skip-hot-restart-on-no-parent": [false, forbidden("epochd sets it when needed")],
+  "--skip-hot-restart-parent-stats": [false, forbidden("counters must continue across a handoff")],
+  "--socket-path": [true, useInstead("--hot-restart-sockets")],
+  "--hot-restart-version": [false, forbidden("it prints and exits")],
+  "--version": [false, forbidden("it prints and exits")],
+  "--help": [false, forbidden("it prints and exits")],
+  "-h": [false, forbidden("it prints and exits")],
 };
 
 export const ENVOY_FLAGS: Readonly<Record<string, EnvoyFlag>> = {

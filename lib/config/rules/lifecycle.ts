@@ -7,7 +7,7 @@
 import type { FieldDescription, Lifecycle } from "../../settings/field.ts";
 import { sectionFields, sectionNames } from "../fields/schema.ts";
 import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
-import type { Written, WrittenConfig, WrittenFields } from "../fields/serialize.ts";
+import type { SerializedConfig, SerializedFields, SerializedValue } from "../fields/serialize.ts";
 
 export interface FieldChange {
   /** The setting's dotted path, such as `services.edge.drain_time`. */
@@ -16,8 +16,8 @@ export interface FieldChange {
   readonly service?: string;
   readonly lifecycle: Lifecycle;
   /** The current value, or undefined if the setting is unset. */
-  readonly running?: Written;
-  readonly asked?: Written;
+  readonly running?: SerializedValue;
+  readonly asked?: SerializedValue;
 }
 
 export interface ConfigDiff {
@@ -31,10 +31,10 @@ export interface ConfigDiff {
 export type ServiceAction = "none" | "dynamic" | "hot_restart" | "add" | "remove";
 
 /** How a configuration change takes effect, determined by its most disruptive setting. */
-export type Verdict = "unchanged" | "dynamic" | "hot_restart" | "refused";
+export type ChangeImpact = "unchanged" | "dynamic" | "hot_restart" | "refused";
 
 /** Returns the changed settings and the added and removed services. */
-export function diffConfigs(running: WrittenConfig, asked: WrittenConfig): ConfigDiff {
+export function diffConfigs(running: SerializedConfig, asked: SerializedConfig): ConfigDiff {
   const before = Object.keys(running.services);
   const after = Object.keys(asked.services);
   const both = before.filter((name) => Object.hasOwn(asked.services, name));
@@ -59,13 +59,13 @@ export function diffConfigs(running: WrittenConfig, asked: WrittenConfig): Confi
 function diffFields(
   descriptions: readonly FieldDescription[],
   section: string,
-  running: WrittenFields,
-  asked: WrittenFields,
+  running: SerializedFields,
+  asked: SerializedFields,
   service?: string,
 ): readonly FieldChange[] {
   return descriptions.flatMap(({ key, lifecycle }) => {
     const [before, after] = [running[key], asked[key]];
-    if (sameValue(before, after)) return [];
+    if (isSameValue(before, after)) return [];
     return [{
       field: `${section}.${key}`,
       lifecycle,
@@ -77,7 +77,7 @@ function diffFields(
 }
 
 /** Whether two setting values are equal, comparing lists by content. */
-export function sameValue(one: unknown, other: unknown): boolean {
+export function isSameValue(one: unknown, other: unknown): boolean {
   return one === other || JSON.stringify(one) === JSON.stringify(other);
 }
 
@@ -85,12 +85,12 @@ export function isUnchanged({ changes, added, removed }: ConfigDiff): boolean {
   return changes.length + added.length + removed.length === 0;
 }
 
-export function staticChanges({ changes }: ConfigDiff): readonly FieldChange[] {
+export function findStaticChanges({ changes }: ConfigDiff): readonly FieldChange[] {
   return changes.filter(({ lifecycle }) => lifecycle === "static");
 }
 
 /** Returns what the configuration change does to `service`. */
-export function actionOf(diff: ConfigDiff, service: string): ServiceAction {
+export function getServiceAction(diff: ConfigDiff, service: string): ServiceAction {
   if (diff.added.includes(service)) return "add";
   if (diff.removed.includes(service)) return "remove";
   const own = diff.changes.filter((change) => change.service === service);
@@ -99,8 +99,8 @@ export function actionOf(diff: ConfigDiff, service: string): ServiceAction {
 }
 
 /** Returns how the configuration change takes effect. A change to any static setting is refused. */
-export function verdictOf(diff: ConfigDiff): Verdict {
+export function classifyChange(diff: ConfigDiff): ChangeImpact {
   if (isUnchanged(diff)) return "unchanged";
-  if (staticChanges(diff).length > 0) return "refused";
+  if (findStaticChanges(diff).length > 0) return "refused";
   return diff.changes.some(({ lifecycle }) => lifecycle === "hot-restart") ? "hot_restart" : "dynamic";
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Problem, shown } from "./problem.ts";
+import { formatProblemValue, type Problem } from "./problem.ts";
 import { reason } from "../../base/errors.ts";
 import { readTextNow } from "../../base/content.ts";
 import { parsePublicKey } from "../../base/minisign.ts";
@@ -22,8 +22,8 @@ export function findExecutable(name: string, searchPath: string): string | undef
   if (name.includes("/")) return name;
   const directories = (searchPath || DEFAULT_SEARCH_PATH).split(":").filter((entry) => entry.startsWith("/"));
   return directories.map((directory) => `${directory}/${name}`).find((candidate) => {
-    const info = statOf(candidate);
-    return typeof info === "object" && info.isFile && isExecutable(info) && !isItself(info);
+    const info = tryStat(candidate);
+    return typeof info === "object" && info.isFile && isExecutable(info) && !isEpochdBinary(info);
   });
 }
 
@@ -36,45 +36,45 @@ export function findExecutable(name: string, searchPath: string): string | undef
 export function checkPaths(
   bootstrap: string,
   executable: string | undefined,
-  asked: string,
+  configuredPath: string,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
   const problems: Problem[] = [];
-  const bootstrapWrong = notAFile(bootstrap);
+  const bootstrapWrong = checkRegularFile(bootstrap);
   if (bootstrapWrong !== undefined) {
     const expected = `${bootstrapWrong}, expected Envoy's bootstrap file`;
-    problems.push({ where: nameOf("envoy_config"), value: shown(bootstrap), expected });
+    problems.push({ where: nameOf("envoy_config"), value: formatProblemValue(bootstrap), expected });
   }
-  const executableWrong = executable === undefined ? "is not in PATH" : notExecutable(executable);
+  const executableWrong = executable === undefined ? "is not in PATH" : checkExecutableFile(executable);
   if (executableWrong !== undefined) {
     const expected = `${executableWrong}, expected Envoy's executable`;
-    problems.push({ where: nameOf("envoy_path"), value: shown(asked), expected });
+    problems.push({ where: nameOf("envoy_path"), value: formatProblemValue(configuredPath), expected });
   }
   return problems;
 }
 
-function notAFile(path: string): string | undefined {
-  const info = statOf(path);
+function checkRegularFile(path: string): string | undefined {
+  const info = tryStat(path);
   if (typeof info === "string") return info;
   if (info.isFile) return undefined;
   return info.isDirectory ? "is a directory" : "is not a regular file";
 }
 
-function notExecutable(path: string): string | undefined {
-  const wrong = notAFile(path);
+function checkExecutableFile(path: string): string | undefined {
+  const wrong = checkRegularFile(path);
   if (wrong !== undefined) return wrong;
-  const info = statOf(path);
+  const info = tryStat(path);
   if (typeof info === "string") return info;
   if (!isExecutable(info)) return "is not executable";
-  return isItself(info) ? "is epochd itself" : undefined;
+  return isEpochdBinary(info) ? "is epochd itself" : undefined;
 }
 
-function isItself({ dev, ino }: Deno.FileInfo): boolean {
-  const own = statOf(Deno.execPath());
+function isEpochdBinary({ dev, ino }: Deno.FileInfo): boolean {
+  const own = tryStat(Deno.execPath());
   return typeof own === "object" && own.dev === dev && own.ino === ino;
 }
 
-function statOf(path: string): Deno.FileInfo | string {
+function tryStat(path: string): Deno.FileInfo | string {
   try {
     return Deno.statSync(path);
   } catch (error) {
@@ -89,21 +89,21 @@ function isExecutable(info: Deno.FileInfo): boolean {
 }
 
 /** Size limit of a minisign public key file, which holds only a comment and 56 characters. */
-const LARGEST_KEY_BYTES = 4_096;
+const MAX_KEY_FILE_BYTES = 4_096;
 
 /** Checks that each value is a base64 minisign public key or the path of a file that contains one. */
 export function checkPublicKeys(values: readonly string[], where: string): readonly Problem[] {
   return values.flatMap((value) => {
-    const wrong = parsePublicKey(value) === undefined ? wrongFile(value) : undefined;
+    const wrong = parsePublicKey(value) === undefined ? checkPublicKeyFile(value) : undefined;
     if (wrong === undefined) return [];
     const expected = `${wrong}, expected a minisign public key, as base64 (RW...) or in a file`;
-    return [{ where, value: shown(value), expected }];
+    return [{ where, value: formatProblemValue(value), expected }];
   });
 }
 
-function wrongFile(path: string): string | undefined {
+function checkPublicKeyFile(path: string): string | undefined {
   try {
-    return parsePublicKey(readTextNow(path, LARGEST_KEY_BYTES)) === undefined
+    return parsePublicKey(readTextNow(path, MAX_KEY_FILE_BYTES)) === undefined
       ? "contains no minisign public key"
       : undefined;
   } catch (error) {

@@ -16,22 +16,22 @@ export interface Problem {
 }
 
 /** Attributes a `--config` problem to the file itself, for commands that take the file as an argument. */
-export function aboutFile(problem: Problem): Problem {
+export function attributeToFile(problem: Problem): Problem {
   const { where, value, expected } = problem;
   return where === "--config" && value !== undefined ? { where: value, expected } : problem;
 }
 
 /** Formats a problem as `WHERE VALUE: EXPECTED`. */
-export function problemLine({ where, value, expected }: Problem): string {
+export function formatProblem({ where, value, expected }: Problem): string {
   return value === undefined ? `${where}: ${expected}` : `${where} ${value}: ${expected}`;
 }
 
 /** Returns the flag, variable or file location that set the value at `path`, for use in error messages. */
-export type Namer = (path: readonly PropertyKey[]) => string;
+export type SourceNamer = (path: readonly PropertyKey[]) => string;
 
 export interface IssueContext {
   readonly raw: unknown;
-  readonly nameOf: Namer;
+  readonly nameOf: SourceNamer;
   /** Returns the valid keys of the section at `path`. */
   readonly keysAt: (path: readonly PropertyKey[]) => readonly string[];
   /** Returns the description of the setting at `path`, to explain a required setting that is missing. */
@@ -39,30 +39,34 @@ export interface IssueContext {
 }
 
 /** Limit of the problems reported together. More would not help, and formatting them blocks the event loop. */
-const MOST_PROBLEMS = 50;
+const MAX_PROBLEMS = 50;
 
 /** Converts zod's validation issues into problems, with suggestions for misspelled keys. */
 export function toProblems(issues: readonly z.core.$ZodIssue[], context: IssueContext): readonly Problem[] {
   const problems: Problem[] = [];
-  for (const issue of issues.slice(0, MOST_PROBLEMS)) problems.push(...problemsOf(issue, context));
+  for (const issue of issues.slice(0, MAX_PROBLEMS)) problems.push(...convertIssue(issue, context));
   const count = issues.reduce((sum, issue) => sum + (issue.code === "unrecognized_keys" ? issue.keys.length : 1), 0);
-  return firstOf(problems, context.nameOf, count);
+  return truncateProblems(problems, context.nameOf, count);
 }
 
 /**
  * Truncates the list to the reporting limit and appends a note with the total. Pass `count` if `problems` is already
  * incomplete.
  */
-export function firstOf(problems: readonly Problem[], nameOf: Namer, count = problems.length): readonly Problem[] {
-  if (count <= MOST_PROBLEMS) return problems;
+export function truncateProblems(
+  problems: readonly Problem[],
+  nameOf: SourceNamer,
+  count = problems.length,
+): readonly Problem[] {
+  if (count <= MAX_PROBLEMS) return problems;
   const where = nameOf([]);
-  const expected = `the first ${MOST_PROBLEMS} of ${count} problems`;
-  return [...problems.slice(0, MOST_PROBLEMS), { where: where === "" ? "configuration" : where, expected }];
+  const expected = `the first ${MAX_PROBLEMS} of ${count} problems`;
+  return [...problems.slice(0, MAX_PROBLEMS), { where: where === "" ? "configuration" : where, expected }];
 }
 
-function problemsOf(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
+function convertIssue(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
   if (issue.code === "unrecognized_keys") {
-    return issue.keys.slice(0, MOST_PROBLEMS).map((key) => {
+    return issue.keys.slice(0, MAX_PROBLEMS).map((key) => {
       const meant = nearest(key, context.keysAt(issue.path));
       return {
         where: context.nameOf([...issue.path, key]),
@@ -70,24 +74,24 @@ function problemsOf(issue: z.core.$ZodIssue, context: IssueContext): readonly Pr
       };
     });
   }
-  const value = valueAt(context.raw, issue.path);
+  const value = getValueAtPath(context.raw, issue.path);
   const where = context.nameOf(issue.path);
   if (value === undefined) {
     const purpose = context.purposeOf(issue.path);
     return [{ where, expected: purpose === undefined ? issue.message : `missing (${purpose})` }];
   }
-  return [{ where, value: shown(value), expected: issue.message }];
+  return [{ where, value: formatProblemValue(value), expected: issue.message }];
 }
 
 /** Formats a value for an error message: on one line, quoted if necessary, and truncated to 120 characters. */
-export function shown(value: unknown): string {
+export function formatProblemValue(value: unknown): string {
   const text = typeof value === "string"
     ? (/^[^\s"'\p{C}]+$/u.test(value) ? value : JSON.stringify(value))
     : JSON.stringify(value) ?? String(value);
   return text.length > 120 ? `${text.slice(0, 117)}...` : text;
 }
 
-function valueAt(raw: unknown, path: readonly PropertyKey[]): unknown {
+function getValueAtPath(raw: unknown, path: readonly PropertyKey[]): unknown {
   let value = raw;
   for (const key of path) {
     if (typeof value !== "object" || value === null) return undefined;

@@ -1,14 +1,14 @@
 import { resolve } from "node:path";
-import type { Namer, Problem } from "./problem.ts";
+import type { Problem, SourceNamer } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
-import { LONGEST_SOCKET_DIR_BYTES, mayHoldSockets, stateDirOf } from "../../settings/service_config.ts";
-import { timingProblems } from "./timing.ts";
+import { canHoldSocketFiles, MAX_SOCKET_DIR_BYTES, resolveStateDir } from "../../settings/service_config.ts";
+import { findTimingProblems } from "./timing.ts";
 import type { ServiceFields } from "../../settings/service_schema.ts";
 
 const serviceNamePattern = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/;
 
 /** Checks the rules that involve several settings or several services, which the schema cannot express. */
-export function checkRules(config: ConfigFields, nameOf: Namer): readonly Problem[] {
+export function checkRules(config: ConfigFields, nameOf: SourceNamer): readonly Problem[] {
   const services = Object.entries(config.services);
   const problems: Problem[] = [];
   if (services.length === 0) {
@@ -22,27 +22,27 @@ export function checkRules(config: ConfigFields, nameOf: Namer): readonly Proble
       });
     }
     const nameOfField = (key: string) => nameOf(["services", name, key]);
-    problems.push(...slotProblems(service, nameOfField), ...drainProblems(service, nameOfField));
-    problems.push(...gateProblems(service, nameOfField));
-    if (service.hot_restart_sockets === "files" && !mayHoldSockets(stateDirOf(name, service))) {
+    problems.push(...checkSlotSettings(service, nameOfField), ...checkDrainSettings(service, nameOfField));
+    problems.push(...checkGateSettings(service, nameOfField));
+    if (service.hot_restart_sockets === "files" && !canHoldSocketFiles(resolveStateDir(name, service))) {
       problems.push({
         where: nameOfField("hot_restart_sockets"),
         value: "files",
         expected:
-          `socket files require a state directory path of at most ${LONGEST_SOCKET_DIR_BYTES} bytes, expected a shorter path or \`abstract\``,
+          `socket files require a state directory path of at most ${MAX_SOCKET_DIR_BYTES} bytes, expected a shorter path or \`abstract\``,
       });
     }
     problems.push(
-      ...timingProblems(service, nameOfField).map(({ key, ...rest }) => ({ where: nameOfField(key), ...rest })),
+      ...findTimingProblems(service, nameOfField).map(({ key, ...rest }) => ({ where: nameOfField(key), ...rest })),
     );
   }
   for (const key of ["base_id", "ready_marker", "state_dir", "binary_dir"] as const) {
-    problems.push(...checkDistinct(services, key, nameOf));
+    problems.push(...checkUniqueAcrossServices(services, key, nameOf));
   }
   return problems;
 }
 
-function gateProblems(
+function checkGateSettings(
   { gate_url, gate_approved, gate_bootstrap }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
@@ -59,7 +59,7 @@ function gateProblems(
  * Rejects settings that conflict with `slot`. A superseded slot must stay on standby, and its Envoy cannot outlive the
  * container.
  */
-function slotProblems(
+function checkSlotSettings(
   { slot, slot_file, when_superseded, on_supervisor_death }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
@@ -80,7 +80,7 @@ function slotProblems(
 }
 
 /** Rejects `drain: until_empty` if Envoy can outlive epochd, because no supervisor may be left to terminate it. */
-function drainProblems(
+function checkDrainSettings(
   { drain, on_supervisor_death }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
@@ -89,20 +89,20 @@ function drainProblems(
   return [{ where: nameOf("drain"), value: drain, expected: `is not possible with ${other}, expected full_time` }];
 }
 
-function checkDistinct(
+function checkUniqueAcrossServices(
   services: readonly (readonly [string, ServiceFields])[],
   key: "base_id" | "ready_marker" | "state_dir" | "binary_dir",
-  nameOf: Namer,
+  nameOf: SourceNamer,
 ): readonly Problem[] {
   const holders = new Map<string | number, string>();
   return services.flatMap(([name, service]) => {
-    const value = key === "state_dir" ? stateDirOf(name, service) : service[key];
+    const value = key === "state_dir" ? resolveStateDir(name, service) : service[key];
     if (value === undefined) return [];
     // Normalize paths, so that different spellings of one path compare equal.
-    const meant = typeof value === "string" ? resolve(value) : value;
-    const holder = holders.get(meant);
+    const normalized = typeof value === "string" ? resolve(value) : value;
+    const holder = holders.get(normalized);
     if (holder === undefined) {
-      holders.set(meant, name);
+      holders.set(normalized, name);
       return [];
     }
     return [{

@@ -7,20 +7,20 @@
 
 import type { StaticField } from "./change.ts";
 import type { ConfigDiff } from "./lifecycle.ts";
-import type { WrittenConfig } from "../fields/serialize.ts";
+import type { SerializedConfig } from "../fields/serialize.ts";
 
 /**
  * The settings that determine which code runs. A bootstrap can contain Lua, and `envoy_args` can carry a bootstrap in
  * `--config-yaml`.
  */
-const guarded: ReadonlySet<string> = new Set(["binary_public_keys", "envoy_path", "envoy_args", "envoy_config"]);
+const CODE_SETTINGS: ReadonlySet<string> = new Set(["binary_public_keys", "envoy_path", "envoy_args", "envoy_config"]);
 
 /**
  * Returns the parts of a configuration change that could bypass signature checks. Returns an empty list if no service
  * requires signatures.
  */
-export function waysRoundSignatures(
-  running: WrittenConfig,
+export function findSignatureBypasses(
+  running: SerializedConfig,
   { changes, added, removed }: ConfigDiff,
 ): readonly StaticField[] {
   const signed = Object.entries(running.services).flatMap(([name, { binary_public_keys: keys }]) =>
@@ -32,7 +32,7 @@ export function waysRoundSignatures(
     remedy: "change it in epochd.yaml, then SIGHUP or `epochd reload`",
   };
   return [
-    ...changes.filter(({ field, service }) => service !== undefined && guarded.has(field.split(".").at(-1)!))
+    ...changes.filter(({ field, service }) => service !== undefined && CODE_SETTINGS.has(field.split(".").at(-1)!))
       .map(({ field, running, asked }) => ({
         field,
         ...(running === undefined ? {} : { running }),

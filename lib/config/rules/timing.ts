@@ -13,54 +13,57 @@ import type { ServiceFields } from "../../settings/service_schema.ts";
  */
 export const STOP_MARGIN_MS = 5_000;
 
-export type Times = Pick<
+export type TimingSettings = Pick<
   ServiceFields,
   "drain_time" | "parent_shutdown_time" | "grace_period" | "pre_drain_delay"
 >;
 
 export interface TimingProblem {
-  readonly key: keyof Times;
+  readonly key: keyof TimingSettings;
   readonly value: string;
   readonly expected: string;
 }
 
 /** Returns the duration in milliseconds that the pod's termination grace period must exceed. */
-export function leastGraceMs(times: Times): number {
+export function minGracePeriodMs(times: TimingSettings): number {
   return Math.max(times.parent_shutdown_time, times.pre_drain_delay + times.drain_time) + STOP_MARGIN_MS;
 }
 
 /** Returns the violated timing rules. `nameOf` returns the flag or file location that set a value. */
-export function timingProblems(times: Times, nameOf: (key: keyof Times) => string): readonly TimingProblem[] {
+export function findTimingProblems(
+  times: TimingSettings,
+  nameOf: (key: keyof TimingSettings) => string,
+): readonly TimingProblem[] {
   const { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } = times;
   const problems: TimingProblem[] = [];
   if (drain_time >= parent_shutdown_time) {
     problems.push({
       key: "parent_shutdown_time",
       value: formatDuration(parent_shutdown_time),
-      expected: `must be greater than ${fieldOf(nameOf("drain_time"))} (${
+      expected: `must be greater than ${shortenSourceName(nameOf("drain_time"))} (${
         formatDuration(drain_time)
       }), or the old epoch is terminated before it has drained`,
     });
   }
   if (grace_period === 0) return problems;
-  const tooShort = (names: readonly (keyof Times)[], leastMs: number, what: string) => {
+  const requireGracePeriod = (names: readonly (keyof TimingSettings)[], leastMs: number, what: string) => {
     if (grace_period > leastMs) return;
     problems.push({
       key: "grace_period",
       value: formatDuration(grace_period),
       expected: `must be greater than ${
-        [...names.map((name) => fieldOf(nameOf(name))), formatDuration(STOP_MARGIN_MS)].join(" plus ")
+        [...names.map((name) => shortenSourceName(nameOf(name))), formatDuration(STOP_MARGIN_MS)].join(" plus ")
       } (${formatDuration(leastMs)}), or kubelet kills ${what}`,
     });
   };
   const parentMs = parent_shutdown_time + STOP_MARGIN_MS;
   const stopMs = pre_drain_delay + drain_time + STOP_MARGIN_MS;
-  tooShort(["parent_shutdown_time"], parentMs, "an old epoch that is still draining");
-  tooShort(["pre_drain_delay", "drain_time"], stopMs, "Envoy while it is still draining at shutdown");
+  requireGracePeriod(["parent_shutdown_time"], parentMs, "an old epoch that is still draining");
+  requireGracePeriod(["pre_drain_delay", "drain_time"], stopMs, "Envoy while it is still draining at shutdown");
   return problems;
 }
 
 /** Shortens `epochd.yaml: services.edge.drain_time` to `drain_time`. Returns a flag unchanged. */
-function fieldOf(name: string): string {
+function shortenSourceName(name: string): string {
   return name.startsWith("--") ? name : name.slice(name.lastIndexOf(".") + 1);
 }

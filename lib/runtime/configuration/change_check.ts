@@ -2,21 +2,31 @@
 // file, signal and API. Must not: change anything.
 
 import { type ConfigRefusal, refuseChange, type StaticField } from "../../config/rules/change.ts";
-import { valueAt } from "../../config/file/edits.ts";
-import { actionOf, type ConfigDiff, diffConfigs, sameValue, staticChanges } from "../../config/rules/lifecycle.ts";
+import { getValueAtPath } from "../../config/file/edits.ts";
+import {
+  type ConfigDiff,
+  diffConfigs,
+  findStaticChanges,
+  getServiceAction,
+  isSameValue,
+} from "../../config/rules/lifecycle.ts";
 import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
-import { problemLine } from "../../config/rules/problem.ts";
-import { waysRoundSignatures } from "../../config/rules/signature_bypass.ts";
+import { formatProblem } from "../../config/rules/problem.ts";
+import { findSignatureBypasses } from "../../config/rules/signature_bypass.ts";
 import type { RunConfig } from "../../config/run_config.ts";
-import { pinnedField, staticDetail, staticField } from "../../config/rules/static_refusal.ts";
-import { type WrittenConfig, writtenConfig } from "../../config/fields/serialize.ts";
+import {
+  explainOverriddenChange,
+  explainStaticChange,
+  formatStaticRefusal,
+} from "../../config/rules/static_refusal.ts";
+import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
 import type { RunningServices } from "./running_services.ts";
 
 export interface RunningConfig {
   readonly config: RunConfig;
   /** As it was asked for, without flags and defaults. */
   readonly document: Sections;
-  readonly written: WrittenConfig;
+  readonly written: SerializedConfig;
 }
 
 export type CheckedChange =
@@ -34,14 +44,16 @@ export function checkChange(
   const checked = checkSections(sections, origin, where);
   if (checked.kind === "refused") {
     const { problems } = checked;
-    return refuseChange("config_invalid", `nothing was changed: ${problems.map(problemLine).join("; ")}`, { problems });
+    return refuseChange("config_invalid", `nothing was changed: ${problems.map(formatProblem).join("; ")}`, {
+      problems,
+    });
   }
-  const written = writtenConfig(checked.fields);
+  const written = serializeConfig(checked.fields);
   const pinned = byPerson ? pinnedChanges(running, sections, checked.pinned) : [];
   const diff = diffConfigs(running.written, written);
-  const guarded = byPerson ? waysRoundSignatures(running.written, diff) : [];
-  const fields = [...pinned, ...staticChanges(diff).map(staticField), ...guarded];
-  if (fields.length > 0) return refuseChange("static_parameter", staticDetail(fields), { fields });
+  const guarded = byPerson ? findSignatureBypasses(running.written, diff) : [];
+  const fields = [...pinned, ...findStaticChanges(diff).map(explainStaticChange), ...guarded];
+  if (fields.length > 0) return refuseChange("static_parameter", formatStaticRefusal(fields), { fields });
   return { kind: "may", asked: { config: checked.config, document: sections, written }, diff };
 }
 
@@ -53,10 +65,12 @@ function pinnedChanges(
 ): readonly StaticField[] {
   return [...pinned].flatMap(([field, by]) => {
     const path = field.split(".");
-    const asked = valueAt(sections, path);
-    const runs = valueAt(written, path) as Parameters<typeof pinnedField>[2];
-    if (asked === undefined || sameValue(asked, runs) || sameValue(asked, valueAt(document, path))) return [];
-    return [pinnedField(field, by, runs, asked)];
+    const asked = getValueAtPath(sections, path);
+    const runs = getValueAtPath(written, path) as Parameters<typeof explainOverriddenChange>[2];
+    if (asked === undefined || isSameValue(asked, runs) || isSameValue(asked, getValueAtPath(document, path))) {
+      return [];
+    }
+    return [explainOverriddenChange(field, by, runs, asked)];
   });
 }
 
@@ -67,7 +81,7 @@ export async function preflightChange(
   diff: ConfigDiff,
 ): Promise<ConfigRefusal | undefined> {
   const concerned = Object.entries(config.services).filter(([name]) =>
-    ["hot_restart", "add"].includes(actionOf(diff, name))
+    ["hot_restart", "add"].includes(getServiceAction(diff, name))
   );
   const refusals = await Promise.all(concerned.map(async ([name, service]) => {
     const no = await runningServices.preflight(name, service);

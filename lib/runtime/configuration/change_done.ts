@@ -1,8 +1,14 @@
 // Owns: what a change of the configuration does to each service, as the answer says it. Pure. Must not: do it.
 
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
-import { actionOf, type ConfigDiff, diffConfigs, isUnchanged, verdictOf } from "../../config/rules/lifecycle.ts";
-import type { WrittenConfig } from "../../config/fields/serialize.ts";
+import {
+  classifyChange,
+  type ConfigDiff,
+  diffConfigs,
+  getServiceAction,
+  isUnchanged,
+} from "../../config/rules/lifecycle.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import { digestOf } from "./config_summary.ts";
 import type { RunningConfig } from "./change_check.ts";
@@ -14,19 +20,19 @@ export interface DoneOptions {
   readonly requests: Readonly<Record<string, string>>;
   readonly dryRun: boolean;
   /** What epochd.yaml says; undefined where there is none. */
-  readonly file: WrittenConfig | undefined;
+  readonly file: SerializedConfig | undefined;
 }
 
 /** `then`: the configuration that runs when the change is done. */
 export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig, options: DoneOptions): ChangeDone {
   const { restartAll, requests, dryRun, file } = options;
   const services = [...Object.keys(config.services), ...diff.removed].map((name): [string, ServiceOutcome] => {
-    const own = actionOf(diff, name);
+    const own = getServiceAction(diff, name);
     const action = restartAll && (own === "none" || own === "dynamic") ? "hot_restart" : own;
     const request = requests[name];
     return [name, { action, ...(request === undefined ? {} : { request }) }];
   });
-  const verdict = verdictOf(diff);
+  const verdict = classifyChange(diff);
   return {
     kind: "done",
     dryRun,
@@ -41,7 +47,7 @@ export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig,
 /** Services whose serving epoch is replaced or ends by the change. */
 export function endingServices(diff: ConfigDiff, { services }: RunConfig, restartAll: boolean): readonly string[] {
   return [...Object.keys(services), ...diff.removed].filter((name) => {
-    const action = actionOf(diff, name);
+    const action = getServiceAction(diff, name);
     return action === "hot_restart" || action === "remove" || (restartAll && action !== "add");
   });
 }

@@ -2,20 +2,20 @@
 // Must not: decide what is accepted. Loaded when it is first needed: the YAML library costs a start 20 ms.
 
 import { refuseChange } from "../../config/rules/change.ts";
-import { editsFor } from "../../config/file/edits.ts";
+import { computeEdits } from "../../config/file/edits.ts";
 import { parseConfig, readConfigFile } from "../../config/file/file.ts";
 import { diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
 import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
-import { type WrittenConfig, writtenConfig } from "../../config/fields/serialize.ts";
-import { aboutFile, problemLine } from "../../config/rules/problem.ts";
+import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
+import { attributeToFile, formatProblem } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
 
 /** The file as it was accepted last. */
 export interface KnownFile {
   readonly digest: string;
-  readonly written: WrittenConfig;
+  readonly written: SerializedConfig;
 }
 
 type Refused = ReturnType<typeof refuseChange>;
@@ -29,7 +29,7 @@ export async function readSections(
   const file = await readConfigFile(path);
   if (file.kind === "read") return file;
   const { problems } = file;
-  const texts = problems.map(aboutFile).map(problemLine);
+  const texts = problems.map(attributeToFile).map(formatProblem);
   const refused = refuseChange("config_invalid", `nothing was changed: ${texts.join("; ")}`, { problems });
   return { ...refused, fileDigest: file.digest ?? "" };
 }
@@ -57,7 +57,7 @@ export async function writeBack(
   if (now.kind === "refused") {
     return refuseChange("config_read_only", `${path} can't be read: ${now.problems[0]?.expected}`);
   }
-  const edited = editYaml(now.text, editsFor(diff, asked.document));
+  const edited = editYaml(now.text, computeEdits(diff, asked.document));
   if ("why" in edited) return cantSay(path, edited.why);
   // What was written must be what was asked for, whatever anchors and merges the file uses.
   const parsed = parseConfig(edited.text, path);
@@ -65,7 +65,7 @@ export async function writeBack(
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
     return cantSay(path, "the edited text is no valid configuration");
   }
-  const written = writtenConfig(checked.fields);
+  const written = serializeConfig(checked.fields);
   if (!isUnchanged(diffConfigs(written, asked.written))) return cantSay(path, "its anchors or merges stand in the way");
   const done = await replaceConfigFile(path, edited.text, now.digest);
   if (done.kind === "refused") return refuseChange(done.name, done.detail);

@@ -3,15 +3,19 @@
 
 import { sha256 } from "../../base/content.ts";
 import { type ConfigDiff, diffConfigs, type FieldChange } from "../../config/rules/lifecycle.ts";
-import { shown } from "../../config/fields/format_value.ts";
-import type { Written, WrittenConfig } from "../../config/fields/serialize.ts";
+import { formatSettingValue } from "../../config/fields/format_value.ts";
+import type { SerializedConfig, SerializedValue } from "../../config/fields/serialize.ts";
 
 /** Where running and file differ, and a file that was refused. */
 export interface ConfigSummary {
   readonly digest: string;
   readonly path?: string;
   /** Absent without a file, or when they say the same. */
-  readonly differences?: readonly { readonly field: string; readonly running?: Written; readonly file?: Written }[];
+  readonly differences?: readonly {
+    readonly field: string;
+    readonly running?: SerializedValue;
+    readonly file?: SerializedValue;
+  }[];
   readonly refused?: { readonly name: string; readonly detail: string; readonly wallMs: number };
 }
 
@@ -19,7 +23,7 @@ export function digestOf(value: unknown): string {
   return sha256(JSON.stringify(value)).slice(0, 32);
 }
 
-export function differences(running: WrittenConfig, file: WrittenConfig): Pick<ConfigSummary, "differences"> {
+export function differences(running: SerializedConfig, file: SerializedConfig): Pick<ConfigSummary, "differences"> {
   const { changes, added, removed } = diffConfigs(running, file);
   const found = [
     ...changes.map(({ field, running, asked }) => ({
@@ -45,5 +49,5 @@ export function summaryOf({ changes, added, removed }: ConfigDiff): readonly str
 }
 
 export function changeText({ field, running, asked }: FieldChange): string {
-  return `${field} ${shown(running)} to ${shown(asked)}`;
+  return `${field} ${formatSettingValue(running)} to ${formatSettingValue(asked)}`;
 }

@@ -3,10 +3,10 @@
 
 import { type ChangeDone, type ChangeOutcome, refuseChange } from "../../config/rules/change.ts";
 import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/file/history.ts";
-import { actionOf, type ConfigDiff, diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
-import { type ConfigOrigin, type Loaded, type Sections } from "../../config/load.ts";
+import { type ConfigDiff, diffConfigs, getServiceAction, isUnchanged } from "../../config/rules/lifecycle.ts";
+import { type ConfigOrigin, type LoadedConfig, type Sections } from "../../config/load.ts";
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
-import type { WrittenConfig } from "../../config/fields/serialize.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { changeDone, endingServices, withConnections } from "./change_done.ts";
 import { checkChange, preflightChange, type RunningConfig } from "./change_check.ts";
@@ -33,7 +33,7 @@ export interface ChangeOptions {
 }
 
 export interface ConfigurationOptions {
-  readonly loaded: Extract<Loaded, { kind: "loaded" }>;
+  readonly loaded: Extract<LoadedConfig, { kind: "loaded" }>;
   readonly runningServices: RunningServices;
   readonly history: ConfigHistory;
   readonly tell: (fact: SupervisorFact) => void;
@@ -58,7 +58,7 @@ export class Configuration {
   readonly #queue = new TaskQueue();
   readonly #origin: ConfigOrigin;
 
-  constructor(readonly options: ConfigurationOptions, written: WrittenConfig) {
+  constructor(readonly options: ConfigurationOptions, written: SerializedConfig) {
     const { config, origin, sections, fileDigest } = options.loaded;
     this.#origin = origin;
     this.#running = { config, document: sections, written };
@@ -117,7 +117,7 @@ export class Configuration {
   }
 
   /** `next` makes the asked document of the one that runs. */
-  edit(next: (document: Sections, written: WrittenConfig) => Asked, options: ChangeOptions): Promise<ChangeOutcome> {
+  edit(next: (document: Sections, written: SerializedConfig) => Asked, options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#change(({ document, written }) => next(document, written), options, false);
   }
 
@@ -248,7 +248,7 @@ export class Configuration {
     for (const name of diff.removed) runningServices.remove(name);
     const requests: Record<string, string> = {};
     for (const [name, service] of Object.entries(config.services)) {
-      const action = actionOf(diff, name);
+      const action = getServiceAction(diff, name);
       const isDown = runningServices.stateOf(name) === "ended" && (restartAll || action !== "none");
       if (action === "add" || isDown) {
         const problem = await runningServices.add(name, service);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { SocketLink } from "../../../lib/api/listeners/socket_link.ts";
-import { ownerOf, socketPlace } from "../../../lib/config/api_socket.ts";
+import { parseSocketLocation, parseSocketPid } from "../../../lib/config/api_socket.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
@@ -10,7 +10,7 @@ const SOME_LOOKS_MS = 200;
 
 /** A supervisor, as far as the link sees it: a socket on which a process accepts. */
 function supervisor(dir: TempDir, pid: number, turn?: Promise<void>) {
-  const place = socketPlace(dir.at("api.sock"));
+  const place = parseSocketLocation(dir.at("api.sock"));
   const socket = dir.at(`api-${pid}.sock`);
   const listener = Deno.listen({ transport: "unix", path: socket });
   const asked = { times: 0 };
@@ -126,10 +126,10 @@ Deno.test("a closed one leaves the link as it is", async () => {
 });
 
 Deno.test("the name of a socket says whose it is", () => {
-  const place = socketPlace("/run/api.sock");
-  assert.equal(ownerOf(place, "/run/api-42.sock"), 42);
-  assert.equal(ownerOf(place, "/run/api-42-3.sock"), 42);
+  const place = parseSocketLocation("/run/api.sock");
+  assert.equal(parseSocketPid(place, "/run/api-42.sock"), 42);
+  assert.equal(parseSocketPid(place, "/run/api-42-3.sock"), 42);
   for (const other of ["/run/other-42.sock", "/run/api-x.sock", "/elsewhere/api-42.sock", "/run/api.sock"]) {
-    assert.equal(ownerOf(place, other), undefined, other);
+    assert.equal(parseSocketPid(place, other), undefined, other);
   }
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { moveLink, prepareDirectory, removeStale, socketProblem } from "../../../lib/api/listeners/socket_path.ts";
-import { checkSocketPath, ownSocket, socketPlace } from "../../../lib/config/api_socket.ts";
+import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
 function mode(path: string): number {
@@ -22,12 +22,12 @@ function names(dir: TempDir): readonly string[] {
 }
 
 Deno.test("socket path gives the directory, and names of the process beside the link", () => {
-  const place = socketPlace("/run/epochd/api.sock");
+  const place = parseSocketLocation("/run/epochd/api.sock");
   assert.deepEqual(place, { directory: "/run/epochd", link: "/run/epochd/api.sock", stem: "api" });
-  assert.equal(ownSocket(place, 4711, 0), "/run/epochd/api-4711.sock");
-  assert.equal(ownSocket(place, 4711, 2), "/run/epochd/api-4711-2.sock");
-  assert.equal(socketPlace("api.sock").directory, ".");
-  assert.equal(socketPlace("/api.sock").directory, "/");
+  assert.equal(supervisorSocketPath(place, 4711, 0), "/run/epochd/api-4711.sock");
+  assert.equal(supervisorSocketPath(place, 4711, 2), "/run/epochd/api-4711-2.sock");
+  assert.equal(parseSocketLocation("api.sock").directory, ".");
+  assert.equal(parseSocketLocation("/api.sock").directory, "/");
 });
 
 Deno.test("socket path that leaves no room for the name of the process is refused, with how much is missing", () => {
@@ -40,7 +40,7 @@ Deno.test("socket path that leaves no room for the name of the process is refuse
 
 Deno.test("socket directory is created for this user alone", async () => {
   await using dir = tempDir();
-  assert.equal(prepareDirectory(socketPlace(dir.at("a", "b", "api.sock"))), undefined);
+  assert.equal(prepareDirectory(parseSocketLocation(dir.at("a", "b", "api.sock"))), undefined);
   assert.equal(mode(dir.at("a", "b")), 0o700);
 });
 
@@ -48,13 +48,13 @@ Deno.test("socket directory that others may write to is refused and left as it i
   await using dir = tempDir();
   for (const wrong of [0o770, 0o707, 0o1777]) {
     Deno.chmodSync(dir.path, wrong);
-    const problem = prepareDirectory(socketPlace(dir.at("api.sock"))) ?? "";
+    const problem = prepareDirectory(parseSocketLocation(dir.at("api.sock"))) ?? "";
     assert.match(problem, /others may write to it: expected 0700$/);
     assert.ok(problem.includes(wrong.toString(8).padStart(4, "0")), problem);
     assert.equal(mode(dir.path), wrong);
   }
   Deno.chmodSync(dir.path, 0o755);
-  assert.equal(prepareDirectory(socketPlace(dir.at("api.sock"))), undefined);
+  assert.equal(prepareDirectory(parseSocketLocation(dir.at("api.sock"))), undefined);
 });
 
 Deno.test("socket directory of another user is refused", async () => {
@@ -65,7 +65,7 @@ Deno.test("socket directory of another user is refused", async () => {
     directory = dir.path;
     Deno.chownSync(directory, 65_534, 65_534);
   }
-  const problem = prepareDirectory(socketPlace(`${directory}/api.sock`)) ?? "";
+  const problem = prepareDirectory(parseSocketLocation(`${directory}/api.sock`)) ?? "";
   assert.match(problem, /belongs to uid \d+ and epochd runs as \d+/);
 });
 
@@ -73,19 +73,19 @@ Deno.test("socket directory that others could replace is refused", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("open/own"), { recursive: true, mode: 0o700 });
   Deno.chmodSync(dir.at("open"), 0o777);
-  const problem = prepareDirectory(socketPlace(dir.at("open/own/api.sock"))) ?? "";
+  const problem = prepareDirectory(parseSocketLocation(dir.at("open/own/api.sock"))) ?? "";
   assert.match(problem, /\/open has mode 0777, others may write to it/);
 });
 
 Deno.test("socket directory that is a file is refused", async () => {
   await using dir = tempDir();
   dir.write("file", "");
-  assert.match(prepareDirectory(socketPlace(dir.at("file", "api.sock"))) ?? "", /can't be used/);
+  assert.match(prepareDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /can't be used/);
 });
 
 Deno.test("socket link is made, and moved onto another socket", async () => {
   await using dir = tempDir();
-  const place = socketPlace(dir.at("api.sock"));
+  const place = parseSocketLocation(dir.at("api.sock"));
   assert.equal(moveLink(place, dir.at("api-1.sock")), undefined);
   assert.equal(Deno.readLinkSync(place.link), "api-1.sock");
   assert.equal(moveLink(place, dir.at("api-2.sock")), undefined);
@@ -95,14 +95,14 @@ Deno.test("socket link is made, and moved onto another socket", async () => {
 
 Deno.test("socket link never replaces what is no link", async () => {
   await using dir = tempDir();
-  const place = socketPlace(dir.write("api.sock", "precious"));
+  const place = parseSocketLocation(dir.write("api.sock", "precious"));
   assert.match(moveLink(place, dir.at("api-1.sock")) ?? "", /exists and is no link of epochd/);
   assert.equal(Deno.readTextFileSync(place.link), "precious");
 });
 
 Deno.test("stale sockets of ended supervisors are removed, and nothing else", async () => {
   await using dir = tempDir();
-  const place = socketPlace(dir.at("api.sock"));
+  const place = parseSocketLocation(dir.at("api.sock"));
   deadSocket(dir, "api-1.sock", 60_000);
   deadSocket(dir, "api-2.sock", 0);
   deadSocket(dir, "other-1.sock", 60_000);
@@ -132,7 +132,10 @@ Deno.test("socketProblem says why no socket can be had, and leaves nothing where
   assert.match(socketProblem(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
   const expected = Deno.uid() === 0 ? /\/proc\/api-\d+\.sock can't be bound: / : /\/proc belongs to uid 0/;
   assert.match(socketProblem("/proc/api.sock") ?? "", expected);
-  const other = Deno.listen({ transport: "unix", path: ownSocket(socketPlace(dir.at("api.sock")), Deno.pid, 0) });
+  const other = Deno.listen({
+    transport: "unix",
+    path: supervisorSocketPath(parseSocketLocation(dir.at("api.sock")), Deno.pid, 0),
+  });
   assert.equal(socketProblem(dir.at("api.sock")), undefined);
   assert.deepEqual(names(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
   other.close();

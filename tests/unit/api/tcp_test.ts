@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import tls from "node:tls";
 import { createKey, formatEntry } from "../../../lib/api/auth/keys.ts";
-import { isOlder, leastTlsRuntime } from "../../../lib/config/rules/api_rules.ts";
+import { isOlderVersion, minDenoForClientCerts } from "../../../lib/config/rules/api_rules.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import { type Certificate, hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { freePorts } from "../../support/ports.ts";
@@ -12,7 +12,7 @@ import { until } from "../../support/until.ts";
 import { FakeControl } from "./support/fake_control.ts";
 import { request as onSocket, serve, type Serving } from "./support/serving.ts";
 
-const noTls = !hasOpenssl || isOlder(Deno.version.deno, leastTlsRuntime);
+const noTls = !hasOpenssl || isOlderVersion(Deno.version.deno, minDenoForClientCerts);
 
 function testTls(name: string, fn: () => Promise<void>): void {
   Deno.test({ name, ignore: noTls, fn });

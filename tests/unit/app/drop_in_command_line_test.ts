@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { translate } from "../../../lib/app/drop_in/command_line.ts";
-import { withAdmin } from "../../../lib/app/drop_in/admin.ts";
-import { problemLine } from "../../../lib/config/rules/problem.ts";
+import { translateEnvoyArgs } from "../../../lib/app/drop_in/command_line.ts";
+import { addAdminAddress } from "../../../lib/app/drop_in/admin.ts";
+import { formatProblem } from "../../../lib/config/rules/problem.ts";
 
 function flagsOf(...args: string[]): Readonly<Record<string, unknown>> {
-  const translated = translate(args);
+  const translated = translateEnvoyArgs(args);
   return translated.kind === "supervised"
     ? { ...translated.flags, passed: translated.passed }
     : assert.fail(JSON.stringify(translated));
@@ -56,8 +56,8 @@ Deno.test("a time follows the other where one is given, and a drain never outlas
 
 Deno.test("what can't be is refused by the name that was given", () => {
   const problem = (...args: string[]) => {
-    const translated = translate(args);
-    return translated.kind === "refused" ? problemLine(translated.problem) : assert.fail("it was taken");
+    const translated = translateEnvoyArgs(args);
+    return translated.kind === "refused" ? formatProblem(translated.problem) : assert.fail("it was taken");
   };
   assert.match(problem("--restart-epoch", "1"), /^--restart-epoch 1: expected 0/);
   assert.match(problem("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
@@ -68,12 +68,12 @@ Deno.test("what can't be is refused by the name that was given", () => {
 Deno.test("an admin is added where there is none, and a port where any will do", () => {
   const file = (text: string) => ({ file: { path: "envoy.yaml", text } });
   const at = (port: number) => `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
-  assert.equal(withAdmin(file(at(9901)), "/admin.sock"), undefined);
-  assert.equal(withAdmin({ ...file("{}"), configYaml: at(9901) }, "/admin.sock"), undefined);
-  assert.equal(withAdmin(file("no: [yaml"), "/admin.sock"), undefined);
-  const added = JSON.parse(withAdmin({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!);
+  assert.equal(addAdminAddress(file(at(9901)), "/admin.sock"), undefined);
+  assert.equal(addAdminAddress({ ...file("{}"), configYaml: at(9901) }, "/admin.sock"), undefined);
+  assert.equal(addAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
+  const added = JSON.parse(addAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!);
   assert.deepEqual(added, { node: { id: "no" }, admin: { address: { pipe: { path: "/admin.sock", mode: 0o600 } } } });
-  const { socket_address } = JSON.parse(withAdmin({ configYaml: at(0) }, "/admin.sock")!).admin.address;
+  const { socket_address } = JSON.parse(addAdminAddress({ configYaml: at(0) }, "/admin.sock")!).admin.address;
   assert.equal(socket_address.address, "127.0.0.1");
   assert.ok(socket_address.port_value > 0);
 });

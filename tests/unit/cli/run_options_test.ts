@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { Command } from "commander";
-import { addRunOptions, flagValues } from "../../../lib/cli/run_options.ts";
+import { addRunOptions, getFlagValues } from "../../../lib/cli/run_options.ts";
 
 Deno.test("flagValues + only flags that the user gave have a value, switches that turn something off too", () => {
   assert.deepEqual(given(), {});
@@ -13,5 +13,5 @@ Deno.test("flagValues + only flags that the user gave have a value, switches tha
 function given(...args: string[]) {
   const command = new Command();
   addRunOptions(command);
-  return flagValues(command.parse(args, { from: "user" }));
+  return getFlagValues(command.parse(args, { from: "user" }));
 }

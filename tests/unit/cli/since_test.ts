@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { eventsCommand } from "../../../lib/cli/commands/events_command.ts";
 import { historyCommand } from "../../../lib/cli/commands/history_command.ts";
-import { toSince } from "../../../lib/cli/options.ts";
+import { parseSince } from "../../../lib/cli/options.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeControl, handoffFacts } from "../api/support/fake_control.ts";
 import { serve } from "../api/support/serving.ts";
@@ -9,11 +9,11 @@ import { FakeTerminal } from "./fake_terminal.ts";
 
 Deno.test("--since takes a duration or a time with its zone, and nothing that means another moment elsewhere", () => {
   const nowMs = Date.parse("2026-05-01T10:00:00Z");
-  assert.equal(toSince("2h30m", nowMs), Date.parse("2026-05-01T07:30:00Z"));
-  assert.equal(toSince("2026-05-01T08:00:00+02:00", nowMs), Date.parse("2026-05-01T06:00:00Z"));
-  assert.equal(toSince("2026-05-01", nowMs), Date.parse("2026-05-01T00:00:00Z"));
+  assert.equal(parseSince("2h30m", nowMs), Date.parse("2026-05-01T07:30:00Z"));
+  assert.equal(parseSince("2026-05-01T08:00:00+02:00", nowMs), Date.parse("2026-05-01T06:00:00Z"));
+  assert.equal(parseSince("2026-05-01", nowMs), Date.parse("2026-05-01T00:00:00Z"));
   for (const wrong of ["", "soon", "-5m", "2026-05-01T08:00:00", "2026-13-01", "8:00"]) {
-    assert.throws(() => toSince(wrong, nowMs), /Expected a duration/, wrong);
+    assert.throws(() => parseSince(wrong, nowMs), /Expected a duration/, wrong);
   }
 });
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { statusCommand } from "../../../lib/cli/commands/status_command.ts";
-import { statusText } from "../../../lib/cli/output/status_text.ts";
-import { painter } from "../../../lib/cli/output/terminal.ts";
+import { formatStatus } from "../../../lib/cli/output/status_text.ts";
+import { createPainter } from "../../../lib/cli/output/terminal.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
-import { waitingText } from "../../../lib/cli/output/waiting_text.ts";
+import { formatQueueStatus } from "../../../lib/cli/output/waiting_text.ts";
 import type { ServiceStatus, WaitingStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
@@ -62,7 +62,7 @@ const status: SupervisorStatus = {
 
 Deno.test("status text shows phase, readiness, aligned epochs, what waits, what was refused and the watches", () => {
   assert.equal(
-    statusText(status, 91_000, painter(false)),
+    formatStatus(status, 91_000, createPainter(false)),
     `epochd 0.1.0, pid 4711, up 1m30s
 
 edge: serving (draining), ready, 1 handoff
@@ -79,12 +79,16 @@ edge: serving (draining), ready, 1 handoff
 });
 
 Deno.test("status text counts what was refused before a fork apart from handoffs", () => {
-  const text = statusText({ ...status, services: { edge: { ...service, refusals: 2 } } }, 91_000, painter(false));
+  const text = formatStatus(
+    { ...status, services: { edge: { ...service, refusals: 2 } } },
+    91_000,
+    createPainter(false),
+  );
   assert.match(text, /\nedge: serving \(draining\), ready, 1 handoff, 2 refused\n/);
 });
 
 Deno.test("a waiting trigger + each reason has its words, with the time where there is one", () => {
-  const text = (waiting: Partial<WaitingStatus>) => waitingText({ sources: ["api"], forMs: 5, ...waiting });
+  const text = (waiting: Partial<WaitingStatus>) => formatQueueStatus({ sources: ["api"], forMs: 5, ...waiting });
   assert.deepEqual([
     text({ reason: "jitter", startsInMs: 40_700 }),
     text({ reason: "min_gap", startsInMs: 400 }),
@@ -107,7 +111,7 @@ Deno.test("a waiting trigger + each reason has its words, with the time where th
 Deno.test("status text leaves out what was refused before an epoch that was asked for was LIVE: that is history", () => {
   const textWith = (more: { readonly stands?: false }) => {
     const refused = service.refused.map((one) => ({ ...one, ...more }));
-    return statusText({ ...status, services: { edge: { ...service, refused } } }, 91_000, painter(false));
+    return formatStatus({ ...status, services: { edge: { ...service, refused } } }, 91_000, createPainter(false));
   };
   assert.match(textWith({}), /refused 1m0s ago/);
   assert.doesNotMatch(textWith({ stands: false }), /refused/);
@@ -115,11 +119,11 @@ Deno.test("status text leaves out what was refused before an epoch that was aske
 
 Deno.test("status text is coloured only when asked, and says not ready and stopping", () => {
   const unready = { ...status, stopping: true, services: { edge: { ...service, ready: false } } };
-  const plain = statusText(unready, 91_000, painter(false));
+  const plain = formatStatus(unready, 91_000, createPainter(false));
   assert.ok(!plain.includes("\x1b"));
   assert.match(plain, /up 1m30s, stopping\n/);
   assert.match(plain, /, not ready, /);
-  assert.ok(statusText(unready, 91_000, painter(true)).includes("\x1b[31mnot ready\x1b[0m"));
+  assert.ok(formatStatus(unready, 91_000, createPainter(true)).includes("\x1b[31mnot ready\x1b[0m"));
 });
 
 Deno.test("status command prints for people, and with --json the whole status", async () => {
@@ -198,7 +202,7 @@ Deno.test("status says when a verdict is due, what it was, and what became of wh
       stopping: false,
       services: { edge: { ...service, verdict } },
     };
-    return statusText(status, 0, painter(false)).split("\n").find((line) => line.includes("verdict"))?.trim();
+    return formatStatus(status, 0, createPainter(false)).split("\n").find((line) => line.includes("verdict"))?.trim();
   };
   const in_ = { epoch: 1, handoff: 1, why: "9 of 90", agoMs: 2_000 } as const;
   assert.deepEqual([

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { checkApiRules, isOlder } from "../../../lib/config/rules/api_rules.ts";
-import { problemLine } from "../../../lib/config/rules/problem.ts";
+import { checkApiRules, isOlderVersion } from "../../../lib/config/rules/api_rules.ts";
+import { formatProblem } from "../../../lib/config/rules/problem.ts";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
 
 function problems(api: Record<string, unknown>, runtime = "2.9.8"): readonly string[] {
   const fields = configSchema.parse({ services: {}, api });
-  return checkApiRules(fields, (path) => path.join("."), runtime).map(problemLine);
+  return checkApiRules(fields, (path) => path.join("."), runtime).map(formatProblem);
 }
 
 const tls = { tls_cert: "/c", tls_key: "/k" };
@@ -55,5 +55,7 @@ Deno.test("api.client_ca is refused on a runtime that lets in clients without a 
     assert.deepEqual(problems({ ...keys, client_ca: "/a" }, old), [`api.client_ca /a: ${expected}`]);
     assert.deepEqual(problems(keys, old), []);
   }
-  for (const fine of ["2.7.14", "2.7.14+abc", "2.8.0", "3.0.0"]) assert.equal(isOlder(fine, "2.7.14"), false, fine);
+  for (const fine of ["2.7.14", "2.7.14+abc", "2.8.0", "3.0.0"]) {
+    assert.equal(isOlderVersion(fine, "2.7.14"), false, fine);
+  }
 });

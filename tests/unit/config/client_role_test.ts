@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mayDo, parseClientRole, roleOf } from "../../../lib/settings/client_role.ts";
+import { findCertificateRole, hasRole, parseClientRole } from "../../../lib/settings/client_role.ts";
 
 const rules = ["read:DNS:metrics.example", "operate:URI:spiffe://x/ci", "admin:CN=alice,O=ops"].map((text) =>
   parseClientRole(text) ?? assert.fail(text)
@@ -14,7 +14,7 @@ Deno.test("parseClientRole takes a role and a name, and nothing else", () => {
 });
 
 Deno.test("roleOf gives the highest role that all of a rule fits, and none to others", () => {
-  const of = (subject: string[], alternatives: string[] = []) => roleOf({ subject, alternatives }, rules);
+  const of = (subject: string[], alternatives: string[] = []) => findCertificateRole({ subject, alternatives }, rules);
   assert.equal(of(["CN=alice", "O=ops"]), "admin");
   assert.equal(of(["CN=alice"]), undefined);
   assert.equal(of(["CN=alice", "O=dev"], ["DNS:metrics.example"]), "read");
@@ -25,7 +25,7 @@ Deno.test("roleOf gives the highest role that all of a rule fits, and none to ot
 Deno.test("mayDo lets each role do what those before it may", () => {
   assert.deepEqual(
     (["read", "operate", "admin"] as const).map((role) =>
-      (["read", "operate", "admin"] as const).map((needed) => mayDo(role, needed))
+      (["read", "operate", "admin"] as const).map((needed) => hasRole(role, needed))
     ),
     [[true, false, false], [true, true, false], [true, true, true]],
   );

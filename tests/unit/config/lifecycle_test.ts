@@ -1,19 +1,28 @@
 import assert from "node:assert/strict";
-import { actionOf, diffConfigs, isUnchanged, staticChanges, verdictOf } from "../../../lib/config/rules/lifecycle.ts";
+import {
+  classifyChange,
+  diffConfigs,
+  findStaticChanges,
+  getServiceAction,
+  isUnchanged,
+} from "../../../lib/config/rules/lifecycle.ts";
 import { configFieldRows } from "../../../lib/config/fields/schema.ts";
-import type { WrittenConfig, WrittenFields } from "../../../lib/config/fields/serialize.ts";
+import type { SerializedConfig, SerializedFields } from "../../../lib/config/fields/serialize.ts";
 
-function config(services: Record<string, WrittenFields>, log: WrittenFields = { level: "info" }): WrittenConfig {
+function config(
+  services: Record<string, SerializedFields>,
+  log: SerializedFields = { level: "info" },
+): SerializedConfig {
   return { services, api: { socket: "/run/a.sock", client_roles: [] }, metrics: {}, upgrade: {}, log };
 }
 
-const edge: WrittenFields = { base_id: 1, drain_time: "30s", watchdog: "3s", envoy_args: ["-l", "info"] };
+const edge: SerializedFields = { base_id: 1, drain_time: "30s", watchdog: "3s", envoy_args: ["-l", "info"] };
 
 Deno.test("diffConfigs finds nothing between equal configurations, lists among them", () => {
   const diff = diffConfigs(config({ edge }), config({ edge: { ...edge, envoy_args: ["-l", "info"] } }));
   assert.deepEqual(diff, { changes: [], added: [], removed: [] });
   assert.ok(isUnchanged(diff));
-  assert.equal(verdictOf(diff), "unchanged");
+  assert.equal(classifyChange(diff), "unchanged");
 });
 
 Deno.test("diffConfigs names each field with both values and its lifecycle", () => {
@@ -32,19 +41,19 @@ Deno.test("verdictOf is the heaviest of its parts, actionOf each service's own",
   const running = config({ edge, core, other });
   const asked = config({ edge: { ...edge, drain_time: "20s" }, core: { ...core, watchdog: "9s" }, new: edge });
   const diff = diffConfigs(running, asked);
-  assert.equal(verdictOf(diff), "hot_restart");
+  assert.equal(classifyChange(diff), "hot_restart");
   assert.deepEqual(
-    ["edge", "core", "other", "new", "nobody"].map((name) => actionOf(diff, name)),
+    ["edge", "core", "other", "new", "nobody"].map((name) => getServiceAction(diff, name)),
     ["hot_restart", "dynamic", "remove", "add", "none"],
   );
   const bad = diffConfigs(running, config({ edge: { ...edge, base_id: 9 }, core, other }));
-  assert.equal(verdictOf(bad), "refused");
-  assert.deepEqual(staticChanges(bad).map(({ field }) => field), ["services.edge.base_id"]);
-  assert.equal(verdictOf(diffConfigs(config({ edge }), config({ edge, core }))), "dynamic");
+  assert.equal(classifyChange(bad), "refused");
+  assert.deepEqual(findStaticChanges(bad).map(({ field }) => field), ["services.edge.base_id"]);
+  assert.equal(classifyChange(diffConfigs(config({ edge }), config({ edge, core }))), "dynamic");
 });
 
 Deno.test("diffConfigs takes a service for what it is, even one that is named as a member of every object", () => {
-  const diff = diffConfigs(config({ edge }), config({ edge, constructor: edge } as Record<string, WrittenFields>));
+  const diff = diffConfigs(config({ edge }), config({ edge, constructor: edge } as Record<string, SerializedFields>));
   assert.deepEqual(diff.added, ["constructor"]);
 });
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { mistypedVariables, runFlags, variableOf } from "../../../lib/config/fields/flags.ts";
-import { hotRestartSockets, LONGEST_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
+import { findMistypedVariables, runFlags, toVariableName } from "../../../lib/config/fields/flags.ts";
+import { chooseHotRestartSockets, MAX_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { envoyIn, flagsIn, loaded, problems } from "./loading.ts";
@@ -103,8 +103,8 @@ Deno.test("variables that are no settings are left alone: of epochd itself, its 
     ...["EPOCHD_TEST_PROGRAM", "EPOCHD_TEST_LOGS", "EPOCHD_PROPERTY_RUNS", "EPOCHD_FUZZ_RUNS", "EPOCHD_CHAOS_SEED"],
     ...["EPOCHD_SERVICE_HOST", "EPOCHD_SERVICE_PORT", "EPOCHD_PORT", "EPOCHD_PORT_80_TCP", "EPOCHD_API_PORT"],
   ];
-  assert.deepEqual(mistypedVariables(Object.fromEntries(others.map((name) => [name, "x"]))), []);
-  const settings = runFlags.map(({ field }) => variableOf(field.flag));
+  assert.deepEqual(findMistypedVariables(Object.fromEntries(others.map((name) => [name, "x"]))), []);
+  const settings = runFlags.map(({ field }) => toVariableName(field.flag));
   assert.deepEqual(settings.filter((name) => others.includes(name)), []);
   assert.equal(new Set(settings).size, settings.length);
 });
@@ -224,9 +224,9 @@ Deno.test("load refuses a drain until a predecessor is empty where it may have n
 
 Deno.test("load refuses hot restart sockets in a state directory that is too long for them; by default they are abstract there", async () => {
   await using dir = tempDir();
-  const long = `/${"s".repeat(LONGEST_SOCKET_DIR_BYTES)}`;
+  const long = `/${"s".repeat(MAX_SOCKET_DIR_BYTES)}`;
   const flags = flagsIn(dir, { "state-dir": long });
-  const kindOf = ({ services }: RunConfig) => hotRestartSockets(services.envoy!);
+  const kindOf = ({ services }: RunConfig) => chooseHotRestartSockets(services.envoy!);
   assert.deepEqual(await problems({ ...flags, "hot-restart-sockets": "files" }), [
     "--hot-restart-sockets files: expected a state directory of at most 69 bytes for them, or `abstract`",
   ]);

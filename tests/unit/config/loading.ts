@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { FlagValues, Variables } from "../../../lib/config/fields/flags.ts";
 import { loadRunConfig } from "../../../lib/config/load.ts";
-import { problemLine } from "../../../lib/config/rules/problem.ts";
+import { formatProblem } from "../../../lib/config/rules/problem.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import type { TempDir } from "../../support/tempdir.ts";
 
@@ -19,11 +19,11 @@ export function flagsIn(dir: TempDir, flags: FlagValues = {}): FlagValues {
 
 export async function loaded(flags: FlagValues, environment: Variables = {}): Promise<RunConfig> {
   const result = await loadRunConfig(flags, environment);
-  if (result.kind === "refused") assert.fail(result.problems.map(problemLine).join("\n"));
+  if (result.kind === "refused") assert.fail(result.problems.map(formatProblem).join("\n"));
   return result.config;
 }
 
 export async function problems(flags: FlagValues, environment: Variables = {}): Promise<readonly string[]> {
   const result = await loadRunConfig(flags, environment);
-  return result.kind === "refused" ? result.problems.map(problemLine) : assert.fail("it was taken");
+  return result.kind === "refused" ? result.problems.map(formatProblem) : assert.fail("it was taken");
 }

@@ -3,7 +3,7 @@ import * as z from "zod";
 import { formatDuration } from "../../../lib/base/duration.ts";
 import { runFlags } from "../../../lib/config/fields/flags.ts";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
-import { onlyService, serviceSchema } from "../../../lib/settings/service_schema.ts";
+import { defaultServiceName, serviceSchema } from "../../../lib/settings/service_schema.ts";
 import { toSettings } from "../../../lib/config/core_settings.ts";
 import { toServiceConfig } from "../../../lib/settings/service_config.ts";
 
@@ -17,7 +17,7 @@ function assertIncludes<T extends object>(actual: T, expected: Partial<T>): void
 
 Deno.test("every setting with a default reaches the core under its camel-case name", () => {
   const fields = serviceSchema.parse(least);
-  const settings = toSettings(toServiceConfig(onlyService, fields), false);
+  const settings = toSettings(toServiceConfig(defaultServiceName, fields), false);
   for (const { field: { key, unit } } of runFlags.filter(({ section }) => section === "service")) {
     const name = key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase()) + (unit === "ms" ? "Ms" : "");
     assert.ok(!(key in fields) || name in settings, name);
@@ -25,7 +25,7 @@ Deno.test("every setting with a default reaches the core under its camel-case na
 });
 
 Deno.test("schema has the defaults of the design", () => {
-  const settings = toSettings(toServiceConfig(onlyService, serviceSchema.parse(least)), false);
+  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(least)), false);
   assertIncludes(settings, {
     debounceMs: 500,
     debounceMaxMs: 5_000,
@@ -59,7 +59,7 @@ Deno.test("schema has the defaults of the design", () => {
     slot: undefined,
     verdict: undefined,
   });
-  const config = toServiceConfig(onlyService, serviceSchema.parse(least));
+  const config = toServiceConfig(defaultServiceName, serviceSchema.parse(least));
   assert.equal(config.baseId, 0);
   assert.equal(config.watchConfig, true);
   assert.equal(config.watchBinary, false);
@@ -72,12 +72,12 @@ Deno.test("schema has the defaults of the design", () => {
 });
 
 Deno.test("slot implies all that cross_pod does, and is the core's with its failover", () => {
-  const settings = toSettings(toServiceConfig(onlyService, serviceSchema.parse({ ...least, slot: "a" })), true);
+  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, slot: "a" })), true);
   assert.deepEqual([settings.crossPod, settings.slot], [true, { name: "a", failover: true }]);
 });
 
 Deno.test("on_supervisor_death serve implies all that cross_pod does", () => {
-  const config = toServiceConfig(onlyService, serviceSchema.parse({ ...least, on_supervisor_death: "serve" }));
+  const config = toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, on_supervisor_death: "serve" }));
   assert.deepEqual([config.crossPod, toSettings(config, false).crossPod], [true, true]);
 });
 

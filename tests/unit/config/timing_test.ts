@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
-import { leastGraceMs, type Times, timingProblems } from "../../../lib/config/rules/timing.ts";
+import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../../../lib/config/rules/timing.ts";
 
-function times(drain: number, parent: number, grace: number, delay = 0): Times {
+function times(drain: number, parent: number, grace: number, delay = 0): TimingSettings {
   const [drain_time, parent_shutdown_time, grace_period, pre_drain_delay] = [drain, parent, grace, delay].map((s) =>
     s * 1000
   );
-  return { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } as Times;
+  return { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } as TimingSettings;
 }
 
-const said = (it: Times) =>
-  timingProblems(it, (key) => `--${key}`).map(({ key, value, expected }) => `${key} ${value}: ${expected}`);
+const said = (it: TimingSettings) =>
+  findTimingProblems(it, (key) => `--${key}`).map(({ key, value, expected }) => `${key} ${value}: ${expected}`);
 
 Deno.test("timing + each time on the edge of its rule, from either side", () => {
   assert.deepEqual(said(times(10, 15, 0)), []);
@@ -25,5 +25,5 @@ Deno.test("timing + a stop that outlasts the grace period says what it consists 
   assert.deepEqual(said(times(10, 15, 21, 15)), [
     "grace_period 21s: must be greater than --pre_drain_delay plus --drain_time plus 5s (30s), or kubelet kills an Envoy that still drains at a stop",
   ]);
-  assert.deepEqual(leastGraceMs(times(10, 15, 21, 15)), 30_000);
+  assert.deepEqual(minGracePeriodMs(times(10, 15, 21, 15)), 30_000);
 });

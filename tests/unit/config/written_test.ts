@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
-import { writtenConfig } from "../../../lib/config/fields/serialize.ts";
+import { serializeConfig } from "../../../lib/config/fields/serialize.ts";
 
 Deno.test("writtenConfig is what the schema reads back to the same, whatever the kind of value", () => {
   const given = {
@@ -23,12 +23,12 @@ Deno.test("writtenConfig is what the schema reads back to the same, whatever the
     log: { level: "warn" },
   };
   const fields = configSchema.parse(given);
-  const written = writtenConfig(fields);
+  const written = serializeConfig(fields);
   assert.equal(written.services.edge?.drain_time, "1m30s");
   assert.equal(written.services.edge?.crash_budget, "3 in 1m30s");
   assert.equal(written.services.edge?.verdict_max_error_ratio, "0.5%");
   assert.equal(written.services.edge?.admin_address, "[::1]:9901");
   assert.deepEqual(written.api.client_roles, ["admin:CN=a, O=b"]);
   assert.equal(written.services.other?.state_dir, "/run/epochd/state-other");
-  assert.deepEqual(writtenConfig(configSchema.parse(written)), written);
+  assert.deepEqual(serializeConfig(configSchema.parse(written)), written);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readSpec } from "../../../lib/fleet/resource.ts";
 import { memoryOf, statusOf, statusSchema, unusableStatus } from "../../../lib/fleet/status.ts";
-import { fleetText } from "../../../lib/cli/output/fleet_text.ts";
+import { formatFleets } from "../../../lib/cli/output/fleet_text.ts";
 import { readingOf } from "../../../lib/fleet/reading.ts";
 import { nextStep } from "../../../lib/fleet/next_step.ts";
 import { FleetWorld, SPEC } from "../../support/fleet_world.ts";
@@ -43,7 +43,7 @@ Deno.test("the status keeps what the operator has to remember, and an unchanged 
   world.pass(3_000);
   assert.deepEqual(statusOf(world.fleet, nextStep(world.fleet), 7, status), status);
 
-  const lines = fleetText([{ name: "edge", status }], world.nowMs, (colour, text) => `<${colour}>${text}</>`).split(
+  const lines = formatFleets([{ name: "edge", status }], world.nowMs, (colour, text) => `<${colour}>${text}</>`).split(
     "\n",
   );
   assert.equal(lines[0], "<bold>edge</>: Stopped, 0 of 3 nodes");

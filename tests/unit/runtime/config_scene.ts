@@ -5,9 +5,9 @@ import { ConfigHistory } from "../../../lib/config/file/history.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import type { Variables } from "../../../lib/config/fields/flags.ts";
 import { loadRunConfig } from "../../../lib/config/load.ts";
-import { problemLine } from "../../../lib/config/rules/problem.ts";
+import { formatProblem } from "../../../lib/config/rules/problem.ts";
 import type { LogConfig } from "../../../lib/config/run_config.ts";
-import { writtenConfig } from "../../../lib/config/fields/serialize.ts";
+import { serializeConfig } from "../../../lib/config/fields/serialize.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { Configuration } from "../../../lib/runtime/configuration/configuration.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
@@ -69,7 +69,7 @@ export async function configScene(options: ConfigSceneOptions = {}): Promise<Con
     ? { "envoy-path": envoy, "envoy-config": bootstrap, "state-dir": dir.at("state") }
     : { config: path };
   const loaded = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
-  if (loaded.kind === "refused") assert.fail(loaded.problems.map(problemLine).join("\n"));
+  if (loaded.kind === "refused") assert.fail(loaded.problems.map(formatProblem).join("\n"));
   const runningServices = new FakeServices(Object.keys(loaded.config.services));
   const told: SupervisorFact[] = [];
   const logs: LogConfig[] = [];
@@ -82,7 +82,7 @@ export async function configScene(options: ConfigSceneOptions = {}): Promise<Con
     useLog: (log) => void logs.push(log),
     useApi: () => {},
     isStopping: () => scene.stopping,
-  }, writtenConfig(loaded.fields));
+  }, serializeConfig(loaded.fields));
   await configuration.begin();
   return Object.assign(scene, {
     dir,

@@ -6,7 +6,7 @@ import {
   type EpochFlags,
   validateArgs,
 } from "../../../../lib/adapters/envoy/argv.ts";
-import { checkEnvoyArgs, flagValue } from "../../../../lib/config/rules/envoy_args.ts";
+import { checkEnvoyArgs, findFlagValue } from "../../../../lib/config/rules/envoy_args.ts";
 import { ENVOY_FLAGS } from "../../../../lib/config/rules/envoy_flags.ts";
 
 const flags: EpochFlags = {
@@ -84,8 +84,8 @@ Deno.test("argsIdentity: differs for everything that makes another Envoy, and no
 });
 
 Deno.test("flagValue: finds the user's value and not a value that looks like the flag", () => {
-  strictEqual(flagValue(["-l", "info", "--config-yaml", "admin: {}"], "--config-yaml"), "admin: {}");
-  strictEqual(flagValue(["--service-node", "--config-yaml"], "--config-yaml"), undefined);
+  strictEqual(findFlagValue(["-l", "info", "--config-yaml", "admin: {}"], "--config-yaml"), "admin: {}");
+  strictEqual(findFlagValue(["--service-node", "--config-yaml"], "--config-yaml"), undefined);
 });
 
 Deno.test("checkEnvoyArgs: takes what Envoy takes", () => {
