@@ -144,7 +144,7 @@ export function createServiceAdapters(
         : { executable: () => slots.executable(settings.envoyPath) }),
       bootstrapPath: settings.envoyConfig,
       flags,
-      ...(settings.adminAddress === undefined ? {} : { adminAddress: settings.adminAddress }),
+      adminAddress: settings.adminAddress,
       binaries,
       snapshots,
       checks,
@@ -199,7 +199,7 @@ export function createServiceAdapters(
     isStill: (path, digest) => binaries.isStill(path, digest),
     restore: (path) => snapshots.restore(path),
     sockets,
-    ...(starter === undefined ? {} : { starter }),
+    starter,
     environment: (epoch) => ({
       ...(launches === undefined ? orphans.environment() : {}),
       ...preloadEnv(preloadLibrary(), {
@@ -234,7 +234,7 @@ export function createServiceAdapters(
       baseId: config.baseId,
       admin,
       sockets: (baseId) => readHotRestartSockets(baseId, { path: socketPath }),
-      ...(launches === undefined ? {} : { launches }),
+      launches,
       self: () => ({
         ...self,
         concurrency: concurrency(),

@@ -112,7 +112,7 @@ async function checkExecutable(
     depth: "full",
     provenKeys: [],
     joining: false,
-    ...(hotRestartVersion === undefined ? {} : { hotRestartVersion }),
+    hotRestartVersion,
   }, gone);
   await adapters.closeBinaries();
   return outcome.kind === "refused" ? outcome.refusal : { version: envoyVersion(version) };

@@ -34,6 +34,6 @@ export function connectToSystemd(
     problem,
     pid: Deno.pid,
     isMain: () => predecessorLives?.() !== true,
-    ...(watchdogMs === undefined ? {} : { watchdogMs }),
+    watchdogMs,
   });
 }

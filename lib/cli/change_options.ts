@@ -48,7 +48,7 @@ export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): 
     wait: wait === undefined ? "accepted" : wait === true ? "drained" : wait,
     dryRun: dryRun === true,
     force: force === true,
-    ...(persist === undefined ? {} : { persist }),
+    persist,
   };
 }
 

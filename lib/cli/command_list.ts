@@ -76,8 +76,8 @@ export async function addCommands(
           gated: options.gated === true,
           json: options.json === true,
           all: options.all === true,
-          ...(options.reason === undefined ? {} : { reason: options.reason }),
-          ...(options.service === undefined ? {} : { service: options.service }),
+          reason: options.reason,
+          service: options.service,
           ...(options.wait === undefined ? {} : { wait: options.wait === true ? "drained" : options.wait }),
         }, terminal),
       );

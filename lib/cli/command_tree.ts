@@ -49,7 +49,7 @@ export function buildCommandTree(command: Command, parents: readonly string[] = 
     description: firstLine(command.description()),
     options: [...options, { names: ["--help", "-h"], description: "print help and exit" }],
     commands: command.commands.map((inner) => buildCommandTree(inner, path)),
-    ...(argument === undefined ? {} : { argument }),
+    argument,
   };
 }
 

@@ -58,7 +58,7 @@ export function addRunOptions(command: Command): void {
 export interface ConfigFromFlags {
   readonly loaded: LoadedConfig;
   /** The unused base ID that `--base-id auto` selected. */
-  readonly chosenBaseId?: number | undefined;
+  readonly chosenBaseId?: number;
 }
 
 /** Loads the configuration from flags, environment variables and epochd.yaml, resolving `--base-id auto` first. */

@@ -113,7 +113,7 @@ export async function loadRunConfig(
     defaults: collectGivenFlags(dialect?.defaults ?? {}, {}),
     searchPath: variables.PATH ?? "",
     ...(names.length > 1 ? {} : { flagService: names[0] ?? defaultServiceName }),
-    ...(configPath === undefined ? {} : { configPath }),
+    configPath,
   };
   const checked = checkSections(sections, origin);
   if (checked.kind === "refused") return checked;
@@ -212,9 +212,9 @@ function checkAndBuildConfig(
       persist: api.persist,
       upgradePublicKeys: fields.upgrade.public_keys,
       log: fields.log,
-      ...(listen === undefined ? {} : { apiListen: listen }),
-      ...(fields.metrics.listen === undefined ? {} : { metricsListen: fields.metrics.listen }),
-      ...(configPath === undefined ? {} : { configPath }),
+      apiListen: listen,
+      metricsListen: fields.metrics.listen,
+      configPath,
     },
     fields,
     pinned,
@@ -237,11 +237,11 @@ function resolveServicePaths(service: ServiceFields, envoyPath: string | undefin
     ...service,
     envoy_path: envoyPath ?? envoy_path,
     envoy_config: absolutePath(envoy_config),
-    ...(state_dir === undefined ? {} : { state_dir: absolutePath(state_dir) }),
-    ...(ready_marker === undefined ? {} : { ready_marker: absolutePath(ready_marker) }),
-    ...(gate_approved === undefined ? {} : { gate_approved: absolutePath(gate_approved) }),
-    ...(gate_bootstrap === undefined ? {} : { gate_bootstrap: absolutePath(gate_bootstrap) }),
-    ...(binary_dir === undefined ? {} : { binary_dir: absolutePath(binary_dir) }),
+    state_dir: state_dir && absolutePath(state_dir),
+    ready_marker: ready_marker && absolutePath(ready_marker),
+    gate_approved: gate_approved && absolutePath(gate_approved),
+    gate_bootstrap: gate_bootstrap && absolutePath(gate_bootstrap),
+    binary_dir: binary_dir && absolutePath(binary_dir),
     ...(admin_address?.kind === "unix"
       ? { admin_address: { ...admin_address, path: absolutePath(admin_address.path) } }
       : {}),
@@ -253,10 +253,10 @@ function resolveApiPaths(api: ConfigFields["api"]): ConfigFields["api"] {
   return {
     ...api,
     socket: absolutePath(socket),
-    ...(tls_cert === undefined ? {} : { tls_cert: absolutePath(tls_cert) }),
-    ...(tls_key === undefined ? {} : { tls_key: absolutePath(tls_key) }),
-    ...(client_ca === undefined ? {} : { client_ca: absolutePath(client_ca) }),
-    ...(keys_file === undefined ? {} : { keys_file: absolutePath(keys_file) }),
+    tls_cert: tls_cert && absolutePath(tls_cert),
+    tls_key: tls_key && absolutePath(tls_key),
+    client_ca: client_ca && absolutePath(client_ca),
+    keys_file: keys_file && absolutePath(keys_file),
   };
 }
 
@@ -265,10 +265,8 @@ function buildListenConfig(api: ConfigFields["api"]): ListenConfig | undefined {
   const { tls_cert: certPath, tls_key: keyPath, client_ca: clientCaPath, keys_file: keysPath } = api;
   return {
     address: api.listen,
-    ...(certPath === undefined || keyPath === undefined
-      ? {}
-      : { tls: { certPath, keyPath, ...(clientCaPath === undefined ? {} : { clientCaPath }) } }),
-    ...(keysPath === undefined ? {} : { keysPath }),
+    tls: certPath === undefined || keyPath === undefined ? undefined : { certPath, keyPath, clientCaPath },
+    keysPath,
   };
 }
 

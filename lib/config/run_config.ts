@@ -10,7 +10,7 @@ import type { ServiceConfig } from "../settings/service_config.ts";
 
 export interface LogConfig {
   /** The log file. If undefined, epochd logs to stderr. */
-  readonly file?: string | undefined;
+  readonly file?: string;
   readonly format: "auto" | "text" | "json";
   readonly level: "debug" | "info" | "warn" | "error";
 }

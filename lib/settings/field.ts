@@ -88,8 +88,8 @@ function describeField(key: string, schema: z.ZodMiniType): FieldDescription {
     flag: meta.flag ?? key.replaceAll("_", "-"),
     form: detectForm(unwrapped.inner),
     required: unwrapped.required,
-    ...(unwrapped.default === undefined ? {} : { default: unwrapped.default }),
-    ...(choices === undefined ? {} : { choices }),
+    default: unwrapped.default,
+    choices,
   };
 }
 

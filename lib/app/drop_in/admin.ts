@@ -5,7 +5,7 @@ import { asTree } from "../../base/proto_json.ts";
 export interface BootstrapTexts {
   /** The bootstrap file given with `--config-path`. */
   readonly file?: { readonly path: string; readonly text: string };
-  readonly configYaml?: string | undefined;
+  readonly configYaml?: string;
 }
 
 /**

@@ -24,7 +24,7 @@ export interface SupervisedArgs {
   readonly names: Readonly<Record<string, string>>;
   /** Defaults for settings that neither epochd.yaml nor an environment variable sets. */
   readonly defaults: FlagValues;
-  readonly configYaml?: string | undefined;
+  readonly configYaml?: string;
 }
 
 /** Maps command-line flags to the `epochd run` flags that have the same meaning and value syntax. */

@@ -51,8 +51,8 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
         await pushCommand({
           ...toSwitchOptions(flags),
           file,
-          ...(sha256 === undefined ? {} : { sha256 }),
-          ...(signature === undefined ? {} : { signature }),
+          sha256,
+          signature,
         }, terminal),
       );
     });
@@ -64,7 +64,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     .action(async (flags: SwitchFlags) => {
       const { binariesCommand } = await import("./binaries_command.ts");
       const { socket, service, json } = toSwitchOptions(flags);
-      setExitCode(await binariesCommand({ socket, json, ...(service === undefined ? {} : { service }) }, terminal));
+      setExitCode(await binariesCommand({ socket, json, service }, terminal));
     });
 }
 
@@ -76,8 +76,8 @@ export function toSwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
     force: force === true,
     drained: drained === true,
     json: json === true,
-    ...(reason === undefined ? {} : { reason }),
-    ...(service === undefined ? {} : { service }),
+    reason,
+    service,
     ...(wait === undefined ? {} : { wait: wait === true ? "drained" : wait }),
   };
 }

@@ -63,9 +63,9 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
         pieces: progress.count(source.pieces),
         force: options.force,
         drained: options.drained,
-        ...(source.sizeBytes === undefined ? {} : { sizeBytes: source.sizeBytes }),
-        ...(source.sha256 === undefined ? {} : { sha256: source.sha256 }),
-        ...(source.signature === undefined ? {} : { signature: source.signature }),
+        sizeBytes: source.sizeBytes,
+        sha256: source.sha256,
+        signature: source.signature,
       });
       progress.end();
       return answer;
@@ -92,7 +92,7 @@ export async function rollBackBinaryCommand(
   return await requestBinarySwitch(
     options,
     terminal,
-    (client, service) => client.rollBackBinary(service, { force, drained, ...(to === undefined ? {} : { to }) }),
+    (client, service) => client.rollBackBinary(service, { force, drained, to }),
   );
 }
 
@@ -141,7 +141,7 @@ async function reportBinarySwitch(
     return exitCode.ok;
   }
   if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);
-  const also = { ...(digest === undefined ? {} : { digest }), ...(version === undefined ? {} : { version }) };
+  const also = { digest, version };
   return await waitForRestarts(
     [{ service, request }],
     wait,

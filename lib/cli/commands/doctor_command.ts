@@ -133,7 +133,7 @@ async function toCheckedService(
     ...(running === undefined
       ? {}
       : { supervisor: { pid: status!.pid, epochs: running.epochs, loaded: running.loaded } }),
-    ...(serving === undefined ? {} : { serving }),
+    serving,
   };
 }
 

@@ -63,8 +63,8 @@ function addEventsCommand(program: Command, terminal: Terminal, setExitCode: Set
           follow,
           json,
           last: flags.last ?? (since === undefined ? 50 : Infinity),
-          ...(since === undefined ? {} : { sinceMs: since }),
-          ...(service === undefined ? {} : { service }),
+          sinceMs: since,
+          service,
         }, terminal),
       );
     });
@@ -92,9 +92,9 @@ function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: Se
         json,
         kind,
         last: flags.last ?? (since === undefined ? 30 : Infinity),
-        ...(since === undefined ? {} : { sinceMs: since }),
-        ...(service === undefined ? {} : { service }),
-        ...(stateDir === undefined ? {} : { stateDir }),
+        sinceMs: since,
+        service,
+        stateDir,
       };
       setExitCode(await historyCommand(options, terminal));
     });

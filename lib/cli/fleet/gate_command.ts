@@ -46,7 +46,7 @@ async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<nu
   if (flags.json) {
     const shown = services.map(([service, { gate, waiting }]) => ({
       service,
-      ...(gate === undefined ? {} : { gate }),
+      gate,
       ...(waiting?.reason === "gate" ? { waiting } : {}),
     }));
     terminal.out(`${JSON.stringify(shown)}\n`);

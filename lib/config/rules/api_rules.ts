@@ -17,7 +17,7 @@ export function checkApiRules({ api }: ConfigFields, nameOf: SourceNamer, runtim
   const name = (key: keyof typeof api) => nameOf(["api", key]);
   const problems: Problem[] = [];
   const addProblem = (key: keyof typeof api, value: string | undefined, expected: string) => {
-    problems.push({ where: name(key), ...(value === undefined ? {} : { value }), expected });
+    problems.push({ where: name(key), value, expected });
   };
   if ((api.tls_cert === undefined) !== (api.tls_key === undefined)) {
     const [there, missing] = api.tls_cert === undefined
