@@ -139,9 +139,9 @@ export function createServiceAdapters(
     });
     const preflight = new EnvoyPreflight({
       envoyPath: executable ?? settings.envoyPath,
-      ...(slots === undefined || executable !== undefined
-        ? {}
-        : { executable: () => slots.executable(settings.envoyPath) }),
+      executable: slots === undefined || executable !== undefined
+        ? undefined
+        : () => slots.executable(settings.envoyPath),
       bootstrapPath: settings.envoyConfig,
       flags,
       adminAddress: settings.adminAddress,
@@ -161,7 +161,7 @@ export function createServiceAdapters(
       handoffObstacle: () => segment.handoffObstacle(),
       addressObstacle: (addresses, executable) =>
         checkAddresses(addresses, { sockets: () => segment.sockets(), executable, pids: () => processes.living }),
-      ...(settings.crossPod ? { fingerprint } : {}),
+      fingerprint: settings.crossPod ? fingerprint : undefined,
     });
     return { preflight, flags };
   };
@@ -287,8 +287,8 @@ export function createServiceAdapters(
     shownDigest: (digest) => binaries.sha256Of(digest),
     createWatcher: (subject) =>
       new ContentWatch({
-        ...(subject === "binary" ? { binaries } : {}),
-        ...(subject === "binary" && slots !== undefined ? { fallback: config.envoyPath } : {}),
+        binaries: subject === "binary" ? binaries : undefined,
+        fallback: subject === "binary" && slots !== undefined ? config.envoyPath : undefined,
       }),
     preflightForConfig: (requested) => createGeneration(requested).preflight,
     applyConfig(next) {

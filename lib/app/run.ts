@@ -286,7 +286,7 @@ async function serveApi(
       binaries,
       upgrade,
       log,
-      ...(turn && { turn }),
+      turn,
     });
   } catch (error) {
     // Keep serving without the API. epochd still reacts to signals and file changes.

@@ -187,7 +187,7 @@ export class Services implements RunningServices {
       depth: "full",
       provenKeys: [],
       joining: false,
-      ...(newest === undefined ? {} : { hotRestartVersion: newest.hotRestartVersion }),
+      hotRestartVersion: newest?.hotRestartVersion,
     }, signal);
     if (full.kind === "refused") return full.refusal;
     // A new service also needs a free base ID, unless it joins a peer's epoch.

@@ -78,7 +78,7 @@ export async function addCommands(
           all: options.all === true,
           reason: options.reason,
           service: options.service,
-          ...(options.wait === undefined ? {} : { wait: options.wait === true ? "drained" : options.wait }),
+          wait: options.wait === true ? "drained" : options.wait,
         }, terminal),
       );
     });

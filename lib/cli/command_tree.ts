@@ -64,7 +64,7 @@ function toOption(option: Option): TreeOption {
   return {
     names,
     description: firstLine(option.description),
-    ...(takesValue ? { value: getOptionValueKind(option) } : {}),
+    value: takesValue ? getOptionValueKind(option) : undefined,
   };
 }
 

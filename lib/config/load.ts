@@ -112,7 +112,7 @@ export async function loadRunConfig(
     flags: collectGivenFlags(values, variables, dialect?.names),
     defaults: collectGivenFlags(dialect?.defaults ?? {}, {}),
     searchPath: variables.PATH ?? "",
-    ...(names.length > 1 ? {} : { flagService: names[0] ?? defaultServiceName }),
+    flagService: names.length > 1 ? undefined : names[0] ?? defaultServiceName,
     configPath,
   };
   const checked = checkSections(sections, origin);
@@ -124,7 +124,7 @@ export async function loadRunConfig(
     fields,
     origin,
     sections,
-    ...(file === undefined ? {} : { fileDigest: file.digest }),
+    fileDigest: file?.digest,
     watchesFile: file !== undefined && values["watch-epochd-yaml"] !== false,
   };
 }

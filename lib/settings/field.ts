@@ -103,7 +103,7 @@ function unwrapSchema(schema: unknown): Unwrapped {
   if (schema instanceof z.ZodMiniPrefault || schema instanceof z.ZodMiniDefault) {
     const value = schema.def.defaultValue;
     const plain = typeof value === "string" || typeof value === "number" || typeof value === "boolean";
-    return { inner: unwrapSchema(schema.def.innerType).inner, required: false, ...(plain ? { default: value } : {}) };
+    return { inner: unwrapSchema(schema.def.innerType).inner, required: false, default: plain ? value : undefined };
   }
   if (schema instanceof z.ZodMiniOptional) return { ...unwrapSchema(schema.def.innerType), required: false };
   return { inner: schema, required: true };

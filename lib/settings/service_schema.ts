@@ -375,7 +375,7 @@ export const serviceFields = {
     placeholder: "POLICY",
   }),
   crash_budget: defineField(z.prefault(crashBudget(), "5 in 10m"), {
-    description: "Maximum number of restarts with --on-crash restart before epochd exits, as `N in DURATION`",
+    description: "Maximum number of restarts with --on-crash restart before epochd exits: `N in DURATION`",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "BUDGET",

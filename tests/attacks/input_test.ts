@@ -75,13 +75,13 @@ Deno.test("__proto__ is rejected as a key in epochd.yaml and in the API", async 
   const file = fixture.directory.write("epochd.yaml", "services:\n  __proto__: {envoy_config: /etc/hostname}\n");
   const validated = await runEpochd(["config", "validate", file]);
   assert.notEqual(validated.code, 0);
-  assert.match(validated.stdout + validated.stderr, /services\.__proto__: __proto__ is no name/);
+  assert.match(validated.stdout + validated.stderr, /services\.__proto__: __proto__ is not allowed as a key/);
   const { epochd } = await startWithApiKeys(fixture);
   const to = { path: epochd.apiSocket };
   for (const body of ['{"services":{"__proto__":{"drain_time":"3s"}}}', '{"__proto__":{"x":1}}']) {
     const headers = { "content-type": "application/merge-patch+json" };
     const { status, body: responseBody } = await sendRequest(to, "PATCH /v1/config", { body, headers });
-    assert.deepEqual([status, /__proto__ is no name/.test(responseBody)], [422, true], responseBody);
+    assert.deepEqual([status, /__proto__ is not allowed as a key/.test(responseBody)], [422, true], responseBody);
   }
 });
 

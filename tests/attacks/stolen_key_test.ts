@@ -58,10 +58,10 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
   ];
   for (const [fields, path] of attacks) {
     const [status, body] = await patch(fields, path);
-    assert.deepEqual([status, /asks for signatures/.test(body)], [409, true], `${JSON.stringify(fields)}: ${body}`);
+    assert.deepEqual([status, /requires signatures/.test(body)], [409, true], `${JSON.stringify(fields)}: ${body}`);
   }
   const back = await sendRequest({ port }, "POST /v1/config/rollback?persist=false", { key: keys.admin });
-  assert.deepEqual([back.status, /asks for signatures/.test(back.body)], [409, true], back.body);
+  assert.deepEqual([back.status, /requires signatures/.test(back.body)], [409, true], back.body);
   const pushed = await sendRequest({ port }, "PUT /v1/services/envoy/binary", { key: keys.admin, body: "\x7fELF" });
   assert.deepEqual([pushed.status, /signature_missing/.test(pushed.body)], [422, true], pushed.body);
   assert.equal((await patch({ live_timeout: "50s" }))[0], 200, "other settings must stay writable");

@@ -95,7 +95,7 @@ await clusterTest(
         assert.equal(tried.code, 0, tried.stderr);
         assert.equal(await get("watchdog"), "7s");
         const { stdout } = await release.exec(name, "epochd", "status");
-        assert.match(stdout, /services\.envoy\.watchdog runs as 7s, the file says 3s/);
+        assert.match(stdout, /services\.envoy\.watchdog is 7s, but 3s in the file/);
         const set = { ...slots, "settings.live_timeout": "50s" };
         await release.upgrade({ generation: "fourth", envoyVersion: "1.40.0", set });
         // kubelet looks at its volumes at once, not in a minute.

@@ -59,7 +59,8 @@ Deno.test("upgrade --no-install runs the new binary in place, and upgrading to i
   const traffic = fixture.startTraffic();
   const first = await fixture.upgrade(fixture.other, "--no-install");
   assert.equal(first.code, 0, first.stderr);
-  const [, to, from] = /done: epochd (\S+) \(pid \d+\) serves, (\S+) \(pid \d+\) has ended\n$/.exec(first.stdout) ?? [];
+  const [, to, from] =
+    /done: epochd (\S+) \(pid \d+\) is serving, (\S+) \(pid \d+\) has exited\n$/.exec(first.stdout) ?? [];
   assert.deepEqual([to, from], [OTHER_VERSION, version]);
   assert.equal((await fetchStatus(epochd)).executable, fixture.other);
   const second = await fixture.upgrade(fixture.other);

@@ -55,7 +55,7 @@ Deno.test("restart --wait prints each phase in order and returns when the old ep
     /epoch 1 is LIVE/,
     /epoch 1 serves after .*, epoch 0 drains/,
     /handoff 1 is done: epoch 0 has ended/,
-    /^done: epoch 1 serves, epoch 0 has ended$/,
+    /^done: epoch 1 is serving, epoch 0 has exited$/,
   ];
   const lines = stdout.trimEnd().split("\n");
   const steps = lines.filter((line) => !/epoch 1 is (PRE_)?INITIALIZING/.test(line));
@@ -71,14 +71,14 @@ Deno.test("restart --wait=live returns while the old epoch drains, and later res
   const epochd = await fixture.start(LONG_DRAIN);
   const live = await epochd.command("restart", "--wait=live");
   assert.equal(live.code, 0, live.stderr);
-  assert.match(live.stdout, /^done: epoch 1 is LIVE after .*, epoch 0 drains$/m);
+  assert.match(live.stdout, /^done: epoch 1 is LIVE after .*, epoch 0 is draining$/m);
   assert.deepEqual(findEvents(epochd, "handoff_done"), []);
   // This restart is queued, because the first handoff's predecessor is still draining.
   const second = epochd.command("restart", "--wait", "live", "--json");
   await epochd.waitForEvent("trigger_deferred");
   const result = await epochd.command("restart");
   assert.equal(result.code, 0);
-  assert.match(result.stdout, /^queued: service envoy, request \S+: epoch 0 drains, starts in about \S+ m?s\n$/);
+  assert.match(result.stdout, /^queued: service envoy, request \S+: epoch 0 is draining, starts in about \S+ m?s\n$/);
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   const { service, outcome, from, to } = JSON.parse((await second).stdout);
   assert.deepEqual({ service, outcome, from, to }, { service: "envoy", outcome: "live", from: 1, to: 2 });
@@ -168,6 +168,6 @@ Deno.test("restart --wait still succeeds if the supervisor is stopped while the 
   const { code, stdout, stderr } = await waiting;
   // The predecessor exited normally before the supervisor did, so the requested handoff is complete.
   assert.deepEqual([code, stderr], [0, ""]);
-  assert.match(stdout, /^done: epoch 1 serves, epoch 0 has ended$/m);
+  assert.match(stdout, /^done: epoch 1 is serving, epoch 0 has exited$/m);
   await until("no Envoy is left", () => epochd.envoyPids().length === 0);
 });

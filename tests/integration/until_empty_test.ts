@@ -140,7 +140,7 @@ Deno.test("epochd drain --finish + what drains ends with the stream that it hold
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("trigger_deferred", ({ reason }) => reason === "predecessor_drains");
   const finished = await epochd.command("drain", "--finish", "--reason", "a client that never ends");
-  assert.deepEqual([finished.code, finished.stdout], [0, "service envoy: epoch 0 ends\n"], finished.stderr);
+  assert.deepEqual([finished.code, finished.stdout], [0, "service envoy: terminating epoch 0\n"], finished.stderr);
   await waitForHandoff(epochd, 1, "done");
   assert.equal((await held.outcome).kind, "broken");
   await waitForHandoff(epochd, 2);

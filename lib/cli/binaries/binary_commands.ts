@@ -78,7 +78,7 @@ export function toSwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
     json: json === true,
     reason,
     service,
-    ...(wait === undefined ? {} : { wait: wait === true ? "drained" : wait }),
+    wait: wait === true ? "drained" : wait,
   };
 }
 

@@ -141,11 +141,11 @@ async function reportBinarySwitch(
     return exitCode.ok;
   }
   if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);
-  const also = { digest, version };
+  const extraJson = { digest, version };
   return await waitForRestarts(
     [{ service, request }],
     wait,
-    { socket, json, drained, events, extraJson: also },
+    { socket, json, drained, events, extraJson },
     terminal,
   );
 }
@@ -159,8 +159,8 @@ async function openUploadSource(options: PushOptions): Promise<UploadSource | st
   const signature = await readSignature(options);
   if (typeof signature === "string") return signature;
   const given = {
-    ...(sha256 === undefined ? {} : { sha256: sha256.toLowerCase() }),
-    ...(signature === undefined ? {} : { signature: signature.text }),
+    sha256: sha256?.toLowerCase(),
+    signature: signature?.text,
   };
   if (path === "-") {
     if (Deno.stdin.isTerminal()) return "push -: expected the executable on standard input, which is a terminal";

@@ -69,10 +69,10 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
   const all = [...configFindings, ...examined.flatMap(({ findings }) => findings)];
   const fails = all.some(({ verdict }) => verdict === "fail");
   if (flags.json === true) {
-    const supervisor = status === undefined ? {} : { supervisor: { pid: status.pid, version: status.version } };
+    const supervisor = status && { pid: status.pid, version: status.version };
     terminal.out(
       `${
-        JSON.stringify({ ok: !fails, ...supervisor, configuration: configFindings, services: examined }, undefined, 2)
+        JSON.stringify({ ok: !fails, supervisor, configuration: configFindings, services: examined }, undefined, 2)
       }\n`,
     );
   } else terminal.out(formatFindings(configFindings, examined, status, terminal));
@@ -130,9 +130,7 @@ async function toCheckedService(
     config: config.services[name]!,
     inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined,
     root: "",
-    ...(running === undefined
-      ? {}
-      : { supervisor: { pid: status!.pid, epochs: running.epochs, loaded: running.loaded } }),
+    supervisor: running && { pid: status!.pid, epochs: running.epochs, loaded: running.loaded },
     serving,
   };
 }
@@ -143,7 +141,7 @@ async function queryServingEpoch({ epochs }: ServiceStatus): Promise<Serving | u
   if (newest?.pid === undefined || admin === undefined) return undefined;
   const { pid, epoch } = newest;
   const answer = await new EnvoyAdmin().identity(admin, pid);
-  return { pid, epoch, admin, ...(answer.kind === "answered" ? { identity: answer.identity } : {}) };
+  return { pid, epoch, admin, identity: answer.kind === "answered" ? answer.identity : undefined };
 }
 
 const colours: Readonly<Record<Finding["verdict"], Colour>> = {

@@ -45,8 +45,7 @@ export function addRollbackOptions(command: Command, terminal: Terminal, setExit
       }
       if (flags.binary === true) {
         const { rollBackBinaryCommand } = await import("../binaries/push_command.ts");
-        const target = flags.to === undefined ? {} : { to: flags.to };
-        return setExitCode(await rollBackBinaryCommand({ ...toSwitchOptions(flags), ...target }, terminal));
+        return setExitCode(await rollBackBinaryCommand({ ...toSwitchOptions(flags), to: flags.to }, terminal));
       }
       if (flags.list === true) return setExitCode(await listConfigurations(flags, terminal));
       setExitCode(

@@ -161,8 +161,7 @@ async function installAndReport(
     : { installed: place.installed, previous: previousPath(place.installed) };
   if (json) {
     const outcome = problem === undefined ? "upgraded" : "not_installed";
-    const detail = problem === undefined ? {} : { detail: problem };
-    terminal.out(`${JSON.stringify({ outcome, from, to, ...files, ...detail })}\n`);
+    terminal.out(`${JSON.stringify({ outcome, from, to, ...files, detail: problem })}\n`);
   }
   if (problem !== undefined) {
     const text =

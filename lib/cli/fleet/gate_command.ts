@@ -47,7 +47,7 @@ async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<nu
     const shown = services.map(([service, { gate, waiting }]) => ({
       service,
       gate,
-      ...(waiting?.reason === "gate" ? { waiting } : {}),
+      waiting: waiting?.reason === "gate" ? waiting : undefined,
     }));
     terminal.out(`${JSON.stringify(shown)}\n`);
     return exitCode.ok;

@@ -37,11 +37,11 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
     hosts = parseHostsFile(readFlagFile("--hosts", flags.hosts));
     const pem = (flag: string, path: string) => readFlagFile(flag, path, /^-----BEGIN .+-----$/m, "PEM");
     login = {
-      ...(flags.ca === undefined ? {} : { authority: pem("--ca", flags.ca) }),
-      ...(key === undefined
-        ? {}
-        : { key: readFlagFile("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create") }),
-      ...(cert === undefined ? {} : { certificate: { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) } }),
+      authority: flags.ca === undefined ? undefined : pem("--ca", flags.ca),
+      key: key === undefined
+        ? undefined
+        : readFlagFile("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create"),
+      certificate: cert === undefined ? undefined : { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) },
     };
   } catch (error) {
     return { problem: messageOf(error) };

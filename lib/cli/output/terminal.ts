@@ -25,14 +25,14 @@ const encoder = new TextEncoder();
 /** Returns the process's terminal. Colour is used only on a TTY, and not with NO_COLOR or TERM=dumb. */
 export function openTerminal(): Terminal {
   const interactive = Deno.stdout.isTerminal();
-  let isGone = false;
+  let isPipeClosed = false;
   return {
     interactive,
     get isPipeClosed() {
-      return isGone;
+      return isPipeClosed;
     },
     colour: interactive && (Deno.env.get("NO_COLOR") ?? "") === "" && Deno.env.get("TERM") !== "dumb",
-    out: (text) => void (isGone = !writeAll(Deno.stdout, text) || isGone),
+    out: (text) => void (isPipeClosed = !writeAll(Deno.stdout, text) || isPipeClosed),
     err: (text) => void writeAll(Deno.stderr, text),
   };
 }

@@ -21,8 +21,7 @@ export interface FollowUpgradeOptions {
 
 /** Follows an epochd upgrade until it succeeds or fails. Polls the old supervisor while it runs, then the new one. */
 export async function followUpgrade(
-  { socket, oldPid, newPid, progress, pollIntervalMs: lookMs = 150, unresponsiveTimeoutMs: silenceMs = 15_000 }:
-    FollowUpgradeOptions,
+  { socket, oldPid, newPid, progress, pollIntervalMs = 150, unresponsiveTimeoutMs = 15_000 }: FollowUpgradeOptions,
 ): Promise<UpgradeResult> {
   const location = parseSocketLocation(socket);
   const sockets = {
@@ -53,13 +52,13 @@ export async function followUpgrade(
         }
       }
       silentSinceMs ??= performance.now();
-      if (performance.now() - silentSinceMs > silenceMs) {
+      if (performance.now() - silentSinceMs > unresponsiveTimeoutMs) {
         const detail =
           `the old supervisor (pid ${oldPid}) has exited, and the new one (pid ${newPid}) has not reported that it is serving`;
         return { kind: "failed", detail, isAlive: true };
       }
     } else silentSinceMs = undefined;
-    await new Promise((resolve) => setTimeout(resolve, lookMs));
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 }
 

@@ -57,14 +57,14 @@ export function collectGivenFlags(
     const { field } = flag;
     const value = values[field.flag];
     if (value !== undefined) {
-      return [{ ...flag, value: convertFlagValue(field, value), by: names[field.flag] ?? `--${field.flag}` }];
+      return [{ ...flag, value: convertFlagValue(field, value), source: names[field.flag] ?? `--${field.flag}` }];
     }
-    const by = toVariableName(field.flag);
-    const text = variables[by];
+    const source = toVariableName(field.flag);
+    const text = variables[source];
     // An empty variable counts as unset, because that is how a container spec clears one.
     return text === undefined || text === ""
       ? []
-      : [{ ...flag, value: convertFlagValue(field, parseVariableValue(field, text)), by }];
+      : [{ ...flag, value: convertFlagValue(field, parseVariableValue(field, text)), source }];
   });
 }
 
@@ -94,7 +94,7 @@ export function findMistypedVariables(variables: Variables): readonly MistypedVa
   return Object.keys(variables).flatMap((name) => {
     if (!name.startsWith(PREFIX) || known.includes(name) || SERVICE_LINK.test(name)) return [];
     const meant = nearest(name.slice(PREFIX.length), known.map((one) => one.slice(PREFIX.length)));
-    return meant === undefined ? [] : [{ name, meant: PREFIX + meant }];
+    return meant === undefined ? [] : [{ name, suggestion: PREFIX + meant }];
   });
 }
 

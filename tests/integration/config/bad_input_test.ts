@@ -52,7 +52,7 @@ const CASES: readonly Case[] = [
     input: "--drain-time below one second",
     flags: { "--drain-time": "500ms" },
     code: 2,
-    stderrPatterns: [/--drain-time 500ms: expected at least 1s \(Envoy counts this in whole seconds\)/],
+    stderrPatterns: [/--drain-time 500ms: expected at least 1s \(Envoy takes this value in whole seconds\)/],
   },
   {
     input: "--drain-time of one and a half seconds",

@@ -51,7 +51,7 @@ Deno.test("--watch-files: a changed file triggers a handoff unless Envoy rejects
   const { failed } = await traffic.stop();
   assert.equal(failed, 0);
   const off = await epochd.command("config", "set", "services.envoy.watch_files=false", "--no-persist");
-  assert.match(off.stderr, /--watch-files of this supervisor sets it/);
+  assert.match(off.stderr, /it is set by --watch-files/);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   assert.deepEqual(findEvents(epochd, "bug"), []);

@@ -53,7 +53,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   const kept = await fetchServiceStatus(first);
   assert.equal(kept.gate.place, "kept");
   assert.match(String(kept.gate.why), new RegExp(String(port)));
-  assert.match((await second.command("gate", "status")).stdout, /at the gate of the fleet: http.*locked/);
+  assert.match((await second.command("gate", "status")).stdout, /waiting for the fleet gate: http.*locked/);
 
   // A restarted epochd keeps the node's lock and starts with the last approved bootstrap.
   first.signal("SIGKILL");
@@ -66,7 +66,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
 
   await first.waitForEvent("handoff_failed");
   const released = await first.command("gate", "release", "--reason", "understood");
-  assert.deepEqual(released, { code: 0, stdout: "service envoy holds no place in its fleet\n", stderr: "" });
+  assert.deepEqual(released, { code: 0, stdout: "service envoy holds no fleet lock\n", stderr: "" });
   await waitForHandoff(second, 2);
 });
 

@@ -160,7 +160,7 @@ Deno.test("events prints past events, and --follow exits with 0 on SIGINT or whe
   assert.deepEqual({ ...await stopped.waitForExit(), stdout: "" }, { code: 0, stdout: "", stderr: "" });
   epochd.signal("SIGTERM");
   const { code, stdout, stderr } = await whole.waitForExit();
-  assert.deepEqual([code, stderr], [0, "the supervisor has ended\n"]);
+  assert.deepEqual([code, stderr], [0, "the supervisor has exited\n"]);
   const seen = stdout.trimEnd().split("\n").map((line) => JSON.parse(line));
   assert.ok(
     !seen.some(({ epoch, event }) => event === "epoch_live" && epoch === 0),

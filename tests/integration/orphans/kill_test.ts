@@ -143,7 +143,7 @@ Deno.test("status and doctor report that Envoy outlives epochd", async () => {
     async () => (await runEpochd(["status", "--api-socket", epochd.apiSocket])).code === 0,
   );
   const status = await runEpochd(["status", "--api-socket", epochd.apiSocket]);
-  assert.match(status.stdout, /its Envoys outlive epochd/);
+  assert.match(status.stdout, /Envoy keeps serving if epochd dies/);
   const doctor = await runEpochd(["doctor", "--api-socket", epochd.apiSocket]);
   assert.match(doctor.stdout, /ok +supervisor death +epoch 0 is a child of process \d+ and outlives epochd/);
   assert.equal(await epochd.stop(), 0);

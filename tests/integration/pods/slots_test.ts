@@ -68,7 +68,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   await assertStreamCompletes(second);
   const { code, stdout } = await takeover;
   assert.equal(code, 0, stdout);
-  assert.match(stdout, /epoch 2 serves, epoch 1 has ended/);
+  assert.match(stdout, /epoch 2 is serving, epoch 1 has exited/);
   // The annotation still names b, but it was already acted on, so b must stay on standby.
   await b.event("stands_by", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
@@ -218,7 +218,7 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   for (const [to, from] of [[b, a], [a, b]] as const) {
     const { code, stdout, stderr } = await to.command("takeover", "--drained", "--wait");
     assert.equal(code, 0, stderr);
-    assert.match(stdout, /epoch 0 serves, epoch 0 has ended/);
+    assert.match(stdout, /epoch 0 is serving, epoch 0 has exited/);
     assert.deepEqual([from.said("makes_way").length, (await from.status()).phase], [1, "standing_by"]);
     await until("the new slot is ready", async () => (await to.status()).ready);
   }

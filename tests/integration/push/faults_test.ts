@@ -69,7 +69,7 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
     [[writeEnvoyWrapper(fixture, "other", other)], /hot.restart.version.differs.*99\.1/],
     [[writeEnvoyWrapper(fixture, "invalid", invalid)], /bootstrap.invalid.*no/],
     [[writeEnvoyWrapper(fixture, "hangs", hangs)], /binary.hangs/],
-    [["/bin/true"], /spawn.failed.*named no version/],
+    [["/bin/true"], /spawn.failed.*printed no version/],
   ];
   for (const [args, stderrPattern] of cases) await assertPushRefused(epochd, args, stderrPattern);
   assert.deepEqual(listStoreEntries(fixture), []);
@@ -115,7 +115,7 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
     [["--binary-dir", fixture.directory.at("file")], /file/],
     [["--binary-dir", ""], /binary-dir.*expected a path/],
     [["--binary-public-key", "RWnonsense"], /binary-public-key.*expected a minisign public key/],
-    [["--binary-public-key", fixture.directory.at("key")], /holds no minisign public key/],
+    [["--binary-public-key", fixture.directory.at("key")], /contains no minisign public key/],
     [["--binary-trial", "soon"], /binary-trial.*expected a duration/],
   ];
   for (const [args, stderrPattern] of cases) {

@@ -48,16 +48,19 @@ Deno.test("config set changes fields of several kinds, and FIELD= gives one its 
     ...["config", "set", "services.edge.watchdog=5s", "services.edge.retry_limit=7", "log.level=debug"],
   );
   assert.deepEqual([set.code, set.stderr], [0, ""]);
-  assert.match(set.stdout, /^taken \(dynamic\)\n/);
+  assert.match(set.stdout, /^applied \(dynamic\)\n/);
   assert.match(set.stdout, /\n {2}services\.edge\.watchdog: 3s -> 5s \(dynamic\)\n/);
-  assert.match(set.stdout, /\n {2}edge takes it at once\n$/);
+  assert.match(set.stdout, /\n {2}edge applies it immediately\n$/);
   const list = await ask("config", "set", 'services.edge.envoy_args=["--log-level","debug"]', "--wait=live", "--json");
   assert.equal(JSON.parse(list.stdout).services.edge.outcome, "live");
   const unset = await ask("config", "set", "services.edge.watchdog=");
   assert.match(unset.stdout, /watchdog: 5s -> 3s/);
-  assert.equal((await ask("config", "set", "log.level=debug")).stdout, "nothing to do: this is what runs\n");
+  assert.equal(
+    (await ask("config", "set", "log.level=debug")).stdout,
+    "nothing to do: this configuration is already running\n",
+  );
   const kept = await ask("config", "set", "log.level=warn", "--no-persist");
-  assert.match(kept.stdout, /^taken \(dynamic\), not in epochd\.yaml/);
+  assert.match(kept.stdout, /^applied \(dynamic\), not saved to epochd\.yaml/);
 });
 
 Deno.test("config set refused exits 1 and says why, for programs too; misuse exits 2", async () => {
@@ -77,15 +80,15 @@ Deno.test("--dry-run says what would happen, with the connections affected", asy
   await using api = await serve();
   const { code, stdout } = await asker(api)("config", "set", "services.edge.drain_time=20s", "--dry-run");
   assert.equal(code, 0);
-  assert.match(stdout, /^would be taken \(hot restart\), nothing was changed\n/);
-  assert.match(stdout, /\n {2}edge gets a new epoch, 7 connections open\n/);
+  assert.match(stdout, /^would be applied \(hot restart\), nothing was changed\n/);
+  assert.match(stdout, /\n {2}edge is hot restarted, 7 connections open\n/);
   assert.deepEqual(api.control.asked, []);
 });
 
 Deno.test("config diff exits 1 where the file, or another one, says something else", async () => {
   await using api = await serve();
   const ask = asker(api);
-  assert.deepEqual(await ask("config", "diff"), { code: 0, stdout: "nothing differs\n", stderr: "" });
+  assert.deepEqual(await ask("config", "diff"), { code: 0, stdout: "no differences\n", stderr: "" });
   api.scene.edit("drain_time: 10s", "drain_time: 12s");
   const changed = await ask("config", "diff");
   assert.deepEqual([changed.code, changed.stdout], [1, "services.edge.drain_time: 10s -> 12s (hot-restart)\n"]);
@@ -117,7 +120,7 @@ Deno.test("config schema and config validate work without a supervisor", async (
   const good = dir.write("good.yaml", text);
   assert.deepEqual(await epochd("config", "validate", good), {
     code: 0,
-    stdout: `valid: ${good} describes service edge, core\n`,
+    stdout: `valid: ${good} defines service edge, core\n`,
     stderr: "",
   });
   const bad = dir.write("bad.yaml", text.replace("drain_time", "drain_tim"));
@@ -138,13 +141,16 @@ Deno.test("reload restarts every service; rollback lists, and goes back", async 
   const ask = asker(api);
   const reloaded = await ask("reload", "--wait=live");
   assert.equal(reloaded.code, 0);
-  assert.match(reloaded.stdout, /\n {2}edge gets a new epoch: epoch 1 serves after 300 ms\n {2}core gets a new epoch/);
+  assert.match(
+    reloaded.stdout,
+    /\n {2}edge is hot restarted: epoch 1 is serving after 300 ms\n {2}core is hot restarted/,
+  );
   assert.equal((await ask("rollback")).code, 1);
   await ask("config", "set", "log.level=debug");
   const list = await ask("rollback", "--list");
   assert.match(
     list.stdout,
-    /^ID +ACCEPTED \(UTC\) +DIGEST +BY +WHO +WHY\n2 \* .* patch +uid .*, pid .* log\.level info to debug\n1 /,
+    /^ID +ACCEPTED \(UTC\) +DIGEST +BY +WHO +CHANGES\n2 \* .* patch +uid .*, pid .* log\.level info to debug\n1 /,
   );
   assert.equal(JSON.parse((await ask("rollback", "--list", "--json")).stdout).configurations.length, 2);
   const back = await ask("rollback", "1");
@@ -172,7 +178,7 @@ Deno.test("key create shows a key once and keeps its hash; list and revoke know 
     ["ci", "operate", "edge team"],
     ["two", "read", ""],
   ]);
-  assert.match((await epochd("key", "create", "ci", "--role", "read", "--file", file)).stderr, /has a key ci already/);
+  assert.match((await epochd("key", "create", "ci", "--role", "read", "--file", file)).stderr, /already has a key ci/);
   assert.match(
     (await epochd("key", "list", "--file", file)).stdout,
     /^ID +ROLE +NOTE\nci +operate +edge team\ntwo +read\n$/,
@@ -202,7 +208,7 @@ Deno.test("commands that ask a supervisor exit 1 without one, and every help has
   for (const args of [["reload"], ["rollback"], ["config", "get"], ["config", "set", "a.b=c"], ["config", "diff"]]) {
     const { code, stderr } = await epochd(...args, ...nowhere);
     assert.equal(code, 1, args.join(" "));
-    assert.match(stderr, /does not exist; is `epochd run` at work/);
+    assert.match(stderr, /does not exist; is `epochd run` running/);
   }
   const commands = ["reload", "rollback", "config", "config get", "config set", "config diff", "config schema"];
   for (const command of [...commands, "config validate", "key", "key create", "key list", "key revoke"]) {

@@ -84,7 +84,7 @@ Deno.test("epochd misused exits 2 with a hint, and prints nothing for programs",
     [["rnu"], /unknown command 'rnu'[^]*Did you mean run\?/],
     [["run", "--drain-tim", "5s"], /unknown option '--drain-tim'[^]*Did you mean --drain-time\?/],
     [["run", "--drain-time"], /option '--drain-time <DURATION>' argument missing/],
-    [["run", "--drain-time", "5s", "--drain-time", "6s"], /stands there twice, before with 5s/],
+    [["run", "--drain-time", "5s", "--drain-time", "6s"], /already given with the value 5s/],
     [["run", "extra"], /too many arguments/],
     [["status", "--jsn"], /Did you mean --json\?/],
     [["restart", "--wait=soon"], /Expected live, drained or verdict/],
@@ -110,7 +110,7 @@ Deno.test("epochd run names flag, value and remedy, one line a problem, and exit
   assert.deepEqual([code, stdout], [2, ""]);
   assert.deepEqual(stderr.trimEnd().split("\n"), [
     "error: --base-id x: expected a whole number from 0 to 429496728",
-    "error: --drain-time 500ms: expected at least 1s (Envoy counts this in whole seconds)",
+    "error: --drain-time 500ms: expected at least 1s (Envoy takes this value in whole seconds)",
   ]);
 });
 
@@ -141,7 +141,7 @@ Deno.test("epochd asks the socket of the flag, then of EPOCHD_API_SOCKET", async
   try {
     const { code, stderr } = await epochd("status");
     assert.equal(code, 1);
-    assert.match(stderr, /environment\.sock does not exist; is `epochd run` at work/);
+    assert.match(stderr, /environment\.sock does not exist; is `epochd run` running/);
     assert.match((await epochd("restart", "--api-socket", dir.at("flag.sock"))).stderr, /flag\.sock does not exist/);
   } finally {
     Deno.env.delete("EPOCHD_API_SOCKET");

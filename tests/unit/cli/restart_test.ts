@@ -43,7 +43,7 @@ Deno.test("restart that has to wait says for what, and about how long", async ()
   const { code, terminal } = await restart(api);
   assert.deepEqual([code, terminal.stdout], [
     0,
-    "queued: service edge, request r1: epoch 3 drains, starts in about 9.6 s\n",
+    "queued: service edge, request r1: epoch 3 is draining, starts in about 9.6 s\n",
   ]);
   assert.deepEqual(JSON.parse((await restart(api, { json: true })).terminal.stdout).waiting, waiting);
 });
@@ -60,7 +60,7 @@ Deno.test("restart --wait shows each step as a plain line and ends when the pred
     "epoch 1 has pid 42",
     "handoff 1: epoch 1 serves after 300 ms, epoch 0 drains",
     "handoff 1 is done: epoch 0 has ended after a drain of 900 ms",
-    "done: epoch 1 serves, epoch 0 has ended",
+    "done: epoch 1 is serving, epoch 0 has exited",
   ]);
 });
 
@@ -68,7 +68,7 @@ Deno.test("restart --wait=live ends at LIVE", async () => {
   await using api = await supervisor((request) => whole(request).slice(0, 5));
   const { code, terminal } = await restart(api, { wait: "live" });
   assert.equal(code, 0);
-  assert.match(terminal.stdout, /\ndone: epoch 1 is LIVE after 300 ms, epoch 0 drains\n$/);
+  assert.match(terminal.stdout, /\ndone: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
 });
 
 Deno.test("restart --drained says first whom it cuts; --dry-run does nothing more, and is refused without --drained", async () => {
@@ -79,7 +79,7 @@ Deno.test("restart --drained says first whom it cuts; --dry-run does nothing mor
   });
   api.observed.connectionCount = { edge: { active: 3 } };
   const told =
-    "a drained restart of edge ends 3 connections, given 10 s to leave; connections are refused until the new Envoy is LIVE\n";
+    "a drained restart of edge closes 3 connections after draining for 10 s; new connections are refused until the new Envoy is LIVE\n";
   const plan = await restart(api, { drained: true, dryRun: true });
   assert.deepEqual([plan.code, plan.terminal.stdout, api.control.asked.length], [0, told, 0]);
   const json = await restart(api, { drained: true, dryRun: true, json: true });
@@ -92,11 +92,11 @@ Deno.test("restart --drained says first whom it cuts; --dry-run does nothing mor
   const done = await restart(api, { drained: true, wait: "live" });
   assert.equal(done.code, 0);
   assert.ok(done.terminal.stdout.startsWith(told), done.terminal.stdout);
-  assert.match(done.terminal.stdout, /\ndone: epoch 0 is LIVE after 2 s, epoch 0 has ended before it\n$/);
+  assert.match(done.terminal.stdout, /\ndone: epoch 0 is LIVE after 2 s, epoch 0 has already exited\n$/);
   assert.deepEqual(api.control.asked.map(({ drained }) => drained), [true]);
   const misuse = await restart(api, { dryRun: true });
   assert.deepEqual([misuse.code, misuse.terminal.stdout], [2, ""]);
-  assert.match(misuse.terminal.stderr, /--dry-run is for --drained/);
+  assert.match(misuse.terminal.stderr, /--dry-run requires --drained/);
 });
 
 Deno.test("restart --wait --json prints the outcome alone", async () => {
@@ -138,7 +138,10 @@ Deno.test("restart chooses the only service, and wants a name where there are se
   api.control.services = { edge: servingStatus, core: servingStatus };
   const unnamed = await restart(api);
   assert.equal(unnamed.code, 2);
-  assert.equal(unnamed.terminal.stderr, "error: several services run, expected --service and one of: edge, core\n");
+  assert.equal(
+    unnamed.terminal.stderr,
+    "error: several services are running, expected --service with one of: edge, core\n",
+  );
   assert.equal((await restart(api, { service: "edge" })).code, 0);
   const unknown = await restart(api, { service: "none" });
   assert.equal(unknown.code, 1);
@@ -161,7 +164,7 @@ Deno.test("restart --all asks every service and waits for all of them; the exit 
   const { code, terminal } = await restart(api, { all: true, wait: "live" });
   assert.equal(code, 1);
   assert.match(terminal.stdout, / {2}core: handoff 1 began: /);
-  assert.match(terminal.stdout, /\nedge: done: epoch 1 is LIVE after 300 ms, epoch 0 drains\n$/);
+  assert.match(terminal.stdout, /\nedge: done: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
   assert.equal(terminal.stderr, "core: refused (bootstrap_invalid): envoy.yaml: no such field\n");
 });
 
@@ -192,7 +195,7 @@ Deno.test("restart --wait exits 1 when the supervisor ends in between", async ()
   };
   const { code, terminal } = await restart(api, { wait: "live" });
   assert.equal(code, 1);
-  assert.match(terminal.stderr, /ended before request r1 had an outcome/);
+  assert.match(terminal.stderr, /exited before request r1 completed/);
 });
 
 Deno.test("restart --wait on a terminal counts what goes on in a line of its own and clears it", async () => {

@@ -35,7 +35,7 @@ Deno.test("events --since leaves out what is older, and says what is no longer h
   assert.deepEqual(await since(2_000), [["handoff_began", "handoff_live", "handoff_done"], ""]);
   assert.deepEqual(await since(1_000), [
     ["handoff_began", "handoff_live", "handoff_done"],
-    "epochd holds no events from before 1970-01-01T00:00:02.000Z, its log does\n",
+    "epochd no longer has events from before 1970-01-01T00:00:02.000Z; see its log\n",
   ]);
 });
 

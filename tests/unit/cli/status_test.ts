@@ -70,7 +70,7 @@ edge: serving (draining), ready, 1 handoff
   EPOCH  ROLE         PID   ENVOY   AGE    BOOTSTRAP     EXECUTABLE    ADMIN
   1      newest       4712  1.40.0  2.5 s  bbbbbbbbbbbb  cccccccccccc  127.0.0.1:9901
   0      predecessor  -     -       1h1m   aaaaaaaaaaaa  cccccccccccc  127.0.0.1:9901
-  a trigger by bootstrap, api has waited 1.2 s: epoch 0 drains, starts in about 9.8 s
+  a restart triggered by bootstrap, api has waited 1.2 s: epoch 0 is draining, starts in about 9.8 s
   refused 1m0s ago: bootstrap_invalid (bootstrap dddddddddddd): no such field
   watching the executable by polling: cccccccccccc
   watching the bootstrap by events: envoy.yaml is empty
@@ -98,13 +98,13 @@ Deno.test("a waiting trigger + each reason has its words, with the time where th
     text({ reason: "hung" }),
     text({}),
   ], [
-    "a random delay (--jitter) runs, starts in about 40.7 s",
-    "the least gap between two hot restarts (--min-gap) runs, starts in about 400 ms",
-    "epoch 3 drains, starts in about 10 s",
-    "epoch 3 drains, and will be refused (bootstrap_invalid): no such field",
-    "handoff 5 is under way",
-    "the serving epoch does not answer",
-    "no epoch serves yet",
+    "the random delay (--jitter) has not elapsed, starts in about 40.7 s",
+    "the minimum interval between hot restarts (--min-gap) has not elapsed, starts in about 400 ms",
+    "epoch 3 is draining, starts in about 10 s",
+    "epoch 3 is draining, and will be refused (bootstrap_invalid): no such field",
+    "handoff 5 is in progress",
+    "the serving epoch is unresponsive",
+    "no epoch is serving yet",
   ]);
 });
 
@@ -145,7 +145,7 @@ Deno.test("status command without a supervisor exits 1, says the path and what t
   assert.equal(
     terminal.stderr,
     "error: no supervisor: /nowhere/api.sock does not exist; " +
-      "is `epochd run` at work, with the same --api-socket or EPOCHD_API_SOCKET?\n",
+      "is `epochd run` running, with the same --api-socket or EPOCHD_API_SOCKET?\n",
   );
   assert.equal((JSON.parse(terminal.stdout) as { title: string }).title, "supervisor absent");
 });
@@ -165,7 +165,7 @@ Deno.test("status --check answers as a monitoring plugin: ready, something to lo
   const ready: ServiceStatus = { ...plain, refused: [] };
   assert.deepEqual(await check({ edge: ready, core: ready }), [0, "OK: edge, core ready\n"]);
   const standsBy = { ...ready, ready: false, phase: "standing_by", step: "able" } as const;
-  assert.deepEqual(await check({ edge: standsBy }), [0, "OK: edge standing by\n"]);
+  assert.deepEqual(await check({ edge: standsBy }), [0, "OK: edge on standby\n"]);
   assert.equal((await check({ edge: { ...standsBy, step: "unable" } }))[0], 2);
   assert.deepEqual(await check({ edge: { ...plain, refused: service.refused }, core: ready }), [
     1,
@@ -180,7 +180,7 @@ Deno.test("status --check answers as a monitoring plugin: ready, something to lo
     2,
     "CRITICAL: edge is not ready (pausing: died); core: odd\n",
   ]);
-  assert.deepEqual(await check({}), [2, "CRITICAL: no service runs\n"]);
+  assert.deepEqual(await check({}), [2, "CRITICAL: no service is running\n"]);
   const [code, json] = await check({ edge: ready }, true);
   const answer = JSON.parse(String(json)) as { code: number; text: string; status: SupervisorStatus };
   assert.deepEqual([code, answer.code, answer.text], [0, 0, "OK: edge ready"]);
@@ -217,7 +217,7 @@ Deno.test("status says when a verdict is due, what it was, and what became of wh
     "verdict on epoch 1 once enough requests are counted",
     "good verdict on epoch 1, 2 s ago: 9 of 90",
     "no verdict on epoch 1, 2 s ago: 9 of 90",
-    "bad verdict on epoch 1, 2 s ago: 9 of 90; what served before comes back",
-    "bad verdict on epoch 1, 2 s ago: 9 of 90; epoch 2 has what served before",
+    "bad verdict on epoch 1, 2 s ago: 9 of 90; rolling back",
+    "bad verdict on epoch 1, 2 s ago: 9 of 90; rolled back in epoch 2",
   ]);
 });

@@ -37,7 +37,7 @@ Deno.test("api.listen is refused in the clear from elsewhere, without authentica
       { listen: "127.0.0.1:9002", keys_file: "/k", tls_cert: "/c" },
       /^api\.tls_cert \/c: expected api\.tls_key with it/,
     ],
-    [{ listen: "127.0.0.1:9002", keys_file: "/k", client_ca: "/ca" }, /client certificates come with TLS/],
+    [{ listen: "127.0.0.1:9002", keys_file: "/k", client_ca: "/ca" }, /because client certificates require TLS/],
     [{ listen: "127.0.0.1:9002", keys_file: "/k", client_roles: ["read:CN=a"] }, /expected api\.client_ca with it/],
     [{ keys_file: "/k" }, /^api\.keys_file \/k: expected api\.listen with it/],
   ];
@@ -50,7 +50,8 @@ Deno.test("api.listen is refused in the clear from elsewhere, without authentica
 Deno.test("api.client_ca is refused on a runtime that lets in clients without a certificate; TLS with keys is not", () => {
   const keys = { listen: "0.0.0.0:9002", keys_file: "/k", ...tls };
   for (const old of ["2.6.10", "2.7.13", "1.46.0", "unknown"]) {
-    const expected = "expected Deno 2.7.14 or newer for client certificates (older ones let in clients without one), " +
+    const expected =
+      "expected Deno 2.7.14 or newer for client certificates (older versions accept clients without one), " +
       `this epochd has ${old}; api.keys_file alone works with TLS`;
     assert.deepEqual(problems({ ...keys, client_ca: "/a" }, old), [`api.client_ca /a: ${expected}`]);
     assert.deepEqual(problems(keys, old), []);

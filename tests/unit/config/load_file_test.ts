@@ -19,7 +19,7 @@ logs: {}
     `${file}: api.sockt: unknown field, did you mean socket?`,
     `${file}: logs: unknown field, did you mean log?`,
     `${file}: services.core.base_id 1: expected a whole number from 0 to 429496728`,
-    `${file}: services.core.envoy_config: missing (Envoy's bootstrap, YAML or JSON)`,
+    `${file}: services.core.envoy_config: missing (Path of Envoy's bootstrap file, in YAML or JSON)`,
     `${file}: services.edge.drain_tim: unknown field, did you mean drain_time?`,
     `${file}: services.edge.drain_time 10: expected a duration such as 500ms, 10s or 1m30s`,
   ]);
@@ -30,7 +30,7 @@ Deno.test("load refuses YAML that can't be parsed in one line, however much is w
   const torn = dir.write("torn.yaml", "services: {\n  a: [\n  b: ]\n&\n");
   const [first, ...more] = await problems({ config: torn });
   assert.deepEqual(more, []);
-  assert.match(first!, /torn\.yaml: .* at line \d+, column \d+ \(the first of \d+ faults\)$/);
+  assert.match(first!, /torn\.yaml: .* at line \d+, column \d+ \(the first of \d+ errors\)$/);
   const deep = dir.write("deep.yaml", "[".repeat(20_000));
   assert.match((await problems({ config: deep })).join(), /deep\.yaml: is nested too deep/);
 });
@@ -55,7 +55,10 @@ Deno.test("load refuses two services on one base id, marker or state directory, 
   const file = dir.write("epochd.yaml", `services:\n  a: ${same}\n  b: ${same}\n  "B c": ${same}\n`);
   const found = await problems({ config: file });
   for (const field of ["base_id 0", "ready_marker /r", "state_dir /s"]) {
-    assert.ok(found.includes(`${file}: services.b.${field}: service a already has it, expected another`), field);
+    assert.ok(
+      found.includes(`${file}: services.b.${field}: service a already uses this value, expected a different one`),
+      field,
+    );
   }
   assert.ok(found.some((line) => line.startsWith(`${file}: services.B c: expected a name`)), found.join("\n"));
 });
@@ -70,7 +73,10 @@ Deno.test("load refuses two services on one state or slots directory, however it
   const file = dir.write("epochd.yaml", `services:\n  a: ${a}\n  b: ${b}\n`);
   const found = await problems({ config: file });
   for (const field of ["binary_dir /x/y/../slots/", "state_dir /s/"]) {
-    assert.ok(found.includes(`${file}: services.b.${field}: service a already has it, expected another`), field);
+    assert.ok(
+      found.includes(`${file}: services.b.${field}: service a already uses this value, expected a different one`),
+      field,
+    );
   }
 });
 
@@ -85,12 +91,12 @@ Deno.test("load refuses a file that is absent, a directory, no YAML, no mapping,
   const broken = dir.write("broken.yaml", "services: {a: [}\n");
   assert.match(
     (await problems({ config: broken }))[0] ?? "",
-    /broken\.yaml: .* at line 1, column \d+ \(the first of 2 faults\)$/,
+    /broken\.yaml: .* at line 1, column \d+ \(the first of 2 errors\)$/,
   );
   const twice = dir.write("twice.yaml", "log: {}\nlog: {}\n");
   assert.match(
     (await problems({ config: twice }))[0] ?? "",
-    /twice\.yaml: the key log stands twice in one mapping, at line 2/,
+    /twice\.yaml: duplicate key log at line 2/,
   );
   const list = dir.write("list.yaml", "- a\n");
   assert.deepEqual(await problems({ config: list }), [
@@ -98,11 +104,11 @@ Deno.test("load refuses a file that is absent, a directory, no YAML, no mapping,
   ]);
   const text = dir.write("services.yaml", "services: many\n");
   assert.deepEqual(await problems({ config: text }), [
-    `${text}: services many: expected services, each a name with its fields`,
+    `${text}: services many: expected a mapping from service names to their settings`,
   ]);
   const nothing = dir.write("nothing.yaml", "# nothing\n");
   assert.deepEqual(await problems({ config: nothing }), [
-    `${nothing}: services: no service is described, expected at least one`,
+    `${nothing}: services: no service is defined, expected at least one`,
   ]);
 });
 

@@ -12,7 +12,7 @@ Deno.test("load takes one service from flags alone, without reading a file", asy
   assert.equal(config.services.envoy?.drainTimeMs, 2_000);
   assert.equal(config.services.envoy?.baseId, 7);
   assert.equal(config.services.envoy?.watchConfig, false);
-  assert.equal("configPath" in config, false);
+  assert.equal(config.configPath, undefined);
 });
 
 Deno.test("load lets flags win over the file and keeps the rest of it", async () => {
@@ -148,10 +148,10 @@ Deno.test("load names flag, value and remedy for every wrong flag at once", asyn
   assert.deepEqual(await problems(wrong), [
     "--base-id -1: expected a whole number from 0 to 429496728",
     "--concurrency many: expected a whole number from 1 to 4096",
-    "--drain-time 500ms: expected at least 1s (Envoy counts this in whole seconds)",
-    "--parent-shutdown-time 1500ms: expected whole seconds, as Envoy counts it",
+    "--drain-time 500ms: expected at least 1s (Envoy takes this value in whole seconds)",
+    "--parent-shutdown-time 1500ms: expected whole seconds, as Envoy requires",
     "--admin-address 9901: expected an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock",
-    "--debounce 6s: expected at most 5s (a change never waits longer than that)",
+    "--debounce 6s: expected at most 5s (a change is never delayed for longer)",
     "--jitter 10: expected a duration such as 500ms, 10s or 1m30s",
     "--watchdog 0: expected at least 100ms",
     "--min-gap soon: expected `parent_shutdown_time` or a duration such as 10s",
@@ -166,7 +166,7 @@ Deno.test("load refuses a parent shutdown that is not after the drain", async ()
   await using dir = tempDir();
   for (const shutdown of ["10s", "9s"]) {
     assert.deepEqual(await problems(flagsIn(dir, { "drain-time": "10s", "parent-shutdown-time": shutdown })), [
-      `--parent-shutdown-time ${shutdown}: must be greater than --drain-time (10s), or a predecessor ends before it has drained`,
+      `--parent-shutdown-time ${shutdown}: must be greater than --drain-time (10s), or the old epoch is terminated before it has drained`,
     ]);
   }
 });
@@ -175,7 +175,9 @@ Deno.test("load says which bootstrap is missing, absent or no file", async () =>
   await using dir = tempDir();
   const { executable } = envoyIn(dir);
   const flags = { "envoy-path": executable };
-  assert.deepEqual(await problems(flags), ["--envoy-config: missing (Envoy's bootstrap, YAML or JSON)"]);
+  assert.deepEqual(await problems(flags), [
+    "--envoy-config: missing (Path of Envoy's bootstrap file, in YAML or JSON)",
+  ]);
   for (
     const [path, wrong] of [[dir.at("none.yaml"), "does not exist"], [dir.path, "is a directory"]] as const
   ) {
@@ -228,7 +230,7 @@ Deno.test("load refuses hot restart sockets in a state directory that is too lon
   const flags = flagsIn(dir, { "state-dir": long });
   const kindOf = ({ services }: RunConfig) => chooseHotRestartSockets(services.envoy!);
   assert.deepEqual(await problems({ ...flags, "hot-restart-sockets": "files" }), [
-    "--hot-restart-sockets files: expected a state directory of at most 69 bytes for them, or `abstract`",
+    "--hot-restart-sockets files: socket files require a state directory path of at most 69 bytes, expected a shorter path or `abstract`",
   ]);
   assert.equal(kindOf(await loaded(flags)), "abstract");
   const fits = { ...flags, "state-dir": long.slice(0, -1) };
@@ -247,9 +249,11 @@ Deno.test("load refuses a gate that is no address or holds a password, a group o
   const group = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-group": "edge nodes" }));
   assert.deepEqual(group, ['--gate-group "edge nodes": expected letters, digits, `.` and `-`']);
   const two = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-approved": "/run/admitted" }));
-  assert.deepEqual(two, ["--gate-approved /run/admitted: a fleet has one gate, expected this or --gate-url"]);
+  assert.deepEqual(two, [
+    "--gate-approved /run/admitted: only one gate can be configured, expected either this or --gate-url",
+  ]);
   const alone = await problems(flagsIn(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
   assert.deepEqual(alone, [
-    "--gate-bootstrap /run/fleets.yaml: expected a gate beside it, --gate-approved or --gate-url",
+    "--gate-bootstrap /run/fleets.yaml: requires a gate, expected --gate-approved or --gate-url",
   ]);
 });

@@ -49,7 +49,7 @@ Deno.test("replaceConfigFile says that a file is read-only, for root too, and wh
     const done = await replaceConfigFile(file, "new", sha256("old"));
     assert.ok(done.kind === "refused" && done.name === "config_read_only", JSON.stringify(done));
     assert.match(done.detail, why);
-    assert.match(done.detail, /with --no-persist \(API: persist=false\) the change applies until epochd ends/);
+    assert.match(done.detail, /with --no-persist \(API: persist=false\) the change applies until epochd exits/);
   }
   assert.equal(Deno.readTextFileSync(path), "old");
 });

@@ -23,7 +23,7 @@ Deno.test("timing + each time on the edge of its rule, from either side", () => 
 
 Deno.test("timing + a stop that outlasts the grace period says what it consists of", () => {
   assert.deepEqual(said(times(10, 15, 21, 15)), [
-    "grace_period 21s: must be greater than --pre_drain_delay plus --drain_time plus 5s (30s), or kubelet kills an Envoy that still drains at a stop",
+    "grace_period 21s: must be greater than --pre_drain_delay plus --drain_time plus 5s (30s), or kubelet kills Envoy while it is still draining at shutdown",
   ]);
   assert.deepEqual(minGracePeriodMs(times(10, 15, 21, 15)), 30_000);
 });

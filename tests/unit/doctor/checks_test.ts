@@ -123,7 +123,7 @@ Deno.test("doctor + times that do not fit into each other or into the grace peri
   says(
     of({ grace_period: "55s", pre_drain_delay: "30s" })[0]!,
     "fail",
-    /kubelet kills an Envoy that still drains at a stop/,
+    /kubelet kills Envoy while it is still draining at shutdown/,
   );
   says(of({ min_gap: "0s" })[0]!, "warn", /min_gap is 0/);
 });

@@ -59,7 +59,10 @@ Deno.test("a static setting refuses the whole change, with field, values, why an
   assert.deepEqual(refusal.fields?.map(({ field, running, asked }) => [field, running, asked]), [
     ["services.edge.base_id", 1, 9],
   ]);
-  assert.match(refusal.detail, /^nothing was changed: services\.edge\.base_id is 1 and can't become 9: shared memory/);
+  assert.match(
+    refusal.detail,
+    /^nothing was changed: services\.edge\.base_id is 1 and cannot be changed to 9: a new epoch finds the serving epoch's shared memory/,
+  );
   assert.match(refusal.fields?.[0]?.remedy ?? "", /start a new supervisor/);
   assert.deepEqual([scene.runningServices.done, scene.logs], [[], []]);
   assert.equal(scene.text(), before);
@@ -235,7 +238,7 @@ Deno.test("what a flag sets can't be changed by the API, and a file that says ot
   await using scene = await configScene({ flags: { "log-level": "warn" } });
   const refusal = refused(await patch(scene, { log: { level: "debug" } }));
   assert.deepEqual([refusal.name, refusal.fields?.[0]?.field], ["static_parameter", "log.level"]);
-  assert.match(refusal.detail, /--log-level of this supervisor sets it and wins/);
+  assert.match(refusal.detail, /set by --log-level, which overrides/);
   scene.edit("level: info", "level: error");
   done(await scene.configuration.reload({ who: "SIGHUP", source: "signal" }));
   assert.equal(scene.configuration.running.config.log.level, "warn");

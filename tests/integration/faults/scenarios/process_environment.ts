@@ -102,7 +102,10 @@ export const scenarios: readonly Scenario[] = [{
     const event = await fixture.waitForEvent("watch_changed", ({ mode }) => mode === "mount", 0);
     assert.match(String(event.why), /envoy\.yaml is a mount of its own; mount its directory instead$/);
     const { stdout } = await fixture.epochd.command("status");
-    assert.match(stdout, /watching the bootstrap by polling, and never sees what replaces it outside/);
+    assert.match(
+      stdout,
+      /watching the bootstrap by polling \(bind-mounted file: replacing it on the host is not detected\)/,
+    );
     await fixture.assertHealthy(1);
     return "warning shown in log and status";
   },

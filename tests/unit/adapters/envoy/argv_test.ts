@@ -147,7 +147,7 @@ Deno.test("checkEnvoyArgs: flag and value in one item can't smuggle in a reserve
   strictEqual(checkEnvoyArgs(["--base-id 3"])?.expected, "epochd's own --base-id");
   strictEqual(checkEnvoyArgs(["--base-id=3"])?.expected, "epochd's own --base-id");
   strictEqual(checkEnvoyArgs(["-l debug"]), undefined);
-  strictEqual(checkEnvoyArgs(["--"])?.expected, "no end of flags: Envoy would ignore the rest");
+  strictEqual(checkEnvoyArgs(["--"])?.expected, "no end-of-flags marker: Envoy would ignore the remaining arguments");
 });
 
 Deno.test("checkEnvoyArgs: says how --foo=bar is written", () => {

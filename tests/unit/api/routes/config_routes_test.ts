@@ -76,7 +76,7 @@ Deno.test("a static change answers 409 with field, both values, why and what to 
   const [field] = fields as Record<string, unknown>[];
   assert.deepEqual([field?.field, field?.running, field?.asked], ["services.edge.base_id", 1, 9]);
   assert.ok(typeof field?.why === "string" && typeof field?.remedy === "string");
-  assert.match(String(detail), /services\.edge\.base_id is 1 and can't become 9/);
+  assert.match(String(detail), /services\.edge\.base_id is 1 and cannot be changed to 9/);
 });
 
 Deno.test("what is no configuration answers 422 with each thing to mend, what is no JSON object 400, another type 415", async () => {
