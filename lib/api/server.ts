@@ -13,15 +13,15 @@ import { DenialLog } from "./auth/denial_log.ts";
 import { Quota } from "./auth/quota.ts";
 import type { Connection, Handler } from "../http/connection.ts";
 import type { Peer } from "../adapters/system/peer_credentials.ts";
-import { Gate, type GateLimits } from "../http/connection_limit.ts";
-import { connectionsWithin, portBounds } from "../http/descriptors.ts";
+import { ConnectionLimiter, type ListenerLimits } from "../http/connection_limit.ts";
+import { computePortLimits, fitConnectionLimit } from "../http/descriptors.ts";
 import { isStreamed } from "./operations/operations.ts";
 import { type RouteLimits, routeLimits } from "./operations/route_limits.ts";
 import type { Client } from "./routes/context.ts";
 import { routes } from "./routes/router.ts";
 import { listenOnSocket } from "./listeners/unix_listener.ts";
 
-export interface ApiLimits extends GateLimits, RouteLimits {}
+export interface ApiLimits extends ListenerLimits, RouteLimits {}
 
 const defaultLimits: ApiLimits = {
   ...routeLimits,
@@ -61,7 +61,7 @@ export async function startApi(
   { path, control, configuration, observed, binaries, log, limits: some, turn, upgrade }: ApiOptions,
 ): Promise<RunningApi> {
   const limits = { ...defaultLimits, ...some };
-  const connections = connectionsWithin(limits.connections);
+  const connections = fitConnectionLimit(limits.connections);
   const tell: Log["supervisor"] = (fact) => log.supervisor(fact);
   const denials = new DenialLog(tell);
   const context = { control, configuration, observed, binaries, limits, tell, denials, ...(upgrade && { upgrade }) };
@@ -70,7 +70,7 @@ export async function startApi(
   });
   const ask = (request: Request, client: Client) => app.fetch(request, client);
   // A gate and a quota for each listener: too many clients over TCP do not shut out kubectl exec.
-  const local = new Gate({ ...limits, connections });
+  const local = new ConnectionLimiter({ ...limits, connections });
   const localQuota = new Quota({
     requestsEach: Infinity,
     streams: limits.eventStreams,
@@ -109,15 +109,16 @@ async function startTcp(
   tell: Log["supervisor"],
 ) {
   if (apiListen === undefined) return undefined;
-  const [{ Credentials }, { listenOnTcp }, { listenWithKeys }, { socketConnection }, { Admissions }] = await Promise
-    .all([
-      import("./auth/credentials.ts"),
-      import("./listeners/tcp_listener.ts"),
-      import("./listeners/keys_tls_listener.ts"),
-      import("../http/socket_connection.ts"),
-      import("./auth/admissions.ts"),
-    ]);
-  const gate = new Gate(limits);
+  const [{ Credentials }, { listenOnTcp }, { listenWithKeys }, { adaptNodeSocket: socketConnection }, { Admissions }] =
+    await Promise
+      .all([
+        import("./auth/credentials.ts"),
+        import("./listeners/tcp_listener.ts"),
+        import("./listeners/keys_tls_listener.ts"),
+        import("../http/socket_connection.ts"),
+        import("./auth/admissions.ts"),
+      ]);
+  const gate = new ConnectionLimiter(limits);
   const admissions = new Admissions();
   const credentials = new Credentials(apiListen.keysPath, apiClientRoles, tell, () => admissions.review());
   credentials.begin();
@@ -140,7 +141,7 @@ async function startTcp(
   const take = (connection: Connection, remoteAddress: string) =>
     serve(connection, credentials.identifier({ remoteAddress }), remoteAddress);
   const listen = async () => {
-    const to = { bounds: portBounds(connections), isFull, take };
+    const to = { bounds: computePortLimits(connections), isFull, take };
     if (tls === undefined) return listenOnTcp(address, tell, to);
     const { clientCaPath } = tls;
     if (clientCaPath === undefined) return listenWithKeys(address, tls, tell, to);

@@ -7,18 +7,18 @@
 import { dirname } from "node:path";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
-import { countConnections, readHeld } from "../adapters/envoy/connection_count.ts";
-import { CurrentPreflight, type Generation } from "../adapters/envoy/current_preflight.ts";
-import { AdmittedFile } from "../adapters/gate/admitted_file.ts";
+import { countConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
+import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
+import { ApprovalFile } from "../adapters/gate/admitted_file.ts";
 import { FleetLock } from "../adapters/gate/fleet_lock.ts";
 import { type GateBackend, RecordedGate } from "../adapters/gate/recorded_gate.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import type { EpochFlags } from "../adapters/envoy/argv.ts";
 import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
-import { IdleWitness } from "../adapters/metrics/idle_witness.ts";
-import { StaleCount } from "../adapters/metrics/stale_count.ts";
-import { SumsFile } from "../adapters/metrics/sums_file.ts";
+import { IdlePredecessorDetector } from "../adapters/metrics/idle_witness.ts";
+import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
+import { CounterOffsetsFile } from "../adapters/metrics/sums_file.ts";
 import { AdminHolder } from "../adapters/sockets/admin_holder.ts";
 import { LaunchRecords, placeOf } from "../adapters/processes/launch_records.ts";
 import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
@@ -27,7 +27,7 @@ import { fingerprint } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { BinarySlots, MAX_BINARY_BYTES } from "../adapters/binary_store/slots.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
-import { readHotRestartSockets, socketPathIn } from "../adapters/envoy/hot_restart_sockets.ts";
+import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { RefusedFile } from "../adapters/files/refused_file.ts";
@@ -66,7 +66,7 @@ export interface ServiceAdapters {
    * has told its parent, or a stand-in, to terminate.
    */
   countConnections(epoch: Epoch, hasParent: boolean): Promise<ConnectionCount | undefined>;
-  readonly staleCount: StaleCount;
+  readonly staleCount: StaleConnectionCounter;
   readonly envoyMetrics: EnvoyMetrics;
   /** Called at the start of a handoff with the serving epoch, which drains if the handoff succeeds. */
   onHandoffStart(epoch: Epoch): void;
@@ -114,7 +114,7 @@ export function createServiceAdapters(
   const parentShutdownTimeMs = (settings: ServiceConfig) =>
     Math.min(settings.parentShutdownTimeMs, adopted.parentShutdownTimeMs ?? Infinity);
   const binaries = new BinaryDigests();
-  const socketPath = socketPathIn(config.stateDir);
+  const socketPath = getSocketPathPrefix(config.stateDir);
   const segment = new SharedMemory(config.baseId, { socketPath });
   const sockets = new SocketNames({
     baseId: config.baseId,
@@ -129,7 +129,7 @@ export function createServiceAdapters(
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
-  const createGeneration = (settings: ServiceConfig, executable?: string): Generation => {
+  const createGeneration = (settings: ServiceConfig, executable?: string): PreflightWithFlags => {
     const flags = (): EpochFlags => ({
       baseId: settings.baseId,
       concurrency: concurrency(),
@@ -148,19 +148,19 @@ export function createServiceAdapters(
       binaries,
       snapshots,
       checks,
-      obstacle: async (layout) => {
+      checkFirstStart: async (layout) => {
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
-        const ended = (await segment.look()).kind === "absent" ? [] : await orphans.end();
+        const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.end();
         if (ended.length > 0) emit({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
-        const obstacle = await segment.startObstacle(layout);
+        const obstacle = await segment.checkFirstStart(layout);
         // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
         const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";
-        return (isJoinMissed ? await segment.joinObstacle() : undefined) ?? obstacle;
+        return (isJoinMissed ? await segment.checkJoin() : undefined) ?? obstacle;
       },
-      joinObstacle: () => segment.joinObstacle(),
-      handoffObstacle: () => segment.handoffObstacle(),
-      addressObstacle: (addresses, executable) =>
-        checkAddresses(addresses, { sockets: () => segment.sockets(), executable, pids: () => processes.living }),
+      checkJoin: () => segment.checkJoin(),
+      checkHandoff: () => segment.checkHandoff(),
+      checkBindable: (addresses, executable) =>
+        checkAddresses(addresses, { sockets: () => segment.listSockets(), executable, pids: () => processes.living }),
       fingerprint: settings.crossPod ? fingerprint : undefined,
     });
     return { preflight, flags };
@@ -181,21 +181,21 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.flagsOf(plan));
-  const holder = new AdminHolder({ uids: () => segment.chainUids() });
+  const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.getPlanFlags(plan));
+  const holder = new AdminHolder({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,
-    file: new SumsFile(config.stateDir),
+    file: new CounterOffsetsFile(config.stateDir),
     problem: (problem) => emit({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
   });
-  const idle = new IdleWitness(holder);
-  const staleCount = new StaleCount(holder);
+  const idle = new IdlePredecessorDetector(holder);
+  const staleCount = new StaleConnectionCounter(holder);
   const starter = launches && withChildFallback(
     new Launcher(launcherPath(), launches),
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
   );
   const processes = new EnvoyProcesses({
-    flagsOf: (plan) => preflight.flagsOf(plan),
+    flagsOf: (plan) => preflight.getPlanFlags(plan),
     isStill: (path, digest) => binaries.isStill(path, digest),
     restore: (path) => snapshots.restore(path),
     sockets,
@@ -203,12 +203,12 @@ export function createServiceAdapters(
     environment: (epoch) => ({
       ...(launches === undefined ? orphans.environment() : {}),
       ...preloadEnv(preloadLibrary(), {
-        lastMessage: lastMessages.begin(epoch),
+        lastMessage: lastMessages.prepareFile(epoch),
         // On a shared base ID, this supervisor's death must not bring down a peer's Envoy.
         followsSupervisor: config.crossPod && launches === undefined,
       }),
     }),
-    lastMessage: (epoch, plan) => lastMessages.take(epoch, plan),
+    lastMessage: (epoch, plan) => lastMessages.consumeExitReason(epoch, plan),
   });
   const admin = new EnvoyAdmin({
     holder,
@@ -219,13 +219,13 @@ export function createServiceAdapters(
   });
   const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
   const { gateBootstrap } = config;
-  const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.takeFile(gateBootstrap);
+  const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
   const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, snapshotFleetBootstrap);
   const refused = new RefusedFile(config.stateDir);
   const standIns = new NativeStandIns(
     config.baseId,
     standInProgram,
-    (epoch) => sockets.successorPath(epoch),
+    (epoch) => sockets.getSuccessorSocketPath(epoch),
     () => config.onSupervisorDeath === "serve",
   );
   const pods = config.crossPod
@@ -260,7 +260,8 @@ export function createServiceAdapters(
       preflight,
       segment,
       standIns,
-      heldBy: (predecessor, successor, isDeaf) => readHeld(admin, predecessor, successor, isDeaf, idle, staleCount),
+      heldBy: (predecessor, successor, isDeaf) =>
+        readPredecessorConnections(admin, predecessor, successor, isDeaf, idle, staleCount),
       marker,
       gate,
       refused,
@@ -271,10 +272,10 @@ export function createServiceAdapters(
     gate,
     refused,
     binaryStore: slots,
-    isBaseIdInUse: () => segment.sockets().then(({ length }) => length > 0, () => false),
+    isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
     countConnections: async ({ number, plan, pid }, hasParent) => {
-      const stale = hasParent ? await staleCount.of((parent) => parent.number === number - 1) : 0;
+      const stale = hasParent ? await staleCount.getStaleCount((parent) => parent.number === number - 1) : 0;
       return await countConnections(admin, plan.admin, pid, stale);
     },
     staleCount,
@@ -293,7 +294,7 @@ export function createServiceAdapters(
     preflightForConfig: (requested) => createGeneration(requested).preflight,
     applyConfig(next) {
       config = next;
-      preflight.use(createGeneration(next));
+      preflight.switchTo(createGeneration(next));
     },
   };
 }
@@ -304,12 +305,12 @@ function createGateBackend(
   bootstrapPath: () => string,
 ): GateBackend | undefined {
   if (url !== undefined) return new FleetLock({ url, group, id: gateId ?? node });
-  return gateApproved === undefined ? undefined : new AdmittedFile(gateApproved, bootstrapPath);
+  return gateApproved === undefined ? undefined : new ApprovalFile(gateApproved, bootstrapPath);
 }
 
 function createLaunchRecords(stateDir: string, bootId: string, segment: SharedMemory): LaunchRecords {
   const initializing = async () => {
-    const look = await segment.look();
+    const look = await segment.inspect();
     return look.kind === "present" && look.initializing === true;
   };
   return new LaunchRecords({ stateDir, place: placeOf(bootId) ?? bootId, initializing });

@@ -38,6 +38,6 @@ export async function runWithConfig(
   }
   const { runSupervisor: run } = await import("./run.ts");
   const code = await run(loaded, chosen);
-  if (chosen !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).leaveBaseId(chosen);
+  if (chosen !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).releaseBaseId(chosen);
   return code;
 }

@@ -19,7 +19,7 @@ import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } 
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
 import type { RefusedFound } from "../adapters/files/refused_file.ts";
-import type { Begun } from "../adapters/gate/recorded_gate.ts";
+import type { InitialGateState } from "../adapters/gate/recorded_gate.ts";
 
 interface ServiceEntry {
   config: ServiceConfig;
@@ -35,7 +35,7 @@ const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch is servi
 /** The supervisor's services with their adapters and file watches. Adds, reconfigures and removes them at run time. */
 export class Services implements RunningServices {
   readonly #entries = new Map<string, ServiceEntry>();
-  readonly #checks = new EnvoyChecks({ kept: 1_024 });
+  readonly #checks = new EnvoyChecks({ cacheSize: 1_024 });
   readonly binaries: ServiceBinaries;
 
   constructor(
@@ -79,7 +79,7 @@ export class Services implements RunningServices {
     const { refused, instead } = await adapters.refused.begin(config.envoyConfig, { isCounted });
     if (instead !== undefined) this.#logFallbackBootstrap(name, instead);
     service.submit({ kind: "refused_found", refused, first: instead?.first });
-    const begun = await adapters.gate?.begin(config.slot !== undefined, { isCounted });
+    const begun = await adapters.gate?.load(config.slot !== undefined, { isCounted });
     if (begun !== undefined) {
       this.#logInitialBootstrap(name, begun);
       service.submit({ kind: "gate_found", record: begun.record });
@@ -105,7 +105,7 @@ export class Services implements RunningServices {
     this.log.supervisor({ kind: "good_bootstrap_taken", service, bootstrap: first, refused: digest, why });
   }
 
-  #logInitialBootstrap(service: string, { first, problem }: Begun): void {
+  #logInitialBootstrap(service: string, { first, problem }: InitialGateState): void {
     if (first === undefined) return;
     const { givenUp, from, snapshot } = first;
     if (givenUp !== undefined) this.log.supervisor({ kind: "admitted_given_up", service, bootstrap: givenUp });
@@ -130,13 +130,13 @@ export class Services implements RunningServices {
         staleCount.close();
         return unsubscribe();
       }
-      if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.joins();
+      if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.prepareTakeover();
       if (fact.kind === "handoff_began" && service.newest !== undefined) handoffBegins(service.newest);
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
-        envoyMetrics.entered(service.newest);
+        envoyMetrics.onEpochLive(service.newest);
         this.#entries.get(name)?.scrapes.onEpochLive();
-        staleCount.follow(service.newest);
+        staleCount.trackEpoch(service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
         const digest = service.newest?.plan.binaryDigest;

@@ -39,8 +39,8 @@ export function wireUpgrade(
     runningExecutable,
     start: (executable) => startSuccessor(executable),
     ask: async (pid) => {
-      const { connectTo } = await import("../api/client/client.ts");
-      const answer = await connectTo(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
+      const { createApiClient } = await import("../api/client/client.ts");
+      const answer = await createApiClient(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
         answerMs: STATUS_TIMEOUT_MS,
       })
         .status();

@@ -28,10 +28,10 @@ export interface Signature {
  * The content to verify. `readAll` is called only for a legacy signature, which covers the content instead of its
  * digest.
  */
-export interface Signed {
+export interface SignedContent {
   readonly blake2b512: Uint8Array;
   readonly sizeBytes: number;
-  readonly whole: () => Promise<Uint8Array>;
+  readonly readAll: () => Promise<Uint8Array>;
 }
 
 /** The DER bytes that precede the 32 key bytes in an Ed25519 SubjectPublicKeyInfo (RFC 8410). */
@@ -42,7 +42,7 @@ const SIGNATURE_BYTES = 74;
  * The size limit for content with a legacy signature, which must be read into memory. Running out of memory would kill
  * epochd, and Envoy with it.
  */
-const MOST_WHOLE_BYTES = 268_435_456;
+const MAX_LEGACY_CONTENT_BYTES = 268_435_456;
 
 /**
  * Parses a minisign public key, given as bare base64 or as the text of a key file. Returns undefined if it is invalid.
@@ -50,13 +50,13 @@ const MOST_WHOLE_BYTES = 268_435_456;
 export function parsePublicKey(text: string): MinisignKey | undefined {
   const lines = text.trim().split(/\r?\n/);
   const encoded = lines.length === 2 && lines[0]!.startsWith("untrusted comment:") ? lines[1]! : lines[0]!;
-  const bytes = lines.length > 2 ? undefined : fromBase64(encoded);
-  if (bytes?.length !== KEY_BYTES || latin1(bytes.subarray(0, 2)) !== "Ed") return undefined;
+  const bytes = lines.length > 2 ? undefined : decodeStrictBase64(encoded);
+  if (bytes?.length !== KEY_BYTES || decodeLatin1(bytes.subarray(0, 2)) !== "Ed") return undefined;
   const der = new Uint8Array([...spkiPrefix, ...bytes.subarray(10)]);
   try {
     // deno-lint-ignore no-explicit-any
     const key = createPublicKey({ key: der as any, format: "der", type: "spki" });
-    return { id: keyIdOf(bytes), key };
+    return { id: readKeyId(bytes), key };
   } catch {
     return undefined;
   }
@@ -68,13 +68,13 @@ export function parseSignature(text: string): Signature | undefined {
   if (!untrusted.startsWith("untrusted comment:") || !trusted.startsWith("trusted comment: ") || rest.length > 0) {
     return undefined;
   }
-  const bytes = fromBase64(encoded);
-  const globalSignature = fromBase64(global);
+  const bytes = decodeStrictBase64(encoded);
+  const globalSignature = decodeStrictBase64(global);
   if (bytes?.length !== SIGNATURE_BYTES || globalSignature?.length !== 64) return undefined;
-  const algorithm = latin1(bytes.subarray(0, 2));
+  const algorithm = decodeLatin1(bytes.subarray(0, 2));
   if (algorithm !== "Ed" && algorithm !== "ED") return undefined;
   return {
-    keyId: keyIdOf(bytes),
+    keyId: readKeyId(bytes),
     over: algorithm === "ED" ? "digest" : "whole",
     signature: bytes.subarray(10),
     trustedComment: trusted.slice("trusted comment: ".length),
@@ -86,31 +86,31 @@ export function parseSignature(text: string): Signature | undefined {
  * Verifies a signature against the trusted keys. Returns undefined if it is valid, or else the problem as a phrase that
  * follows "the signature".
  */
-export async function signatureProblem(
+export async function verifySignature(
   { keyId, over, signature, trustedComment, globalSignature }: Signature,
   keys: readonly MinisignKey[],
-  signed: Signed,
+  signed: SignedContent,
 ): Promise<string | undefined> {
   const known = keys.filter(({ id }) => id === keyId);
   if (known.length === 0) {
     const ids = keys.map(({ id }) => id).join(", ");
     return `was made with key ${keyId}, expected one of ${ids}`;
   }
-  if (over === "whole" && signed.sizeBytes > MOST_WHOLE_BYTES) {
-    return `is a legacy signature, which is supported only up to ${MOST_WHOLE_BYTES} bytes, but the file has ${signed.sizeBytes}; ` +
+  if (over === "whole" && signed.sizeBytes > MAX_LEGACY_CONTENT_BYTES) {
+    return `is a legacy signature, which is supported only up to ${MAX_LEGACY_CONTENT_BYTES} bytes, but the file has ${signed.sizeBytes}; ` +
       "sign it again without minisign's -l flag";
   }
-  const content = over === "digest" ? signed.blake2b512 : await signed.whole();
-  const signer = known.find(({ key }) => isBy(key, content, signature));
+  const content = over === "digest" ? signed.blake2b512 : await signed.readAll();
+  const signer = known.find(({ key }) => isSignedBy(key, content, signature));
   if (signer === undefined) return "does not match the content";
   // Verify the trusted comment too. People rely on it, and it could have been copied from another signature.
   const withComment = new Uint8Array([...signature, ...new TextEncoder().encode(trustedComment)]);
-  return isBy(signer.key, withComment, globalSignature)
+  return isSignedBy(signer.key, withComment, globalSignature)
     ? undefined
     : "has a trusted comment that was not signed with it";
 }
 
-function isBy(key: KeyObject, content: Uint8Array, signature: Uint8Array): boolean {
+function isSignedBy(key: KeyObject, content: Uint8Array, signature: Uint8Array): boolean {
   try {
     return verify(null, content, key, signature);
   } catch {
@@ -119,15 +119,15 @@ function isBy(key: KeyObject, content: Uint8Array, signature: Uint8Array): boole
 }
 
 /** Extracts the key id, which is stored as 8 little-endian bytes, as upper-case hex. */
-function keyIdOf(bytes: Uint8Array): string {
+function readKeyId(bytes: Uint8Array): string {
   return [...bytes.subarray(2, 10)].reverse().map((byte) => byte.toString(16).padStart(2, "0")).join("").toUpperCase();
 }
 
 /** Decodes base64 strictly. Returns undefined for whitespace or missing padding, which minisign never produces. */
-function fromBase64(text: string): Uint8Array | undefined {
+function decodeStrictBase64(text: string): Uint8Array | undefined {
   return /^[A-Za-z0-9+/]+={0,2}$/.test(text) && text.length % 4 === 0 ? decodeBase64(text) : undefined;
 }
 
-function latin1(bytes: Uint8Array): string {
+function decodeLatin1(bytes: Uint8Array): string {
   return String.fromCharCode(...bytes);
 }

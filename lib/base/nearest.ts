@@ -4,26 +4,26 @@
  * @module
  */
 
-const LONGEST_WORD = 64;
+const MAX_WORD_LENGTH = 64;
 
 /**
  * Returns the candidate closest to `word` by edit distance, or undefined if none is close enough to be a likely typo.
  */
-export function nearest(word: string, candidates: readonly string[]): string | undefined {
+export function findClosestMatch(word: string, candidates: readonly string[]): string | undefined {
   // Skip very long input: the edit distance takes quadratic time, and no setting or command name is that long.
-  if (word.length > LONGEST_WORD) return undefined;
-  const bound = Math.max(1, Math.floor(word.length / 3));
+  if (word.length > MAX_WORD_LENGTH) return undefined;
+  const maxDistance = Math.max(1, Math.floor(word.length / 3));
   let best: string | undefined;
-  let bestDistance = bound + 1;
+  let bestDistance = maxDistance + 1;
   for (const candidate of candidates) {
-    const distance = typingErrors(word.toLowerCase(), candidate.toLowerCase());
+    const distance = computeEditDistance(word.toLowerCase(), candidate.toLowerCase());
     if (distance < bestDistance) [best, bestDistance] = [candidate, distance];
   }
   return best;
 }
 
 /** Counts the insertions, deletions, substitutions and swaps of adjacent characters that turn `a` into `b`. */
-function typingErrors(a: string, b: string): number {
+function computeEditDistance(a: string, b: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: b.length + 1 }, (_, column) => column);
   for (let row = 1; row <= a.length; row++) {

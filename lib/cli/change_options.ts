@@ -5,7 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { Answer, Changed, ChangeQuestion } from "../api/client/client.ts";
+import { type ApiResult, type ConfigChangeParams, type ConfigChangeResponse } from "../api/client/client.ts";
 import type { Waited } from "../api/routes/outcome.ts";
 import { formatConfigChange } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";
@@ -43,7 +43,7 @@ export function addChangeOptions(command: Command, withPersist: boolean): Comman
 }
 
 /** Converts a command's flags into the parameters of a configuration change request. */
-export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): ChangeQuestion {
+export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): ConfigChangeParams {
   return {
     wait: wait === undefined ? "accepted" : wait === true ? "drained" : wait,
     dryRun: dryRun === true,
@@ -53,7 +53,7 @@ export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): 
 }
 
 /** Prints the result of a configuration change and returns the exit code. */
-export function reportChange(answer: Answer<Changed>, json: boolean, terminal: Terminal): number {
+export function reportChange(answer: ApiResult<ConfigChangeResponse>, json: boolean, terminal: Terminal): number {
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
   terminal.out(json ? `${JSON.stringify(answer.value)}\n` : formatConfigChange(answer.value, terminal));
   return exitCode.ok;

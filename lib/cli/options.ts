@@ -6,7 +6,7 @@
 
 import { InvalidArgumentError, Option } from "commander";
 import { defaultApiSocket, resolveApiSocket } from "../config/api_socket.ts";
-import { type Client, connectTo } from "../api/client/client.ts";
+import { type Client, createApiClient } from "../api/client/client.ts";
 import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
 export function apiSocketOption(): Option {
@@ -27,7 +27,7 @@ export function reasonOption(): Option {
 
 /** Returns an API client for --api-socket that sends the --reason text with its requests. */
 export function connectWithReason(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
-  return connectTo(getApiSocket(flags), { reason: flags.reason });
+  return createApiClient(getApiSocket(flags), { reason: flags.reason });
 }
 
 const MAX_REASON_LENGTH = 200;

@@ -7,13 +7,13 @@
 import { dirname } from "node:path";
 import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
 import { addressText } from "../base/address.ts";
-import type { CheckedService, Serving } from "./checked_service.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
+import type { CheckedService, ServingEnvoy } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
 
 /**
  * Checks that the serving epoch responds on its admin address, and that no other user can take over its admin socket.
  */
-export async function checkAdmin({ serving, root }: CheckedService): Promise<Found> {
+export async function checkAdmin({ serving, root }: CheckedService): Promise<CheckResult> {
   if (serving === undefined) return unknown("no serving Envoy was found, so its admin cannot be checked");
   const { identity, epoch, admin, pid } = serving;
   const holder = await new AdminHolder({ procDir: `${root}/proc` }).look(admin, pid);
@@ -35,21 +35,21 @@ export async function checkAdmin({ serving, root }: CheckedService): Promise<Fou
       "run doctor again after the handoff has finished",
     );
   }
-  const said = `the admin reports epoch ${epoch}, ${identity.state}; ${proven(holder, serving)}`;
+  const summary = `the admin reports epoch ${epoch}, ${identity.state}; ${describeSocketOwner(holder, serving)}`;
   if (admin.kind === "tcp") {
-    return ok(`${said}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
+    return ok(`${summary}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
   }
   const directory = dirname(admin.path);
-  if (isPrivate(directory)) return ok(said);
+  if (isPrivate(directory)) return ok(summary);
   return warn(
-    `${said}; other users can modify ${directory}, which contains the admin socket`,
+    `${summary}; other users can modify ${directory}, which contains the admin socket`,
     `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can take its path and block the next epoch`,
   );
 }
 
-type Proven = Exclude<Awaited<ReturnType<AdminHolder["look"]>>, { kind: "other" }>;
+type AdminSocketOwner = Exclude<Awaited<ReturnType<AdminHolder["look"]>>, { kind: "other" }>;
 
-function proven(holder: Proven, { pid }: Serving): string {
+function describeSocketOwner(holder: AdminSocketOwner, { pid }: ServingEnvoy): string {
   if (holder.kind === "unseen") {
     return `the owner of its socket cannot be determined (${holder.why}), so any response is trusted`;
   }
@@ -59,7 +59,7 @@ function proven(holder: Proven, { pid }: Serving): string {
 }
 
 /** Checks whether the serving epoch rejected its latest xDS update, which a new epoch would reject too. */
-export function checkUpdates({ supervisor }: CheckedService): Found {
+export function checkRejectedXdsUpdates({ supervisor }: CheckedService): CheckResult {
   const loaded = supervisor?.loaded;
   if (loaded === undefined) return unknown("no supervisor is running, so rejected xDS updates cannot be checked");
   if (loaded.rejected.length === 0) return ok("the serving epoch has no outstanding rejected xDS update");

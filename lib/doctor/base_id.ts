@@ -5,37 +5,37 @@
  */
 
 import {
-  holders,
+  findSocketOwnerPids,
+  getSocketFilePath,
+  getSocketPathPrefix,
   type HotRestartSocket,
   readHotRestartSockets,
-  socketFile,
-  socketPathIn,
 } from "../adapters/envoy/hot_restart_sockets.ts";
 import { boundFiles } from "../adapters/system/unix_names.ts";
 import { chooseHotRestartSockets } from "../settings/service_config.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, readText } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, tryReadText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
 
 /** Checks that the base id is free or used only by this supervisor's Envoys, unless `--cross-pod` is set. */
 export async function checkBaseId(
   { root, config: { baseId, crossPod, stateDir }, supervisor }: CheckedService,
-): Promise<Found> {
+): Promise<CheckResult> {
   let sockets: readonly HotRestartSocket[];
   try {
-    sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, path: socketPathIn(stateDir) });
+    sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, path: getSocketPathPrefix(stateDir) });
   } catch (error) {
     return unknown(`cannot read /proc/net/unix: ${reason(error)}`);
   }
-  const slots = slotsOf(sockets);
+  const indexes = listSocketIndexes(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
-  const foreign = slots.filter((slot) => !own.has(slot));
+  const foreign = indexes.filter((slot) => !own.has(slot));
   if (foreign.length > 0) {
-    const pids = await holders(sockets.filter(({ slot }) => foreign.includes(slot)), `${root}/proc`);
-    const who = pids.length > 0
-      ? `process ${pids.map((pid) => nameOf(root, pid)).join(" and ")}`
+    const pids = await findSocketOwnerPids(sockets.filter(({ slot }) => foreign.includes(slot)), `${root}/proc`);
+    const owner = pids.length > 0
+      ? `process ${pids.map((pid) => describeProcess(root, pid)).join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
-    const found = `base id ${baseId} is held by ${who}`;
+    const found = `base id ${baseId} is held by ${owner}`;
     if (crossPod) return ok(`${found}: another supervisor's Envoy, which this one takes over from (--cross-pod)`);
     return fail(
       supervisor === undefined ? found : `${found}, in addition to this supervisor's own epochs`,
@@ -43,7 +43,7 @@ export async function checkBaseId(
     );
   }
   if (supervisor === undefined) return ok(`base id ${baseId} is free`);
-  const missing = supervisor.epochs.filter(({ role, epoch }) => role === "newest" && !slots.includes(epoch % 3));
+  const missing = supervisor.epochs.filter(({ role, epoch }) => role === "newest" && !indexes.includes(epoch % 3));
   if (missing.length > 0) {
     return fail(
       `epoch ${missing[0]!.epoch} is serving, but its hot restart sockets are not visible`,
@@ -58,28 +58,30 @@ export async function checkBaseId(
  * Reports whether the hot restart sockets are private files or abstract sockets, and warns if that differs from the
  * configuration.
  */
-export function checkHotRestartSockets({ config, serving }: CheckedService): Found {
+export function checkHotRestartSockets({ config, serving }: CheckedService): CheckResult {
   const { baseId, stateDir } = config;
-  const asked = chooseHotRestartSockets(config);
-  const has = serving === undefined
-    ? asked
-    : boundFiles([socketFile(socketPathIn(stateDir), baseId, "parent", serving.epoch)]).length > 0
+  const configured = chooseHotRestartSockets(config);
+  const actual = serving === undefined
+    ? configured
+    : boundFiles([getSocketFilePath(getSocketPathPrefix(stateDir), baseId, "parent", serving.epoch)]).length > 0
     ? "files"
     : "abstract";
-  const found = has === "files"
+  const found = actual === "files"
     ? `socket files in ${stateDir}, not accessible to other users`
     : "abstract sockets: any process in this network namespace can use them to terminate Envoy or take its listen sockets";
-  if (has === asked) return ok(found);
+  if (actual === configured) return ok(found);
   const where = serving === undefined ? "" : `epoch ${serving.epoch} inherited `;
   return warn(
-    `${where}${found}; configured: ${asked}`,
+    `${where}${found}; configured: ${configured}`,
     "run `epochd restart --drained` to switch; it closes the open connections",
   );
 }
 
 /** Checks that epochd and Envoy share a network namespace, which a hot restart requires. */
-export function checkNetworkNamespace({ root, supervisor, serving, config: { crossPod } }: CheckedService): Found {
-  const own = namespaceOf(root, "self");
+export function checkNetworkNamespace(
+  { root, supervisor, serving, config: { crossPod } }: CheckedService,
+): CheckResult {
+  const own = readNetworkNamespace(root, "self");
   if (own === undefined) return unknown("cannot determine the network namespace of this process");
   if (supervisor === undefined || serving === undefined) {
     return crossPod
@@ -89,7 +91,10 @@ export function checkNetworkNamespace({ root, supervisor, serving, config: { cro
       )
       : ok(`network namespace ${own}, for epochd and Envoy`);
   }
-  const [theirs, envoys] = [namespaceOf(root, String(supervisor.pid)), namespaceOf(root, String(serving.pid))];
+  const [theirs, envoys] = [
+    readNetworkNamespace(root, String(supervisor.pid)),
+    readNetworkNamespace(root, String(serving.pid)),
+  ];
   if (theirs === undefined || envoys === undefined) {
     return unknown("cannot determine the network namespace of Envoy or epochd");
   }
@@ -103,11 +108,11 @@ export function checkNetworkNamespace({ root, supervisor, serving, config: { cro
   return ok(`epochd and Envoy share network namespace ${own}`);
 }
 
-function slotsOf(sockets: readonly HotRestartSocket[]): readonly number[] {
+function listSocketIndexes(sockets: readonly HotRestartSocket[]): readonly number[] {
   return [...new Set(sockets.filter(({ udp }) => !udp).map(({ slot }) => slot))].sort();
 }
 
-function namespaceOf(root: string, process: string): string | undefined {
+function readNetworkNamespace(root: string, process: string): string | undefined {
   try {
     return Deno.readLinkSync(`${root}/proc/${process}/ns/net`).replace(/^net:/, "");
   } catch {
@@ -116,7 +121,7 @@ function namespaceOf(root: string, process: string): string | undefined {
 }
 
 /** Formats a process as `812 (envoy)`, or as its pid alone if its name cannot be read. */
-function nameOf(root: string, pid: number): string {
-  const name = readText(`${root}/proc/${pid}/comm`)?.trim();
+function describeProcess(root: string, pid: number): string {
+  const name = tryReadText(`${root}/proc/${pid}/comm`)?.trim();
   return name === undefined ? String(pid) : `${pid} (${name})`;
 }

@@ -6,12 +6,12 @@
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { runBounded } from "../adapters/processes/bounded_run.ts";
-import { readBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
-import { fail, type Finding, type Found, ok, unknown, warn } from "./finding.ts";
+import { type CheckResult, fail, type Finding, ok, unknown, warn } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 import { asTree, field, list, type Tree } from "../base/proto_json.ts";
 
@@ -20,38 +20,38 @@ import { asTree, field, list, type Tree } from "../base/proto_json.ts";
  * LIVE without its configuration.
  */
 export async function checkBootstrap({ config, serving }: CheckedService): Promise<readonly Finding[]> {
-  const trees = readTrees(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
+  const trees = readBootstrapTrees(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
   if (trees === undefined) {
-    const not = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
-    return [{ check: "udp", ...not }, { check: "control_plane", ...not }];
+    const unreadable = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
+    return [{ check: "udp", ...unreadable }, { check: "control_plane", ...unreadable }];
   }
-  const raw = rawUdp(trees);
+  const raw = findRawUdpListeners(trees);
   // What matters is the version of the next handoff's parent: the serving Envoy, or else the binary that would be
   // started.
   const version = raw.length === 0
     ? undefined
-    : serving?.identity?.version ?? await versionOf(await executableOf(config));
+    : serving?.identity?.version ?? await readEnvoyVersion(await resolveEnvoyBinary(config));
   return [
-    { check: "udp", ...udp(trees, raw, version, config.parentShutdownTimeMs) },
-    { check: "control_plane", ...controlPlane(trees, config.liveTimeoutMs) },
+    { check: "udp", ...checkUdpListeners(trees, raw, version, config.parentShutdownTimeMs) },
+    { check: "control_plane", ...checkFetchTimeouts(trees, config.liveTimeoutMs) },
   ];
 }
 
-async function executableOf(config: CheckedService["config"]): Promise<string> {
+async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<string> {
   const found = await slotsOf(config)?.executable();
   return found?.kind === "found" ? found.path : config.envoyPath;
 }
 
-async function versionOf(envoyPath: string): Promise<string | undefined> {
+async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> {
   const ran = await runBounded(envoyPath, ["--version"], { timeoutMs: 5_000, signal: new AbortController().signal });
   return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
 }
 
-function readTrees(path: string, more: string | undefined): readonly Tree[] | undefined {
+function readBootstrapTrees(path: string, configYaml: string | undefined): readonly Tree[] | undefined {
   try {
-    const texts = [readTextNow(path), ...(more === undefined ? [] : [more])];
+    const texts = [readTextNow(path), ...(configYaml === undefined ? [] : [configYaml])];
     return texts.map((text) => {
-      const read = readBootstrapYaml(text);
+      const read = parseBootstrapYaml(text);
       return (read.kind === "read" ? asTree(read.value) : undefined) ?? {};
     });
   } catch {
@@ -60,11 +60,11 @@ function readTrees(path: string, more: string | undefined): readonly Tree[] | un
 }
 
 /** Returns the static UDP listeners that do not use QUIC. */
-function rawUdp(trees: readonly Tree[]): readonly Tree[] {
-  return staticListeners(trees).filter((listener) => isUdp(listener) && !isQuic(listener));
+function findRawUdpListeners(trees: readonly Tree[]): readonly Tree[] {
+  return listStaticListeners(trees).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
 }
 
-function staticListeners(trees: readonly Tree[]): readonly Tree[] {
+function listStaticListeners(trees: readonly Tree[]): readonly Tree[] {
   return trees.flatMap((tree) => list(field(asTree(field(tree, "static_resources")), "listeners")));
 }
 
@@ -74,56 +74,57 @@ function staticListeners(trees: readonly Tree[]): readonly Tree[] {
  * exits, and established ones none from a second later. HTTP/3 works in all versions, because its packets are forwarded
  * to the parent.
  */
-const unbrokenSince = [1, 40] as const;
+const FIRST_LOSSLESS_UDP_VERSION = [1, 40] as const;
 
-function udp(
+function checkUdpListeners(
   trees: readonly Tree[],
   raw: readonly Tree[],
   version: string | undefined,
   parentShutdownTimeMs: number,
-): Found {
+): CheckResult {
   const dynamic = trees.some((tree) => field(asTree(field(tree, "dynamic_resources")), "lds_config") !== undefined);
-  const unseen = dynamic ? "; listeners from a control plane were not checked" : "";
+  const caveat = dynamic ? "; listeners from a control plane were not checked" : "";
   if (raw.length === 0) {
-    const quic = staticListeners(trees).filter(isUdp).length;
+    const quic = listStaticListeners(trees).filter(isUdpListener).length;
     return ok(
       quic === 0
-        ? `no UDP listener${unseen}`
-        : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${unseen}`,
+        ? `no UDP listener${caveat}`
+        : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${caveat}`,
     );
   }
-  const said = `UDP without QUIC: ${raw.map(nameOf).join(", ")}`;
+  const summary = `UDP without QUIC: ${raw.map(describeListener).join(", ")}`;
   if (version === undefined) {
     return unknown(
-      `${said}; whether a handoff interrupts it depends on the Envoy version, which could not be determined${unseen}`,
+      `${summary}; whether a handoff interrupts it depends on the Envoy version, which could not be determined${caveat}`,
     );
   }
   const shown = envoyVersion(version);
-  if (isSince(shown)) return ok(`${said}: Envoy ${shown} serves it through a handoff${unseen}`);
+  if (hasLosslessUdpHandoff(shown)) return ok(`${summary}: Envoy ${shown} serves it through a handoff${caveat}`);
   return fail(
-    `${said}: with Envoy ${shown} as the predecessor, clients get no responses from LIVE until the predecessor exits (parent_shutdown_time ${
+    `${summary}: with Envoy ${shown} as the predecessor, clients get no responses from LIVE until the predecessor exits (parent_shutdown_time ${
       formatDuration(parentShutdownTimeMs)
-    })${unseen}`,
+    })${caveat}`,
     "upgrade to Envoy 1.40 (the handoff to it still has the gap), or serve UDP from an Envoy that is not hot restarted",
   );
 }
 
-function isSince(version: string): boolean {
+function hasLosslessUdpHandoff(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
-  return major > unbrokenSince[0] || (major === unbrokenSince[0] && minor >= unbrokenSince[1]);
+  return major > FIRST_LOSSLESS_UDP_VERSION[0] ||
+    (major === FIRST_LOSSLESS_UDP_VERSION[0] && minor >= FIRST_LOSSLESS_UDP_VERSION[1]);
 }
 
-function isUdp(listener: Tree): boolean {
+function isUdpListener(listener: Tree): boolean {
   const address = asTree(field(asTree(field(listener, "address")), "socket_address"));
   const protocol = field(address, "protocol");
   return protocol === "UDP" || protocol === 1;
 }
 
-function isQuic(listener: Tree): boolean {
+function isQuicListener(listener: Tree): boolean {
   return field(asTree(field(listener, "udp_listener_config")), "quic_options") !== undefined;
 }
 
-function nameOf(listener: Tree): string {
+function describeListener(listener: Tree): string {
   const name = field(listener, "name");
   const address = asTree(field(asTree(field(listener, "address")), "socket_address"));
   return typeof name === "string" ? name : `${field(address, "address")}:${field(address, "port_value")}`;
@@ -135,38 +136,42 @@ const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
  * Checks `initial_fetch_timeout`. If it expires, a successor becomes LIVE without clusters or routes and responds with
  * 404 and 503.
  */
-function controlPlane(trees: readonly Tree[], liveTimeoutMs: number): Found {
-  const sources = trees.flatMap((tree) => [...configSources(field(tree, "dynamic_resources"), "dynamic_resources")]);
+function checkFetchTimeouts(trees: readonly Tree[], liveTimeoutMs: number): CheckResult {
+  const sources = trees.flatMap((
+    tree,
+  ) => [...collectConfigSources(field(tree, "dynamic_resources"), "dynamic_resources")]);
   if (sources.length === 0) return ok("the bootstrap uses no control plane");
-  const hasty = sources.filter(({ timeoutMs }) => timeoutMs > 0);
-  if (hasty.length === 0) {
+  const withTimeout = sources.filter(({ timeoutMs }) => timeoutMs > 0);
+  if (withTimeout.length === 0) {
     const waits =
       "an epoch becomes LIVE only after the control plane has sent its configuration, also at the first start";
-    return ok(`${namesOf(sources)}: ${waits}`);
+    return ok(`${joinSourceNames(sources)}: ${waits}`);
   }
   const timeouts = [
-    ...new Set(hasty.map(({ timeoutMs, isDefault }) => `${formatDuration(timeoutMs)}${isDefault ? " (default)" : ""}`)),
+    ...new Set(
+      withTimeout.map(({ timeoutMs, isDefault }) => `${formatDuration(timeoutMs)}${isDefault ? " (default)" : ""}`),
+    ),
   ];
   // The timeouts add up, because Envoy waits for clusters and then for listeners: two of 2 s make it LIVE after 4 s
   // (1.38.3 and 1.40.0).
-  const wholeMs = hasty.reduce((sum, { timeoutMs }) => sum + timeoutMs, 0);
-  const said = `initial_fetch_timeout of ${namesOf(hasty)} is ${timeouts.join(" and ")}`;
-  if (wholeMs >= liveTimeoutMs) {
+  const totalMs = withTimeout.reduce((sum, { timeoutMs }) => sum + timeoutMs, 0);
+  const summary = `initial_fetch_timeout of ${joinSourceNames(withTimeout)} is ${timeouts.join(" and ")}`;
+  if (totalMs >= liveTimeoutMs) {
     return ok(
-      `${said}: live_timeout ${
+      `${summary}: live_timeout ${
         formatDuration(liveTimeoutMs)
       } expires first, so a successor never becomes LIVE without its configuration`,
     );
   }
   return warn(
-    `${said}: after ${formatDuration(wholeMs)} a successor becomes LIVE without its configuration`,
+    `${summary}: after ${formatDuration(totalMs)} a successor becomes LIVE without its configuration`,
     `set initial_fetch_timeout: 0s there; a slow control plane then fails the handoff (live_timeout ${
       formatDuration(liveTimeoutMs)
     }) instead of client requests`,
   );
 }
 
-interface Source {
+interface ConfigSource {
   readonly name: string;
   readonly timeoutMs: number;
   readonly isDefault: boolean;
@@ -176,25 +181,25 @@ interface Source {
  * Yields the config sources that use a control plane. File-based sources are skipped, because Envoy does not wait for
  * them.
  */
-function* configSources(value: unknown, name: string): Generator<Source> {
+function* collectConfigSources(value: unknown, name: string): Generator<ConfigSource> {
   const tree = asTree(value);
   if (tree === undefined) return;
-  const asks = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
-  if (asks) {
+  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
+  if (usesControlPlane) {
     const given = field(tree, "initial_fetch_timeout");
-    const parsed = typeof given === "string" ? durationMs(given) : undefined;
+    const parsed = typeof given === "string" ? parseProtoDurationMs(given) : undefined;
     yield { name, timeoutMs: parsed ?? DEFAULT_FETCH_TIMEOUT_MS, isDefault: parsed === undefined };
     return;
   }
-  for (const [key, inner] of Object.entries(tree)) yield* configSources(inner, key);
+  for (const [key, inner] of Object.entries(tree)) yield* collectConfigSources(inner, key);
 }
 
 /** Parses a protobuf JSON duration such as `15s` or `0.5s` into milliseconds. */
-function durationMs(text: string): number | undefined {
+function parseProtoDurationMs(text: string): number | undefined {
   const seconds = /^(\d+(?:\.\d+)?)s$/.exec(text)?.[1];
   return seconds === undefined ? undefined : Number(seconds) * 1000;
 }
 
-function namesOf(sources: readonly Source[]): string {
+function joinSourceNames(sources: readonly ConfigSource[]): string {
   return [...new Set(sources.map(({ name }) => name))].join(", ");
 }

@@ -10,7 +10,7 @@ import type { AdminAddress, Identity } from "../core/model/epoch.ts";
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 
 /** The Envoy process that is currently serving. */
-export interface Serving {
+export interface ServingEnvoy {
   readonly pid: number;
   readonly epoch: number;
   readonly admin: AdminAddress;
@@ -30,7 +30,7 @@ export interface CheckedService {
     readonly epochs: readonly EpochStatus[];
     readonly loaded?: ServiceStatus["loaded"];
   };
-  readonly serving?: Serving;
+  readonly serving?: ServingEnvoy;
   /** Whether doctor runs in a Kubernetes pod. */
   readonly inPod: boolean;
   /** A prefix for system paths such as /proc and /dev/shm. It is empty except in tests. */
@@ -38,7 +38,7 @@ export interface CheckedService {
 }
 
 /** Reads a text file. Returns undefined on any error. */
-export function readText(path: string): string | undefined {
+export function tryReadText(path: string): string | undefined {
   try {
     return readTextNow(path);
   } catch {
@@ -47,7 +47,7 @@ export function readText(path: string): string | undefined {
 }
 
 /** Formats a size as `512 MiB` or `1.5 GiB`. */
-export function showBytes(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const mebi = bytes / 1_048_576;
   return mebi >= 1024 ? `${(mebi / 1024).toFixed(1)} GiB` : `${mebi.toFixed(0)} MiB`;
 }

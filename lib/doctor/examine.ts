@@ -4,14 +4,14 @@
  * @module
  */
 
-import { checkAdmin, checkUpdates } from "./admin.ts";
+import { checkAdmin, checkRejectedXdsUpdates } from "./admin.ts";
 import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "./base_id.ts";
 import { checkBootstrap } from "./bootstrap.ts";
-import { checkDescriptors, checkMarker, checkStateDir, checkWatch } from "./files.ts";
-import { type Finding, type Found, unknown } from "./finding.ts";
+import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
+import { type CheckResult, type Finding, unknown } from "./finding.ts";
 import { checkMemory } from "./memory.ts";
 import type { CheckedService } from "./checked_service.ts";
-import { checkNamedFiles } from "./named_files.ts";
+import { checkReferencedFiles } from "./named_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSegment, checkShmDir } from "./shared_memory.ts";
 import { checkStandIn } from "./stand_in.ts";
@@ -20,7 +20,9 @@ import { checkTiming } from "./timing.ts";
 import { checkThreads, checkWorkers } from "./workers.ts";
 import { reason } from "../base/errors.ts";
 
-type Check = (service: CheckedService) => Found | readonly Found[] | Promise<Found | readonly Found[]>;
+type Check = (
+  service: CheckedService,
+) => CheckResult | readonly CheckResult[] | Promise<CheckResult | readonly CheckResult[]>;
 
 const checks: Readonly<Record<string, Check>> = {
   shared_memory: checkShmDir,
@@ -29,18 +31,18 @@ const checks: Readonly<Record<string, Check>> = {
   hot_restart_sockets: checkHotRestartSockets,
   network_namespace: checkNetworkNamespace,
   admin: checkAdmin,
-  updates: checkUpdates,
+  updates: checkRejectedXdsUpdates,
   supervisor_death: checkSupervisorDeath,
   stand_in: () => checkStandIn(),
   timing: checkTiming,
   workers: checkWorkers,
   threads: checkThreads,
   memory: checkMemory,
-  descriptors: checkDescriptors,
-  watch: checkWatch,
-  named_files: checkNamedFiles,
+  descriptors: checkOpenFileLimits,
+  watch: checkFileWatches,
+  named_files: checkReferencedFiles,
   state_dir: checkStateDir,
-  ready_marker: checkMarker,
+  ready_marker: checkReadyMarker,
 };
 
 /** The names of all checks, as documented in docs/observability.md. */
@@ -53,20 +55,23 @@ export const checkNames: readonly string[] = [
 ];
 
 /** Runs all checks on a service. A check that throws is reported as `unknown`, and the others still run. */
-export async function examine(service: CheckedService): Promise<readonly Finding[]> {
+export async function runDoctorChecks(service: CheckedService): Promise<readonly Finding[]> {
   const findings: Finding[] = [];
-  for (const [check, look] of Object.entries(checks)) {
-    const found = await guarded(async () => [await look(service)].flat());
+  for (const [check, runCheck] of Object.entries(checks)) {
+    const found = await catchAsUnknown(async () => [await runCheck(service)].flat());
     findings.push(...found.map((one) => ({ check, ...one })));
   }
-  findings.push(...await guarded(() => checkBootstrap(service), "bootstrap"));
-  findings.push(...await guarded(() => checkPreflight(service), "preflight"));
+  findings.push(...await catchAsUnknown(() => checkBootstrap(service), "bootstrap"));
+  findings.push(...await catchAsUnknown(() => checkPreflight(service), "preflight"));
   return findings;
 }
 
-async function guarded<T extends Found>(look: () => Promise<readonly T[]>, check?: string): Promise<readonly T[]> {
+async function catchAsUnknown<T extends CheckResult>(
+  runCheck: () => Promise<readonly T[]>,
+  check?: string,
+): Promise<readonly T[]> {
   try {
-    return await look();
+    return await runCheck();
   } catch (error) {
     const found = unknown(`the check could not run: ${reason(error)}`);
     return [(check === undefined ? found : { check, ...found }) as T];

@@ -7,21 +7,21 @@
 import { hearOf } from "../adapters/system/directory_news.ts";
 import { dirname } from "node:path";
 import { isMountPoint } from "../adapters/system/mounts.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, readText } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, tryReadText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
 
 /** Checks that epochd can detect changes to the bootstrap and the binary that it is configured to watch. */
-export function checkWatch({ root, config }: CheckedService): readonly Found[] {
+export function checkFileWatches({ root, config }: CheckedService): readonly CheckResult[] {
   const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir } = config;
   const slots = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
   const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...slots] : [])];
   if (watched.length === 0) return [ok("no files are watched")];
-  const findings: Found[] = [];
+  const findings: CheckResult[] = [];
   // kubelet updates a ConfigMap by swapping its directory. A single file mounted with subPath is never updated.
-  const mountInfo = readText(`${root}/proc/self/mountinfo`) ?? "";
+  const mountInfo = tryReadText(`${root}/proc/self/mountinfo`) ?? "";
   for (const path of watched) {
     if (!isMountPoint(path, mountInfo)) continue;
     findings.push(warn(
@@ -44,19 +44,19 @@ export function checkWatch({ root, config }: CheckedService): readonly Found[] {
 }
 
 /** Checks that the state directory is writable or can be created, and that other users cannot modify it. */
-export function checkStateDir({ root, supervisor, config: { stateDir } }: CheckedService): Found {
-  const info = infoOf(stateDir);
+export function checkStateDir({ root, supervisor, config: { stateDir } }: CheckedService): CheckResult {
+  const info = tryLstat(stateDir);
   if (info === undefined) {
-    const above = nearestAbove(stateDir);
-    const wrong = writeProblem(above);
-    if (wrong === undefined) return ok(`${stateDir} does not exist; epochd will create it`);
+    const above = findExistingAncestor(stateDir);
+    const problem = findWriteProblem(above);
+    if (problem === undefined) return ok(`${stateDir} does not exist; epochd will create it`);
     return fail(
-      `${stateDir} does not exist and cannot be created: ${wrong}`,
+      `${stateDir} does not exist and cannot be created: ${problem}`,
       `create it with mode 0700, owned by uid ${Deno.uid()}`,
     );
   }
   if (!info.isDirectory) return fail(`${stateDir} is not a directory`, "remove it, or use another --state-dir");
-  const running = supervisor === undefined ? undefined : infoOf(`${root}/proc/${supervisor.pid}`);
+  const running = supervisor === undefined ? undefined : tryLstat(`${root}/proc/${supervisor.pid}`);
   const uid = running?.uid ?? Deno.uid();
   if (info.uid !== null && info.uid !== uid) {
     return fail(`${stateDir} belongs to uid ${info.uid}, epochd runs as uid ${uid}`, `chown ${uid} ${stateDir}`);
@@ -68,13 +68,13 @@ export function checkStateDir({ root, supervisor, config: { stateDir } }: Checke
       "use a --state-dir that only epochd's user can change",
     );
   }
-  const wrong = writeProblem(stateDir);
-  if (wrong !== undefined) return fail(wrong, "free some space, mount it writable, or use another --state-dir");
+  const problem = findWriteProblem(stateDir);
+  if (problem !== undefined) return fail(problem, "free some space, mount it writable, or use another --state-dir");
   return ok(`${stateDir} is writable`);
 }
 
 /** Checks that the ready marker file can be written, and that one is configured when running in a pod. */
-export function checkMarker({ config: { readyMarker }, inPod }: CheckedService): Found {
+export function checkReadyMarker({ config: { readyMarker }, inPod }: CheckedService): CheckResult {
   if (readyMarker === undefined) {
     return inPod
       ? warn(
@@ -83,7 +83,7 @@ export function checkMarker({ config: { readyMarker }, inPod }: CheckedService):
       )
       : ok("no ready marker is configured");
   }
-  const info = infoOf(readyMarker);
+  const info = tryLstat(readyMarker);
   if (info?.isSymlink === true || info?.isDirectory === true) {
     return fail(
       `${readyMarker} is a ${info.isSymlink ? "symbolic link" : "directory"}`,
@@ -91,42 +91,47 @@ export function checkMarker({ config: { readyMarker }, inPod }: CheckedService):
     );
   }
   const directory = dirname(readyMarker);
-  if (infoOf(directory) === undefined) {
+  if (tryLstat(directory) === undefined) {
     return fail(`${directory} does not exist`, `create it, writable by uid ${Deno.uid()}`);
   }
-  const wrong = writeProblem(directory);
-  return wrong === undefined
+  const problem = findWriteProblem(directory);
+  return problem === undefined
     ? ok(`${readyMarker} is writable`)
-    : fail(wrong, "mount it writable, or use another --ready-marker");
+    : fail(problem, "mount it writable, or use another --ready-marker");
 }
 
 /** An open file limit below this is probably a shell's default, and too low for a proxy. */
-const FEW_DESCRIPTORS = 4_096;
+const MIN_OPEN_FILE_LIMIT = 4_096;
 
 /** Checks that the per-process and system-wide open file limits leave room for a second Envoy. */
-export function checkDescriptors({ root, supervisor, serving }: CheckedService): Found {
-  const limits = readText(`${root}/proc/${supervisor?.pid ?? "self"}/limits`);
+export function checkOpenFileLimits({ root, supervisor, serving }: CheckedService): CheckResult {
+  const limits = tryReadText(`${root}/proc/${supervisor?.pid ?? "self"}/limits`);
   const soft = /^Max open files\s+(\S+)\s+(\S+)/m.exec(limits ?? "")?.[1];
   if (soft === undefined) return unknown("cannot read the open file limit");
   const limit = soft === "unlimited" ? Infinity : Number(soft);
-  const used = serving === undefined ? undefined : openFiles(root, serving.pid);
+  const used = serving === undefined ? undefined : countOpenFiles(root, serving.pid);
   const raise = "raise it before epochd starts (systemd: LimitNOFILE, containers: the runtime's ulimit)";
-  const said = `each epoch may open ${soft} files${used === undefined ? "" : `, epoch ${serving!.epoch} has ${used}`}`;
+  const summary = `each epoch may open ${soft} files${
+    used === undefined ? "" : `, epoch ${serving!.epoch} has ${used}`
+  }`;
   // The soft limit applies to each Envoy separately, while fs.file-max must cover both together.
-  if (used !== undefined && used > 0.8 * limit) return fail(`${said}: its successor would reach the limit too`, raise);
-  const [allocated = NaN, , most = NaN] = (readText(`${root}/proc/sys/fs/file-nr`) ?? "").trim().split(/\s+/).map(
-    Number,
-  );
-  if (used !== undefined && allocated + used > most) {
+  if (used !== undefined && used > 0.8 * limit) {
+    return fail(`${summary}: its successor would reach the limit too`, raise);
+  }
+  const [allocated = NaN, , systemLimit = NaN] = (tryReadText(`${root}/proc/sys/fs/file-nr`) ?? "").trim().split(/\s+/)
+    .map(
+      Number,
+    );
+  if (used !== undefined && allocated + used > systemLimit) {
     return fail(
-      `${said}; the machine has ${allocated} of ${most} open, too many for a second epoch`,
+      `${summary}; the machine has ${allocated} of ${systemLimit} open, too many for a second epoch`,
       "raise fs.file-max",
     );
   }
-  return limit < FEW_DESCRIPTORS ? warn(said, raise) : ok(said);
+  return limit < MIN_OPEN_FILE_LIMIT ? warn(summary, raise) : ok(summary);
 }
 
-function openFiles(root: string, pid: number): number | undefined {
+function countOpenFiles(root: string, pid: number): number | undefined {
   try {
     return [...Deno.readDirSync(`${root}/proc/${pid}/fd`)].length;
   } catch {
@@ -134,7 +139,7 @@ function openFiles(root: string, pid: number): number | undefined {
   }
 }
 
-function infoOf(path: string): Deno.FileInfo | undefined {
+function tryLstat(path: string): Deno.FileInfo | undefined {
   try {
     return Deno.lstatSync(path);
   } catch {
@@ -142,13 +147,13 @@ function infoOf(path: string): Deno.FileInfo | undefined {
   }
 }
 
-function nearestAbove(path: string): string {
+function findExistingAncestor(path: string): string {
   let above = path;
-  while (infoOf(above) === undefined && above.includes("/")) above = above.slice(0, above.lastIndexOf("/"));
+  while (tryLstat(above) === undefined && above.includes("/")) above = above.slice(0, above.lastIndexOf("/"));
   return above === "" ? "/" : above;
 }
 
-function writeProblem(directory: string): string | undefined {
+function findWriteProblem(directory: string): string | undefined {
   const probe = `${directory}/.epochd-doctor-${Deno.pid}`;
   try {
     Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });

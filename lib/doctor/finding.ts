@@ -13,24 +13,24 @@ export interface Finding {
 }
 
 /** A finding without the name of its check. */
-export type Found = Omit<Finding, "check">;
+export type CheckResult = Omit<Finding, "check">;
 
 /** Creates the result of a check that passed. */
-export function ok(found: string): Found {
+export function ok(found: string): CheckResult {
   return { verdict: "ok", found };
 }
 
 /** Creates the result of a check that could not be made. */
-export function unknown(found: string): Found {
+export function unknown(found: string): CheckResult {
   return { verdict: "unknown", found };
 }
 
 /** Creates the result for a problem that may break a hot restart, with advice on fixing it. */
-export function warn(found: string, todo: string): Found {
+export function warn(found: string, todo: string): CheckResult {
   return { verdict: "warn", found, todo };
 }
 
 /** Creates the result for a problem that will break the next hot restart, with advice on fixing it. */
-export function fail(found: string, todo: string): Found {
+export function fail(found: string, todo: string): CheckResult {
   return { verdict: "fail", found, todo };
 }

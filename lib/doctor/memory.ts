@@ -1,44 +1,44 @@
 import { ancestry } from "../adapters/system/cpus.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, readText, showBytes } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, formatBytes, tryReadText } from "./checked_service.ts";
 
 /**
  * Doctor warns if two Envoys would use more than this fraction of the memory limit, since a load spike could then
  * exceed it.
  */
-const NEAR_PART = 0.85;
+const WARN_FRACTION = 0.85;
 
 /**
  * Checks that two Envoys of the current size fit into the cgroup's memory limit, or into available memory if there is
  * no limit.
  */
-export function checkMemory({ root, serving, supervisor }: CheckedService): Found {
+export function checkMemory({ root, serving, supervisor }: CheckedService): CheckResult {
   if (serving === undefined || supervisor === undefined) {
     return unknown("no serving Envoy was found, so its memory cannot be measured");
   }
-  const envoyBytes = rssBytes(root, serving.pid);
+  const envoyBytes = readRssBytes(root, serving.pid);
   if (envoyBytes === undefined) return unknown(`cannot read the memory usage of process ${serving.pid}`);
-  const ownBytes = rssBytes(root, supervisor.pid) ?? 0;
+  const ownBytes = readRssBytes(root, supervisor.pid) ?? 0;
   const needBytes = 2 * envoyBytes + ownBytes;
-  const limit = memoryLimit(root, supervisor.pid);
-  const said = `two epochs of ${showBytes(envoyBytes)} and epochd take ${showBytes(needBytes)}`;
+  const limit = readCgroupMemoryLimit(root, supervisor.pid);
+  const summary = `two epochs of ${formatBytes(envoyBytes)} and epochd take ${formatBytes(needBytes)}`;
   if (limit !== undefined) {
-    const found = `${said} of ${showBytes(limit.bytes)} (${limit.dir})`;
-    const todo = `raise the memory limit above ${showBytes(needBytes / NEAR_PART)}`;
+    const found = `${summary} of ${formatBytes(limit.bytes)} (${limit.dir})`;
+    const todo = `raise the memory limit above ${formatBytes(needBytes / WARN_FRACTION)}`;
     if (needBytes > limit.bytes) return fail(`${found}: the next handoff would run out of memory`, todo);
-    return needBytes > NEAR_PART * limit.bytes ? warn(found, todo) : ok(found);
+    return needBytes > WARN_FRACTION * limit.bytes ? warn(found, todo) : ok(found);
   }
   const availableBytes =
-    Number(/^MemAvailable:\s+(\d+) kB$/m.exec(readText(`${root}/proc/meminfo`) ?? "")?.[1] ?? NaN) * 1024;
-  if (Number.isNaN(availableBytes)) return unknown(`${said}; cannot read the available memory`);
+    Number(/^MemAvailable:\s+(\d+) kB$/m.exec(tryReadText(`${root}/proc/meminfo`) ?? "")?.[1] ?? NaN) * 1024;
+  if (Number.isNaN(availableBytes)) return unknown(`${summary}; cannot read the available memory`);
   const isDraining = supervisor.epochs.some(({ role }) => role === "predecessor");
-  const found = `${said}; no limit, ${showBytes(availableBytes)} available`;
+  const found = `${summary}; no limit, ${formatBytes(availableBytes)} available`;
   if (!isDraining && envoyBytes > availableBytes) return fail(found, "free memory before the next handoff");
   return ok(found);
 }
 
-function rssBytes(root: string, pid: number): number | undefined {
-  const kib = /^VmRSS:\s+(\d+) kB$/m.exec(readText(`${root}/proc/${pid}/status`) ?? "")?.[1];
+function readRssBytes(root: string, pid: number): number | undefined {
+  const kib = /^VmRSS:\s+(\d+) kB$/m.exec(tryReadText(`${root}/proc/${pid}/status`) ?? "")?.[1];
   return kib === undefined ? undefined : Number(kib) * 1024;
 }
 
@@ -46,21 +46,26 @@ function rssBytes(root: string, pid: number): number | undefined {
 const unlimited = 2 ** 60;
 
 /** Returns the lowest memory limit of the process's cgroup and its ancestors, or undefined if there is none. */
-function memoryLimit(root: string, pid: number): { readonly bytes: number; readonly dir: string } | undefined {
-  const cgroups = readText(`${root}/proc/${pid}/cgroup`) ?? "";
-  const mounts = readText(`${root}/proc/self/mountinfo`) ?? "";
+function readCgroupMemoryLimit(
+  root: string,
+  pid: number,
+): { readonly bytes: number; readonly dir: string } | undefined {
+  const cgroups = tryReadText(`${root}/proc/${pid}/cgroup`) ?? "";
+  const mounts = tryReadText(`${root}/proc/self/mountinfo`) ?? "";
   let tightest: { readonly bytes: number; readonly dir: string } | undefined;
   for (const line of mounts.split("\n")) {
     const [left, right] = line.split(" - ");
     const [, , , base, point] = left?.split(" ") ?? [];
     const [type, , options] = right?.split(" ") ?? [];
     if (base === undefined || point === undefined) continue;
-    const isOld = type === "cgroup" && options?.split(",").includes("memory") === true;
-    if (type !== "cgroup2" && !isOld) continue;
-    const path = (isOld ? /^\d+:[^:]*\bmemory\b[^:]*:(.*)$/m : /^0::(.*)$/m).exec(cgroups)?.[1];
+    const isCgroupV1 = type === "cgroup" && options?.split(",").includes("memory") === true;
+    if (type !== "cgroup2" && !isCgroupV1) continue;
+    const path = (isCgroupV1 ? /^\d+:[^:]*\bmemory\b[^:]*:(.*)$/m : /^0::(.*)$/m).exec(cgroups)?.[1];
     if (path === undefined) continue;
     for (const dir of ancestry({ root: base, point }, path)) {
-      const bytes = Number(readText(`${root}${dir}/${isOld ? "memory.limit_in_bytes" : "memory.max"}`)?.trim() || NaN);
+      const bytes = Number(
+        tryReadText(`${root}${dir}/${isCgroupV1 ? "memory.limit_in_bytes" : "memory.max"}`)?.trim() || NaN,
+      );
       if (bytes > 0 && bytes < unlimited && bytes < (tightest?.bytes ?? Infinity)) tightest = { bytes, dir };
     }
   }

@@ -1,16 +1,16 @@
-import { type NamedFile, namedFiles } from "../adapters/bootstrap/named_files.ts";
+import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/named_files.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { oneLine, plural } from "../observe/words.ts";
 import type { CheckedService } from "./checked_service.ts";
-import { type Found, ok, warn } from "./finding.ts";
+import { type CheckResult, ok, warn } from "./finding.ts";
 
 /**
  * Reports which files referenced by the bootstrap Envoy reloads by itself, and warns about symbolic links whose updates
  * it misses.
  */
-export function checkNamedFiles({ config }: CheckedService): readonly Found[] {
+export function checkReferencedFiles({ config }: CheckedService): readonly CheckResult[] {
   const { envoyConfig, envoyArgs, watchFiles } = config;
-  const files = namedFiles(envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
+  const files = findReferencedFiles(envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
   if (files.length === 0) return [ok("the bootstrap refers to no files")];
   if (watchFiles) {
     return [
@@ -18,34 +18,36 @@ export function checkNamedFiles({ config }: CheckedService): readonly Found[] {
     ];
   }
   const once = files.filter(({ readAgain }) => readAgain === "never");
-  const unmoved = files.filter(({ path, readAgain }) => readAgain === "moved_over" && isLink(path));
-  const others = files.filter((file) => !once.includes(file) && !unmoved.includes(file));
+  const symlinks = files.filter(({ path, readAgain }) => readAgain === "moved_over" && isSymlink(path));
+  const others = files.filter((file) => !once.includes(file) && !symlinks.includes(file));
   return [
     ...(once.length === 0 ? [] : [
       ok(
         `Envoy reads ${
-          names(once)
+          formatFileList(once)
         } only at startup: a change takes effect with the next epoch (--watch-files triggers one)`,
       ),
     ]),
-    ...(unmoved.length === 0 ? [] : [warn(
+    ...(symlinks.length === 0 ? [] : [warn(
       `Envoy never reloads ${
-        names(unmoved)
+        formatFileList(symlinks)
       }: it is a symbolic link and only its target changes, as in a ConfigMap mount`,
       "add watched_directory to its path_config_source, or set --watch-files",
     )]),
-    ...(others.length === 0 ? [] : [ok(`Envoy reloads ${names(others)} when a new file is renamed into place`)]),
+    ...(others.length === 0
+      ? []
+      : [ok(`Envoy reloads ${formatFileList(others)} when a new file is renamed into place`)]),
   ];
 }
 
-const MOST_NAMES = 5;
+const MAX_LISTED_FILES = 5;
 
-function names(files: readonly NamedFile[]): string {
-  const first = files.slice(0, MOST_NAMES).map(({ path }) => oneLine(path)).join(", ");
-  return files.length <= MOST_NAMES ? first : `${first} and ${files.length - MOST_NAMES} more`;
+function formatFileList(files: readonly ReferencedFile[]): string {
+  const first = files.slice(0, MAX_LISTED_FILES).map(({ path }) => oneLine(path)).join(", ");
+  return files.length <= MAX_LISTED_FILES ? first : `${first} and ${files.length - MAX_LISTED_FILES} more`;
 }
 
-function isLink(path: string): boolean {
+function isSymlink(path: string): boolean {
   try {
     return Deno.lstatSync(path).isSymlink;
   } catch {

@@ -2,13 +2,13 @@ import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";
-import { readHotRestartSockets, socketPathIn } from "../adapters/envoy/hot_restart_sockets.ts";
+import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { shortDigest } from "../observe/words.ts";
 import type { RefusalName } from "../core/model/refusal.ts";
-import { fail, type Finding, type Found, ok, unknown } from "./finding.ts";
+import { type CheckResult, fail, type Finding, ok, unknown } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
@@ -31,39 +31,45 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       binaries: new BinaryDigests(),
       snapshots: new Snapshots(directory),
       checks: new EnvoyChecks(),
-      addressObstacle: (addresses, executable) =>
+      checkBindable: (addresses, executable) =>
         checkAddresses(addresses, {
-          sockets: () => readHotRestartSockets(config.baseId, { path: socketPathIn(config.stateDir) }),
+          sockets: () => readHotRestartSockets(config.baseId, { path: getSocketPathPrefix(config.stateDir) }),
           executable,
         }),
     });
-    const wanted = serving?.identity?.hotRestartVersion;
+    const servingVersion = serving?.identity?.hotRestartVersion;
     const outcome = await preflight.run({
       depth: "full",
       provenKeys: [],
       joining: false,
-      ...(wanted === undefined ? {} : { hotRestartVersion: wanted }),
+      ...(servingVersion === undefined ? {} : { hotRestartVersion: servingVersion }),
     }, new AbortController().signal);
-    if (outcome.kind === "passed") return passed(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, wanted);
+    if (outcome.kind === "passed") {
+      return buildPassedFindings(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, servingVersion);
+    }
     const { name, detail } = outcome.refusal;
-    const { check, todo } = aboutRefusal(name);
+    const { check, todo } = getAdviceForRefusal(name);
     return [{ check, ...fail(detail.replaceAll(directory, "the snapshot directory"), todo) }];
   } finally {
     await Deno.remove(directory, { recursive: true }).catch(() => {});
   }
 }
 
-function passed(bootstrapDigest: string, envoyPath: string, wanted: string | undefined): readonly Finding[] {
-  const version: Found = wanted === undefined
+function buildPassedFindings(
+  bootstrapDigest: string,
+  envoyPath: string,
+  servingVersion: string | undefined,
+): readonly Finding[] {
+  const version: CheckResult = servingVersion === undefined
     ? unknown(`${envoyPath} runs and supports hot restart; there is no serving Envoy to compare its version with`)
-    : ok(`${envoyPath} has hot restart version ${wanted}, the same as the serving epoch`);
+    : ok(`${envoyPath} has hot restart version ${servingVersion}, the same as the serving epoch`);
   return [
     { check: "hot_restart_version", ...version },
     { check: "preflight", ...ok(`bootstrap ${shortDigest(bootstrapDigest)} is valid and has a usable admin address`) },
   ];
 }
 
-function aboutRefusal(name: RefusalName): { readonly check: string; readonly todo: string } {
+function getAdviceForRefusal(name: RefusalName): { readonly check: string; readonly todo: string } {
   switch (name) {
     case "hot_restart_version_differs":
       return {

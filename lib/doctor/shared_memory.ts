@@ -5,12 +5,12 @@
  */
 
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, readText } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, tryReadText } from "./checked_service.ts";
 import { reason } from "../base/errors.ts";
 
 /** Checks that /dev/shm is a writable tmpfs. */
-export function checkShmDir({ root }: CheckedService): Found {
+export function checkShmDir({ root }: CheckedService): CheckResult {
   const path = `${root}/dev/shm`;
   const mount =
     "mount a tmpfs there (Kubernetes: an emptyDir with medium Memory), writable by the user of Envoy and epochd";
@@ -32,7 +32,7 @@ export function checkShmDir({ root }: CheckedService): Found {
       Deno.removeSync(probe);
     } catch { /* The probe file was not created. */ }
   }
-  const type = mountType(root);
+  const type = readShmFileSystemType(root);
   if (type !== undefined && type !== "tmpfs") {
     return warn(
       `${path} is writable, on ${type}`,
@@ -43,8 +43,8 @@ export function checkShmDir({ root }: CheckedService): Found {
 }
 
 /** Returns the file system type of the mount that contains /dev/shm. */
-function mountType(root: string): string | undefined {
-  const lines = readText(`${root}/proc/self/mountinfo`)?.split("\n") ?? [];
+function readShmFileSystemType(root: string): string | undefined {
+  const lines = tryReadText(`${root}/proc/self/mountinfo`)?.split("\n") ?? [];
   let best: { readonly point: string; readonly type: string } | undefined;
   for (const line of lines) {
     const [left, right] = line.split(" - ");
@@ -58,13 +58,13 @@ function mountType(root: string): string | undefined {
 }
 
 /** Checks that the next epoch can use the shared memory segment: its owner, its layout and its INITIALIZING flag. */
-export async function checkSegment(service: CheckedService): Promise<Found> {
+export async function checkSegment(service: CheckedService): Promise<CheckResult> {
   const { root, config: { baseId }, supervisor, serving } = service;
   const memory = new SharedMemory(baseId, { shmDir: `${root}/dev/shm`, procDir: `${root}/proc` });
   const { path } = memory;
-  const look = await memory.look();
+  const segment = await memory.inspect();
   const remove = `remove ${path} if nothing uses it, or use another --base-id`;
-  switch (look.kind) {
+  switch (segment.kind) {
     case "absent":
       if (serving === undefined) return ok(`${path} does not exist; epoch 0 will create it`);
       return fail(
@@ -72,46 +72,46 @@ export async function checkSegment(service: CheckedService): Promise<Found> {
         "find out what removes files from /dev/shm or mounts over it, then restart the supervisor",
       );
     case "unreadable":
-      return fail(`${path} cannot be used: ${look.why}`, remove);
+      return fail(`${path} cannot be used: ${segment.why}`, remove);
     case "present":
   }
-  if (!look.ours) {
-    const found = `${path} belongs to uid ${look.uid}, Envoy and epochd run as uid ${Deno.uid()}`;
+  if (!segment.ours) {
+    const found = `${path} belongs to uid ${segment.uid}, Envoy and epochd run as uid ${Deno.uid()}`;
     if (Deno.uid() === 0) {
       return serving === undefined
         ? ok(`${found}; epoch 0 will replace it, since it runs as root`)
         : warn(found, remove);
     }
-    return fail(found, `run as uid ${look.uid}, or ${remove}`);
+    return fail(found, `run as uid ${segment.uid}, or ${remove}`);
   }
-  if (look.header === undefined || look.header.sizeBytes !== look.sizeBytes) {
-    return fail(`${path} was not created by an Envoy with hot restart (${look.sizeBytes} bytes)`, remove);
+  if (segment.header === undefined || segment.header.sizeBytes !== segment.sizeBytes) {
+    return fail(`${path} was not created by an Envoy with hot restart (${segment.sizeBytes} bytes)`, remove);
   }
-  if (look.initializing === undefined) {
-    const layout = `${look.header.layout}.${look.sizeBytes}`;
+  if (segment.initializing === undefined) {
+    const layout = `${segment.header.layout}.${segment.sizeBytes}`;
     return warn(
       `${path} has layout ${layout}, which this epochd does not know: it cannot repair the segment after a failed successor`,
       "upgrade epochd before you use this Envoy",
     );
   }
-  const elsewhere = await seenElsewhere(service, path);
+  const elsewhere = await checkSameSegmentAsEnvoy(service, path);
   if (elsewhere !== undefined) return elsewhere;
-  const said = `${path} belongs to uid ${look.uid}, layout ${look.header.layout}.${look.sizeBytes}`;
-  if (!look.initializing) return ok(`${said}, no epoch is initializing`);
+  const summary = `${path} belongs to uid ${segment.uid}, layout ${segment.header.layout}.${segment.sizeBytes}`;
+  if (!segment.initializing) return ok(`${summary}, no epoch is initializing`);
   if (supervisor?.epochs.some(({ role }) => role === "child") === true) {
-    return ok(`${said}, an epoch is initializing now`);
+    return ok(`${summary}, an epoch is initializing now`);
   }
   if (supervisor !== undefined) {
     return warn(
-      `${said}; its INITIALIZING flag was left set by a successor that died`,
+      `${summary}; its INITIALIZING flag was left set by a successor that died`,
       "no action is needed: epochd clears the flag before its next handoff; `epochd restart --wait` does it now",
     );
   }
-  if ((await memory.sockets()).length === 0) {
-    return ok(`${said}; its INITIALIZING flag was left set by a successor that died, but epoch 0 will recreate it`);
+  if ((await memory.listSockets()).length === 0) {
+    return ok(`${summary}; its INITIALIZING flag was left set by a successor that died, but epoch 0 will recreate it`);
   }
   return fail(
-    `${said}; its INITIALIZING flag is set, so every new epoch exits immediately`,
+    `${summary}; its INITIALIZING flag is set, so every new epoch exits immediately`,
     "let `epochd run` supervise that Envoy, or stop it and start it again",
   );
 }
@@ -120,7 +120,10 @@ export async function checkSegment(service: CheckedService): Promise<Found> {
  * Returns a finding if the serving Envoy sees a different segment than doctor does, as when it runs in another
  * container.
  */
-async function seenElsewhere({ root, serving }: CheckedService, path: string): Promise<Found | undefined> {
+async function checkSameSegmentAsEnvoy(
+  { root, serving }: CheckedService,
+  path: string,
+): Promise<CheckResult | undefined> {
   if (serving === undefined) return undefined;
   const theirs = `${root}/proc/${serving.pid}/root${path.slice(root.length)}`;
   try {

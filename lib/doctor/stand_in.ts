@@ -1,12 +1,12 @@
 import { accessSync, constants } from "node:fs";
 import { standInProgram } from "../native/stand_in/location.ts";
-import { type Found, ok, warn } from "./finding.ts";
+import { type CheckResult, ok, warn } from "./finding.ts";
 
 /**
  * Checks that the stand-in program, which replaces a predecessor that dies while draining, is installed next to this
  * executable.
  */
-export function checkStandIn(program: string = standInProgram()): Found {
+export function checkStandIn(program: string = standInProgram()): CheckResult {
   try {
     accessSync(program, constants.X_OK);
     return ok(`${program} is there for a predecessor that dies while it drains`);

@@ -1,16 +1,16 @@
 import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
-import { fail, type Found, ok, unknown } from "./finding.ts";
-import { type CheckedService, readText } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown } from "./finding.ts";
+import { type CheckedService, tryReadText } from "./checked_service.ts";
 
 /** Checks that Envoy would really outlive epochd if `--on-supervisor-death serve` is set. */
-export function checkSupervisorDeath({ root, config, supervisor, serving, inPod }: CheckedService): Found {
+export function checkSupervisorDeath({ root, config, supervisor, serving, inPod }: CheckedService): CheckResult {
   if (config.onSupervisorDeath === "end") return ok("Envoy exits when epochd does (--on-supervisor-death end)");
   if (supervisor === undefined || serving === undefined) {
     const problem = servingProblem({ ...thisPlace(), inPod });
     if (problem !== undefined) return fail(problem, "meet this requirement, or use --on-supervisor-death end");
     return ok("Envoy will be started so that it outlives epochd (--on-supervisor-death serve)");
   }
-  const parent = Number(/^PPid:\s+(\d+)/m.exec(readText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN);
+  const parent = Number(/^PPid:\s+(\d+)/m.exec(tryReadText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN);
   if (Number.isNaN(parent)) return unknown("cannot determine the parent of the Envoy process");
   if (parent === supervisor.pid) {
     return fail(

@@ -1,12 +1,12 @@
 import { formatDuration } from "../base/duration.ts";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
-import { fail, type Found, ok, warn } from "./finding.ts";
+import { type CheckResult, fail, ok, warn } from "./finding.ts";
 import type { CheckedService } from "./checked_service.ts";
 
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
  */
-export function checkTiming({ config, inPod }: CheckedService): readonly Found[] {
+export function checkTiming({ config, inPod }: CheckedService): readonly CheckResult[] {
   const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs, preDrainDelayMs, minGapMs } = config;
   const times = {
     drain_time: drainTimeMs,

@@ -5,11 +5,11 @@
  */
 
 import { ancestry, countUsableCpus } from "../adapters/system/cpus.ts";
-import { fail, type Found, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, readText } from "./checked_service.ts";
+import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, tryReadText } from "./checked_service.ts";
 
 /** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */
-export function checkWorkers({ root, config: { concurrency }, serving }: CheckedService): Found {
+export function checkWorkers({ root, config: { concurrency }, serving }: CheckedService): CheckResult {
   const usable = countUsableCpus(root);
   const running = serving?.identity?.concurrency;
   const wanted = concurrency ?? running ?? usable;
@@ -21,10 +21,10 @@ export function checkWorkers({ root, config: { concurrency }, serving }: Checked
       `set concurrency to ${running}, or stop and start the service`,
     );
   }
-  const said = `${wanted} worker${wanted === 1 ? "" : "s"} on ${usable} usable CPU${usable === 1 ? "" : "s"}`;
+  const summary = `${wanted} worker${wanted === 1 ? "" : "s"} on ${usable} usable CPU${usable === 1 ? "" : "s"}`;
   if (wanted > usable) {
     return warn(
-      `${said}: the workers are throttled, and twice as much while two epochs run`,
+      `${summary}: the workers are throttled, and twice as much while two epochs run`,
       running === undefined
         ? `set concurrency to ${usable}, or raise the CPU limit`
         : `raise the CPU limit, or stop and start the service; a hot restart keeps the worker count`,
@@ -32,18 +32,20 @@ export function checkWorkers({ root, config: { concurrency }, serving }: Checked
   }
   if (wanted < usable && concurrency === undefined && running !== undefined) {
     return warn(
-      `${said}: the CPU limit was raised after the first epoch started, and a hot restart keeps the worker count`,
+      `${summary}: the CPU limit was raised after the first epoch started, and a hot restart keeps the worker count`,
       "stop and start the service to use all CPUs",
     );
   }
-  return ok(said);
+  return ok(summary);
 }
 
 /** Checks that the cgroup's pids limit leaves room for the threads of a second Envoy. */
-export function checkThreads({ root, serving }: CheckedService): Found {
+export function checkThreads({ root, serving }: CheckedService): CheckResult {
   if (serving === undefined) return unknown("no serving Envoy was found, so its threads cannot be counted");
-  const threads = Number(/^Threads:\s+(\d+)$/m.exec(readText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN);
-  const limits = pidLimits(root);
+  const threads = Number(
+    /^Threads:\s+(\d+)$/m.exec(tryReadText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN,
+  );
+  const limits = readCgroupPidLimits(root);
   if (Number.isNaN(threads)) return unknown(`cannot read the thread count of process ${serving.pid}`);
   const tight = limits.find(({ max, current }) => current + threads > max);
   if (tight === undefined) {
@@ -56,9 +58,11 @@ export function checkThreads({ root, serving }: CheckedService): Found {
   );
 }
 
-function pidLimits(root: string): readonly { readonly dir: string; readonly max: number; readonly current: number }[] {
-  const cgroups = readText(`${root}/proc/self/cgroup`) ?? "";
-  const mounts = readText(`${root}/proc/self/mountinfo`) ?? "";
+function readCgroupPidLimits(
+  root: string,
+): readonly { readonly dir: string; readonly max: number; readonly current: number }[] {
+  const cgroups = tryReadText(`${root}/proc/self/cgroup`) ?? "";
+  const mounts = tryReadText(`${root}/proc/self/mountinfo`) ?? "";
   const found = [];
   for (const line of mounts.split("\n")) {
     const [left, right] = line.split(" - ");
@@ -70,7 +74,9 @@ function pidLimits(root: string): readonly { readonly dir: string; readonly max:
     const path = (isPids ? /^\d+:[^:]*\bpids\b[^:]*:(.*)$/m : /^0::(.*)$/m).exec(cgroups)?.[1];
     if (path === undefined) continue;
     for (const dir of ancestry({ root: base, point }, path)) {
-      const [max, current] = [readText(`${root}${dir}/pids.max`), readText(`${root}${dir}/pids.current`)].map(Number);
+      const [max, current] = [tryReadText(`${root}${dir}/pids.max`), tryReadText(`${root}${dir}/pids.current`)].map(
+        Number,
+      );
       if (Number.isFinite(max) && Number.isFinite(current)) found.push({ dir, max: max!, current: current! });
     }
   }

@@ -7,7 +7,13 @@
 
 import { problemResponse } from "./problem_json.ts";
 import { encodeChunk, readBody } from "../adapters/http/http_body.ts";
-import { type BadRequest, headEnd, type IsStreamed, parseHead, type RequestHead } from "./request_head.ts";
+import {
+  type BadRequest,
+  findEndOfHeaders,
+  type IsStreamed,
+  parseRequestHead,
+  type RequestHead,
+} from "./request_head.ts";
 
 /** The size and time limits for one API connection. */
 export interface ConnectionLimits {
@@ -36,9 +42,9 @@ export interface Connection {
  * Handles one request. The signal aborts when the client disconnects or the server shuts down; long polls and streams
  * must then end.
  */
-export type Handler = (request: Request, gone: AbortSignal) => Response | Promise<Response>;
+export type Handler = (request: Request, disconnected: AbortSignal) => Response | Promise<Response>;
 
-interface Received {
+interface ReceivedRequest {
   readonly head: RequestHead;
   /** The request body. For a streamed request, only the bytes that arrived together with the headers. */
   readonly body: Uint8Array;
@@ -70,50 +76,58 @@ export async function serveConnection(
   closing: AbortSignal,
   onReceived: () => void = () => {},
 ): Promise<void> {
-  const gone = new AbortController();
+  const disconnected = new AbortController();
   let receiving = true;
   let unread = false;
   const onClosing = () => {
-    gone.abort();
+    disconnected.abort();
     if (receiving) closeQuietly(connection);
   };
   closing.addEventListener("abort", onClosing);
   try {
-    const received = await within(limits.requestMs, connection, () => receive(connection, limits));
+    const received = await runWithTimeout(limits.requestMs, connection, () => readRequest(connection, limits));
     receiving = false;
     onReceived();
     if (received === undefined) return;
     if ("head" in received && received.isStreamed) {
       receiving = unread = true;
-      const body = streamOf(connection, received, limits, () => {
+      const body = createBodyStream(connection, received, limits, () => {
         receiving = unread = false;
-        void noticeEnd(connection, gone, limits.bodyBytes);
+        void watchForDisconnect(connection, disconnected, limits.bodyBytes);
       });
-      await send(connection, await answerStreamed(received, body, handler, gone), limits.writeMs);
-      if (unread) await within(LINGER_MS, connection, () => readToTheEnd(connection));
+      await writeResponse(
+        connection,
+        await handleStreamedRequest(received, body, handler, disconnected),
+        limits.writeMs,
+      );
+      if (unread) await runWithTimeout(LINGER_MS, connection, () => discardUntilClosed(connection));
       return;
     }
-    await send(connection, await answer(received, connection, handler, limits, gone), limits.writeMs);
+    await writeResponse(
+      connection,
+      await handleBufferedRequest(received, connection, handler, limits, disconnected),
+      limits.writeMs,
+    );
   } catch {
     // The client has disconnected or timed out, so no response can be sent.
   } finally {
     closing.removeEventListener("abort", onClosing);
-    gone.abort();
+    disconnected.abort();
     closeQuietly(connection);
   }
 }
 
-async function answer(
-  received: Received | BadRequest,
+async function handleBufferedRequest(
+  received: ReceivedRequest | BadRequest,
   connection: Connection,
   handler: Handler,
   limits: ConnectionLimits,
-  gone: AbortController,
+  disconnected: AbortController,
 ): Promise<Response> {
   if ("status" in received) return problemResponse({ ...received, name: "bad_request" });
-  void noticeEnd(connection, gone, limits.bodyBytes);
+  void watchForDisconnect(connection, disconnected, limits.bodyBytes);
   const request = toRequest(received);
-  if (request !== undefined) return await handler(request, gone.signal);
+  if (request !== undefined) return await handler(request, disconnected.signal);
   return problemResponse({
     status: 400,
     name: "bad_request",
@@ -122,19 +136,22 @@ async function answer(
 }
 
 /** Reads and parses a request. Returns undefined if the client closes the connection before the request is complete. */
-async function receive(connection: Connection, limits: ConnectionLimits): Promise<Received | BadRequest | undefined> {
+async function readRequest(
+  connection: Connection,
+  limits: ConnectionLimits,
+): Promise<ReceivedRequest | BadRequest | undefined> {
   let bytes = new Uint8Array(0);
   let end = -1;
   while (end < 0) {
-    const more = await readSome(connection);
+    const more = await readChunk(connection);
     if (more === undefined) return undefined;
-    bytes = joined(bytes, more);
-    end = headEnd(bytes);
+    bytes = concatBytes(bytes, more);
+    end = findEndOfHeaders(bytes);
     if ((end < 0 ? bytes.length : end) > limits.headBytes) {
       return { status: 431, detail: `expected request headers of at most ${limits.headBytes} bytes` };
     }
   }
-  const head = parseHead(bytes.subarray(0, end), limits.bodyBytes, limits.isStreamed);
+  const head = parseRequestHead(bytes.subarray(0, end), limits.bodyBytes, limits.isStreamed);
   if ("status" in head) return head;
   if (limits.isStreamed?.(head.method, head.target) === true) {
     return { head, body: bytes.slice(end), isStreamed: true };
@@ -142,9 +159,9 @@ async function receive(connection: Connection, limits: ConnectionLimits): Promis
   if (head.expectsContinue) await writeAll(connection, encoder.encode("HTTP/1.1 100 Continue\r\n\r\n"));
   let body = bytes.subarray(end);
   while (body.length < head.bodyBytes) {
-    const more = await readSome(connection);
+    const more = await readChunk(connection);
     if (more === undefined) return undefined;
-    body = joined(body, more);
+    body = concatBytes(body, more);
   }
   return { head, body: body.slice(0, head.bodyBytes), isStreamed: false };
 }
@@ -153,18 +170,18 @@ async function receive(connection: Connection, limits: ConnectionLimits): Promis
  * Methods that the `Request` constructor rejects. They get an `x-` prefix, so that the router treats them like any
  * unknown method.
  */
-const forbidden = new Set(["CONNECT", "TRACE", "TRACK"]);
+const FORBIDDEN_METHODS = new Set(["CONNECT", "TRACE", "TRACK"]);
 /** Methods whose request body is ignored. */
-const bodiless = new Set(["GET", "HEAD"]);
+const BODILESS_METHODS = new Set(["GET", "HEAD"]);
 
-function toRequest({ head, body }: Received, stream?: ReadableStream<Uint8Array>): Request | undefined {
+function toRequest({ head, body }: ReceivedRequest, stream?: ReadableStream<Uint8Array>): Request | undefined {
   try {
     return new Request(`http://epochd${head.target}`, {
-      method: forbidden.has(head.method) ? `x-${head.method}` : head.method,
+      method: FORBIDDEN_METHODS.has(head.method) ? `x-${head.method}` : head.method,
       headers: head.headers,
       ...(stream !== undefined
         ? { body: stream }
-        : body.length === 0 || bodiless.has(head.method)
+        : body.length === 0 || BODILESS_METHODS.has(head.method)
         ? {}
         : { body: new Uint8Array(body) }),
     });
@@ -173,14 +190,14 @@ function toRequest({ head, body }: Received, stream?: ReadableStream<Uint8Array>
   }
 }
 
-async function answerStreamed(
-  received: Received,
+async function handleStreamedRequest(
+  received: ReceivedRequest,
   body: ReadableStream<Uint8Array>,
   handler: Handler,
-  gone: AbortController,
+  disconnected: AbortController,
 ): Promise<Response> {
   const request = toRequest(received, body);
-  if (request !== undefined) return await handler(request, gone.signal);
+  if (request !== undefined) return await handler(request, disconnected.signal);
   return problemResponse({
     status: 400,
     name: "bad_request",
@@ -192,34 +209,34 @@ async function answerStreamed(
  * Wraps the request body in a stream that reads only when a route consumes it, so an unauthorized client cannot upload
  * a large body.
  */
-function streamOf(
+function createBodyStream(
   connection: Connection,
-  { head, body }: Received,
+  { head, body }: ReceivedRequest,
   { stallMs, uploadMs }: ConnectionLimits,
-  ended: () => void,
+  onEnd: () => void,
 ): ReadableStream<Uint8Array> {
   const untilMs = performance.now() + uploadMs;
   const read = () =>
-    within(Math.max(0, Math.min(stallMs, untilMs - performance.now())), connection, () => {
-      return readSome(connection, STREAM_BUFFER_BYTES);
+    runWithTimeout(Math.max(0, Math.min(stallMs, untilMs - performance.now())), connection, () => {
+      return readChunk(connection, STREAM_BUFFER_BYTES);
     });
-  let pieces: AsyncGenerator<Uint8Array, void, void> | undefined;
+  let chunks: AsyncGenerator<Uint8Array, void, void> | undefined;
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
-      if (pieces === undefined) {
+      if (chunks === undefined) {
         if (head.expectsContinue) await writeAll(connection, encoder.encode("HTTP/1.1 100 Continue\r\n\r\n"));
-        pieces = readBody(head, body, read);
+        chunks = readBody(head, body, read);
       }
-      const next = await pieces.next();
+      const next = await chunks.next();
       if (!next.done) return controller.enqueue(next.value);
-      ended();
+      onEnd();
       controller.close();
     },
   }, { highWaterMark: 0 });
 }
 
 /** Reads and discards input until the client closes the connection. */
-export async function readToTheEnd(connection: Connection): Promise<void> {
+export async function discardUntilClosed(connection: Connection): Promise<void> {
   while (await connection.read(discarded) !== null);
 }
 
@@ -227,10 +244,14 @@ export async function readToTheEnd(connection: Connection): Promise<void> {
  * Aborts the signal when the client disconnects. Any input after the request is discarded, and more than `maxBytes` of
  * it closes the connection.
  */
-async function noticeEnd(connection: Connection, gone: AbortController, mostBytes: number): Promise<void> {
+async function watchForDisconnect(
+  connection: Connection,
+  disconnected: AbortController,
+  maxBytes: number,
+): Promise<void> {
   try {
-    for (let bytes = 0; bytes <= mostBytes;) {
-      const more = await readSome(connection);
+    for (let bytes = 0; bytes <= maxBytes;) {
+      const more = await readChunk(connection);
       if (more === undefined) return;
       bytes += more.length;
     }
@@ -238,58 +259,64 @@ async function noticeEnd(connection: Connection, gone: AbortController, mostByte
   } catch {
     /* The server has closed the connection. */
   } finally {
-    gone.abort();
+    disconnected.abort();
   }
 }
 
-async function send(connection: Connection, response: Response, writeMs: number): Promise<void> {
+async function writeResponse(connection: Connection, response: Response, writeMs: number): Promise<void> {
   const isChunked = response.headers.get("transfer-encoding") === "chunked";
   const isStream = isChunked || (response.headers.get("content-type")?.startsWith("text/event-stream") ?? false);
-  const whole = isStream ? undefined : new Uint8Array(await response.arrayBuffer());
+  const buffer = isStream ? undefined : new Uint8Array(await response.arrayBuffer());
   response.headers.set("connection", "close");
   const notModified = 304;
-  if (whole !== undefined && response.status !== notModified) {
-    response.headers.set("content-length", String(whole.length));
+  if (buffer !== undefined && response.status !== notModified) {
+    response.headers.set("content-length", String(buffer.length));
   }
-  let head = `HTTP/1.1 ${response.status} ${response.statusText || reasonOf(response.status)}\r\n`;
+  let head = `HTTP/1.1 ${response.status} ${response.statusText || getReasonPhrase(response.status)}\r\n`;
   for (const [name, value] of response.headers) head += `${name}: ${value}\r\n`;
   const first = encoder.encode(`${head}\r\n`);
-  await within(writeMs, connection, () => writeAll(connection, whole === undefined ? first : joined(first, whole)));
-  if (whole !== undefined || response.body === null) return;
+  await runWithTimeout(
+    writeMs,
+    connection,
+    () => writeAll(connection, buffer === undefined ? first : concatBytes(first, buffer)),
+  );
+  if (buffer !== undefined || response.body === null) return;
   const reader = response.body.getReader();
   try {
-    for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
       // Skip empty chunks, which would terminate a chunked body.
-      if (piece.value.length === 0) continue;
-      const bytes = isChunked ? encodeChunk(piece.value) : piece.value;
-      await within(writeMs, connection, () => writeAll(connection, bytes));
+      if (chunk.value.length === 0) continue;
+      const bytes = isChunked ? encodeChunk(chunk.value) : chunk.value;
+      await runWithTimeout(writeMs, connection, () => writeAll(connection, bytes));
     }
     // Write the final chunk only on success, so that the client can detect a truncated body.
-    if (isChunked) await within(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
+    if (isChunked) {
+      await runWithTimeout(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
+    }
   } finally {
     await reader.cancel().catch(() => {});
   }
 }
 
 /** Runs `action`. If it does not finish within the timeout, closes the connection and rejects. */
-async function within<T>(boundMs: number, connection: Connection, action: () => Promise<T>): Promise<T> {
+async function runWithTimeout<T>(timeoutMs: number, connection: Connection, action: () => Promise<T>): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   // Race against the timer, because closing the connection does not fail a pending write on Deno 2.6.10.
-  const late = new Promise<never>((_, reject) => {
+  const timedOut = new Promise<never>((_, reject) => {
     timer = setTimeout(() => {
       closeQuietly(connection);
-      reject(new Error(`timed out after ${boundMs} ms`));
-    }, boundMs);
+      reject(new Error(`timed out after ${timeoutMs} ms`));
+    }, timeoutMs);
   });
   try {
-    return await Promise.race([action(), late]);
+    return await Promise.race([action(), timedOut]);
   } finally {
     clearTimeout(timer);
   }
 }
 
-async function readSome(connection: Connection, most = 4096): Promise<Uint8Array | undefined> {
-  const buffer = new Uint8Array(most);
+async function readChunk(connection: Connection, maxBytes = 4096): Promise<Uint8Array | undefined> {
+  const buffer = new Uint8Array(maxBytes);
   const count = await connection.read(buffer);
   return count === null ? undefined : buffer.subarray(0, count);
 }
@@ -299,14 +326,14 @@ export async function writeAll(connection: Connection, bytes: Uint8Array): Promi
   for (let done = 0; done < bytes.length;) done += await connection.write(bytes.subarray(done));
 }
 
-function joined(a: Uint8Array, b: Uint8Array): Uint8Array<ArrayBuffer> {
-  const whole = new Uint8Array(a.length + b.length);
-  whole.set(a);
-  whole.set(b, a.length);
-  return whole;
+function concatBytes(a: Uint8Array, b: Uint8Array): Uint8Array<ArrayBuffer> {
+  const buffer = new Uint8Array(a.length + b.length);
+  buffer.set(a);
+  buffer.set(b, a.length);
+  return buffer;
 }
 
-function reasonOf(status: number): string {
+function getReasonPhrase(status: number): string {
   return status < 300 ? "OK" : status < 500 ? "Refused" : "Failed";
 }
 

@@ -1,19 +1,19 @@
 import { closeQuietly, type Connection, type ConnectionLimits, type Handler, serveConnection } from "./connection.ts";
-import { crowdOf, networkOf } from "./crowd.ts";
+import { findLargestClientGroup, getClientNetwork } from "./crowd.ts";
 import { problemResponse } from "./problem_json.ts";
 
 /** The per-connection limits, and the number of connections that one listener serves concurrently. */
-export interface GateLimits extends ConnectionLimits {
+export interface ListenerLimits extends ConnectionLimits {
   readonly connections: number;
 }
 
 /** The read and write timeout for connections over the limit, which only receive a 503. */
-const SHORT_MS = 500;
-const LAST_ANSWERS_MS = 500;
+const OVER_LIMIT_TIMEOUT_MS = 500;
+const SHUTDOWN_GRACE_MS = 500;
 /** A connection that has not sent its request within this time can be evicted to make room for a new one. */
-const SILENT_MS = 250;
+const EVICT_AFTER_IDLE_MS = 250;
 
-interface Seat {
+interface OpenConnection {
   readonly connection: Connection;
   readonly from: string;
   readonly sinceMs: number;
@@ -25,11 +25,11 @@ interface Seat {
  * Limits the concurrent connections of one API listener. At the limit it evicts an idle connection if it can, and
  * otherwise responds with 503. At twice the limit it closes new connections without a response.
  */
-export class Gate {
-  readonly #seats = new Set<Seat>();
+export class ConnectionLimiter {
+  readonly #open = new Set<OpenConnection>();
   readonly #closing = new AbortController();
 
-  constructor(readonly limits: GateLimits) {}
+  constructor(readonly limits: ListenerLimits) {}
 
   get isClosing(): boolean {
     return this.#closing.signal.aborted;
@@ -37,7 +37,7 @@ export class Gate {
 
   /** Whether a new connection would be closed without a response. Lets a listener skip the TLS handshake. */
   get isFull(): boolean {
-    return this.#seats.size >= 2 * this.limits.connections && this.#silent() === undefined;
+    return this.#open.size >= 2 * this.limits.connections && this.#findIdleConnection() === undefined;
   }
 
   /**
@@ -47,55 +47,63 @@ export class Gate {
    * @param address The client's IP address, or empty for a unix socket.
    */
   serve(connection: Connection, handler: Handler, address = ""): void {
-    const from = networkOf(address);
+    const from = getClientNetwork(address);
     const { connections } = this.limits;
-    const own = [...this.#seats].filter((seat) => seat.isReceiving && seat.from === from).length;
-    const isCrowd = from !== "" && own >= connections / 2;
-    if (isCrowd || this.#seats.size >= connections) this.#evict(isCrowd ? from : undefined);
+    const own = [...this.#open].filter((entry) => entry.isReceiving && entry.from === from).length;
+    const isOverClientLimit = from !== "" && own >= connections / 2;
+    if (isOverClientLimit || this.#open.size >= connections) this.#evict(isOverClientLimit ? from : undefined);
     if (this.isFull || this.isClosing) return closeQuietly(connection);
-    const isOver = this.#seats.size >= connections;
-    const patience = isOver ? { ...this.limits, requestMs: SHORT_MS, writeMs: SHORT_MS } : this.limits;
-    const seat: Seat = {
+    const isOver = this.#open.size >= connections;
+    const limits = isOver
+      ? { ...this.limits, requestMs: OVER_LIMIT_TIMEOUT_MS, writeMs: OVER_LIMIT_TIMEOUT_MS }
+      : this.limits;
+    const entry: OpenConnection = {
       connection,
       from,
       sinceMs: performance.now(),
       isReceiving: true,
       done: Promise.resolve(),
     };
-    const received = () => seat.isReceiving = false;
-    this.#seats.add(seat);
-    seat.done = serveConnection(connection, isOver ? tooMany : handler, patience, this.#closing.signal, received)
-      .finally(() => this.#seats.delete(seat));
+    const received = () => entry.isReceiving = false;
+    this.#open.add(entry);
+    entry.done = serveConnection(
+      connection,
+      isOver ? createTooManyConnectionsResponse : handler,
+      limits,
+      this.#closing.signal,
+      received,
+    )
+      .finally(() => this.#open.delete(entry));
   }
 
   /** Ends long polls and streams, waits up to 500 ms for their last responses, then closes all connections. */
   async close(): Promise<void> {
     this.#closing.abort();
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const late = new Promise<void>((resolve) => timer = setTimeout(resolve, LAST_ANSWERS_MS));
-    await Promise.race([Promise.all([...this.#seats].map(({ done }) => done)), late]);
+    const late = new Promise<void>((resolve) => timer = setTimeout(resolve, SHUTDOWN_GRACE_MS));
+    await Promise.race([Promise.all([...this.#open].map(({ done }) => done)), late]);
     clearTimeout(timer);
-    for (const { connection } of this.#seats) closeQuietly(connection);
+    for (const { connection } of this.#open) closeQuietly(connection);
   }
 
   #evict(from?: string): void {
-    const seat = this.#silent(from);
-    if (seat === undefined) return;
-    this.#seats.delete(seat);
-    closeQuietly(seat.connection);
+    const entry = this.#findIdleConnection(from);
+    if (entry === undefined) return;
+    this.#open.delete(entry);
+    closeQuietly(entry.connection);
   }
 
   /**
    * Returns the oldest idle connection of the given client network, or by default of the network with the most idle
    * connections.
    */
-  #silent(from?: string): Seat | undefined {
-    const untilMs = performance.now() - SILENT_MS;
-    const silent = [...this.#seats].filter((seat) => seat.isReceiving && seat.sinceMs < untilMs);
-    return from === undefined ? crowdOf(silent)[0] : silent.find((seat) => seat.from === from);
+  #findIdleConnection(from?: string): OpenConnection | undefined {
+    const untilMs = performance.now() - EVICT_AFTER_IDLE_MS;
+    const idle = [...this.#open].filter((entry) => entry.isReceiving && entry.sinceMs < untilMs);
+    return from === undefined ? findLargestClientGroup(idle)[0] : idle.find((entry) => entry.from === from);
   }
 }
 
-function tooMany(): Response {
+function createTooManyConnectionsResponse(): Response {
   return problemResponse({ status: 503, name: "too_many_connections", detail: "too many connections, try again" });
 }

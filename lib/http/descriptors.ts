@@ -9,27 +9,30 @@
  * The descriptors reserved for epochd's own work: handoff pipes and files, watches, the handoff history and the ready
  * marker.
  */
-const RESERVED = 128;
+const RESERVED_DESCRIPTORS = 128;
 /**
  * The worst-case number of descriptors per unit of the connection limit, rounded up: 4 for the unix socket and the
  * metrics port (each holds up to twice the limit), 6.75 for TLS relays (three descriptors each), and 1.5 for closing
  * connections on two TCP ports. See `computePortLimits`.
  */
-const PER_CONNECTION = 13;
-const LEAST = 4;
+const DESCRIPTORS_PER_CONNECTION = 13;
+const MIN_CONNECTIONS = 4;
 
 /**
  * Returns the requested connection limit, lowered if the open file limit of this process cannot support it.
  *
  * @param limits The text of /proc/self/limits.
  */
-export function connectionsWithin(most: number, limits: string = ownLimits()): number {
+export function fitConnectionLimit(requested: number, limits: string = readOwnResourceLimits()): number {
   const soft = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
-  return Math.min(most, Math.max(LEAST, Math.floor((soft - RESERVED) / PER_CONNECTION)));
+  return Math.min(
+    requested,
+    Math.max(MIN_CONNECTIONS, Math.floor((soft - RESERVED_DESCRIPTORS) / DESCRIPTORS_PER_CONNECTION)),
+  );
 }
 
 /** Limits on the descriptors that one TCP port may hold in addition to its open connections. */
-export interface PortBounds {
+export interface PortLimits {
   /** The maximum number of connections that have sent their response and wait for the client to close. */
   readonly lingering: number;
   /**
@@ -45,12 +48,12 @@ export interface PortBounds {
 }
 
 /** Derives a TCP port's descriptor limits from the connection limit that `fitConnectionLimit` returned. */
-export function portBounds(connections: number): PortBounds {
+export function computePortLimits(connections: number): PortLimits {
   const part = (divisor: number) => Math.max(1, Math.floor(connections / divisor));
   return { lingering: part(4), stuck: part(2), stuckOfAddress: part(8), relays: 2 * connections + part(4) };
 }
 
-function ownLimits(): string {
+function readOwnResourceLimits(): string {
   try {
     return Deno.readTextFileSync("/proc/self/limits");
   } catch {

@@ -30,18 +30,18 @@ export interface HttpProblem extends Omit<ProblemDetails, "type" | "title"> {
   readonly name: string;
 }
 
-const TYPE = "urn:epochd:problem:";
+const TYPE_PREFIX = "urn:epochd:problem:";
 
 /** Returns the machine-readable name of an API error, as it appears in logs, status and docs. */
-export function problemName({ type, refusal }: Pick<ProblemDetails, "type" | "refusal">): string {
-  return refusal ?? (type.startsWith(TYPE) ? type.slice(TYPE.length) : type);
+export function getProblemName({ type, refusal }: Pick<ProblemDetails, "type" | "refusal">): string {
+  return refusal ?? (type.startsWith(TYPE_PREFIX) ? type.slice(TYPE_PREFIX.length) : type);
 }
 
 /** Creates an `application/problem+json` error response. */
 export function problemResponse(problem: HttpProblem, refusal?: Refusal): Response {
   const { status, name, detail, ...subject } = problem;
   const details: ProblemDetails = {
-    type: `${TYPE}${name}`,
+    type: `${TYPE_PREFIX}${name}`,
     title: name.replaceAll("_", " "),
     status,
     detail,

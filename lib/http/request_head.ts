@@ -41,7 +41,7 @@ const requestLine = /^([A-Z]{1,16}) (\/[\x21\x22\x24-\x5b\x5d-\x7e]*) HTTP\/(\d)
 const headerLine = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t\x20-\x7e\x80-\xff]*)$/;
 
 /** Returns the offset just past the blank line that ends the headers, or -1 if it has not arrived yet. */
-export function headEnd(bytes: Uint8Array): number {
+export function findEndOfHeaders(bytes: Uint8Array): number {
   for (let at = 3; at < bytes.length; at++) {
     if (bytes[at] === 10 && bytes[at - 1] === 13 && bytes[at - 2] === 10 && bytes[at - 3] === 13) return at + 1;
   }
@@ -52,9 +52,9 @@ export function headEnd(bytes: Uint8Array): number {
  * Parses and validates a request line and its headers. Returns a `BadRequest` if they are malformed or announce a body
  * that is too large.
  */
-export function parseHead(
+export function parseRequestHead(
   bytes: Uint8Array,
-  mostBodyBytes: number,
+  maxBodyBytes: number,
   isStreamed: IsStreamed = () => false,
 ): RequestHead | BadRequest {
   // Decode one character per byte. TextDecoder("latin1") is really windows-1252, which maps 0x80 to 0x9f beyond U+00FF.
@@ -62,7 +62,7 @@ export function parseHead(
   const [, method, given, major, minor] = requestLine.exec(first!) ?? [];
   if (method === undefined || given === undefined) return { status: 400, detail: "invalid HTTP request line" };
   if (major !== "1" || (minor !== "0" && minor !== "1")) return { status: 505, detail: "expected HTTP/1.1" };
-  const target = normalTarget(given);
+  const target = normalizeTarget(given);
   if (target === undefined) return { status: 400, detail: "expected a path whose percent-escapes are valid UTF-8" };
   const headers = new Headers();
   for (const line of lines) {
@@ -78,8 +78,8 @@ export function parseHead(
   }
   const length = headers.get("content-length") ?? "0";
   if (!/^\d{1,15}$/.test(length)) return { status: 400, detail: "expected one Content-Length, a whole number" };
-  if (Number(length) > mostBodyBytes && !streams) {
-    return { status: 413, detail: `expected a body of at most ${mostBodyBytes} bytes` };
+  if (Number(length) > maxBodyBytes && !streams) {
+    return { status: 413, detail: `expected a body of at most ${maxBodyBytes} bytes` };
   }
   const expect = headers.get("expect")?.toLowerCase();
   if (expect !== undefined && expect !== "100-continue") {
@@ -94,11 +94,11 @@ export function parseHead(
  * do. The body limit, the route and the audit log thus all see the same path. Returns undefined for invalid
  * percent-escapes.
  */
-export function normalTarget(target: string): string | undefined {
+export function normalizeTarget(target: string): string | undefined {
   try {
     const { pathname, search } = new URL(`http://epochd${target}`);
     decodeURI(pathname);
-    return pathname.replaceAll(/%[0-9a-f]{2}/gi, plainOrUpper) + search;
+    return pathname.replaceAll(/%[0-9a-f]{2}/gi, normalizePercentEscape) + search;
   } catch {
     return undefined;
   }
@@ -108,7 +108,7 @@ export function normalTarget(target: string): string | undefined {
  * Decodes a percent-escape of an unreserved character (`%62` becomes `b`). Any other escape, such as `%2f`, is only
  * upper-cased.
  */
-function plainOrUpper(escape: string): string {
+function normalizePercentEscape(escape: string): string {
   const character = String.fromCharCode(parseInt(escape.slice(1), 16));
   return /[A-Za-z0-9._~-]/.test(character) ? character : escape.toUpperCase();
 }

@@ -5,7 +5,7 @@ import type { Connection } from "./connection.ts";
 const LINGER_MS = 500;
 
 /** Adapts a node:tls socket to the `Connection` interface of the API's HTTP server. */
-export function socketConnection(socket: Socket): Connection {
+export function adaptNodeSocket(socket: Socket): Connection {
   const chunks: Uint8Array[] = [];
   let ended = false;
   let wake = () => {};

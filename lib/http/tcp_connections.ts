@@ -1,6 +1,6 @@
-import { closeQuietly, type Connection, readToTheEnd } from "./connection.ts";
-import { networkOf } from "./crowd.ts";
-import type { PortBounds } from "./descriptors.ts";
+import { closeQuietly, type Connection, discardUntilClosed } from "./connection.ts";
+import { getClientNetwork } from "./crowd.ts";
+import type { PortLimits } from "./descriptors.ts";
 
 /**
  * How long to discard input before closing. Closing with unread bytes sends a reset, which can destroy an early
@@ -21,21 +21,21 @@ export class TcpConnections {
    */
   readonly #stuck = new Map<Deno.TcpConn, string>();
 
-  constructor(private readonly most: PortBounds) {}
+  constructor(private readonly limits: PortLimits) {}
 
   /**
    * Whether to accept a connection from this address. False while clients that do not read hold too many descriptors.
    */
   hasRoomFor(address: string): boolean {
-    const own = [...this.#stuck.values()].filter((from) => from === networkOf(address));
-    return this.#stuck.size < this.most.stuck && own.length < this.most.stuckOfAddress;
+    const own = [...this.#stuck.values()].filter((from) => from === getClientNetwork(address));
+    return this.#stuck.size < this.limits.stuck && own.length < this.limits.stuckOfAddress;
   }
 
   /**
    * Wraps an accepted socket in a `Connection` that closes gracefully. It supports one pending read and one pending
    * write.
    */
-  open(socket: Deno.TcpConn): Connection {
+  wrapSocket(socket: Deno.TcpConn): Connection {
     let lastWrite: "none" | "pending" | "done" = "none";
     let closed = false;
     let endRead = (_: null) => {};
@@ -59,14 +59,14 @@ export class TcpConnections {
         if (closed) return;
         closed = true;
         endRead(null);
-        if (lastWrite === "done") return this.#linger(socket);
-        if (lastWrite === "pending") this.#stuck.set(socket, networkOf(socket.remoteAddr.hostname));
+        if (lastWrite === "done") return this.#closeGracefully(socket);
+        if (lastWrite === "pending") this.#stuck.set(socket, getClientNetwork(socket.remoteAddr.hostname));
         closeQuietly(socket);
       },
     };
   }
 
-  #linger(socket: Deno.TcpConn): void {
+  #closeGracefully(socket: Deno.TcpConn): void {
     const end = () => {
       this.#lingering.delete(end);
       clearTimeout(timer);
@@ -74,7 +74,7 @@ export class TcpConnections {
     };
     const timer = setTimeout(end, LINGER_MS);
     const [oldest] = this.#lingering.add(end);
-    if (this.#lingering.size > this.most.lingering) oldest?.();
-    socket.closeWrite().then(() => readToTheEnd(socket)).then(end, end);
+    if (this.#lingering.size > this.limits.lingering) oldest?.();
+    socket.closeWrite().then(() => discardUntilClosed(socket)).then(end, end);
   }
 }

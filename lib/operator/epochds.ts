@@ -2,7 +2,7 @@
 
 import type { V1Pod } from "@kubernetes/client-node";
 import { oneLine } from "../observe/words.ts";
-import { readRemote, type RemoteAddress } from "../api/client/remote.ts";
+import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
 import { messageOf } from "../base/errors.ts";
 import type { Reading, Slot } from "../fleet/model.ts";
 import { readingOf } from "../fleet/reading.ts";
@@ -78,7 +78,7 @@ export class Epochds {
         authority: access.authority(),
         key: access.key(),
       };
-      const answer = await readRemote(address, "/v1/status", ANSWER_MS);
+      const answer = await getFromRemoteSupervisor(address, "/v1/status", ANSWER_MS);
       return answer.kind === "ok"
         ? readingOf(answer.value)
         : { kind: "silent", problem: oneLine(answer.why.toWellFormed()) };

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { EnvoyChecks } from "../../lib/adapters/envoy/checks.ts";
 import { parseBootstrap } from "../../lib/adapters/envoy/bootstrap.ts";
-import { SHOWN_FIELDS } from "../../lib/adapters/reasons/mask.ts";
+import { UNMASKED_FIELDS } from "../../lib/adapters/reasons/mask.ts";
 import { bootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import type { Json } from "../support/envoy/listeners.ts";
@@ -46,7 +46,7 @@ function* stringFieldSetters(tree: Json, field = ""): Generator<(value: string) 
   for (const [key, value] of Object.entries(tree)) {
     const name = Array.isArray(tree) ? field : key;
     if (typeof value === "object" && value !== null) yield* stringFieldSetters(value, name);
-    else if (typeof value === "string" && !SHOWN_FIELDS.has(name)) yield (secret) => void (tree[key] = secret);
+    else if (typeof value === "string" && !UNMASKED_FIELDS.has(name)) yield (secret) => void (tree[key] = secret);
   }
 }
 

@@ -328,6 +328,6 @@ export class BinarySlots implements Slots {
     }
     const text = entry.kind === "there" ? await readText(signature) : undefined;
     const whole = () => Deno.readFile(path);
-    return await checkSignature(text, keys, { blake2b512: blake2b.digest(), sizeBytes, whole }, path);
+    return await checkSignature(text, keys, { blake2b512: blake2b.digest(), sizeBytes, readAll: whole }, path);
   }
 }

@@ -6,7 +6,7 @@ import { statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { Upload } from "../../runtime/binaries/binaries.ts";
-import { type MinisignKey, parseSignature, signatureProblem } from "../../base/minisign.ts";
+import { type MinisignKey, parseSignature, verifySignature } from "../../base/minisign.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
@@ -87,7 +87,7 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
   const wrong = await checkSignature(upload.signature, rules.keys, {
     blake2b512: blake2b.digest(),
     sizeBytes: bytes,
-    whole: () => Deno.readFile(path),
+    readAll: () => Deno.readFile(path),
   }, "the pushed binary");
   if (wrong !== undefined) return refused(wrong);
   if (upload.signature !== undefined) await writeWhole(join(directory, "envoy.minisig"), upload.signature);
@@ -101,7 +101,7 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
 export async function checkSignature(
   text: string | undefined,
   keys: readonly MinisignKey[],
-  signed: Parameters<typeof signatureProblem>[2],
+  signed: Parameters<typeof verifySignature>[2],
   what: string,
 ): Promise<Refusal | undefined> {
   if (keys.length === 0) return undefined;
@@ -112,7 +112,7 @@ export async function checkSignature(
   const signature = parseSignature(text);
   const why = signature === undefined
     ? "is no minisign signature"
-    : await signatureProblem(signature, keys, signed).catch((error) => reason(error));
+    : await verifySignature(signature, keys, signed).catch((error) => reason(error));
   return why === undefined ? undefined : refusal("signature_invalid", `the signature of ${what} ${why}`);
 }
 

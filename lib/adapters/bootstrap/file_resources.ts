@@ -8,22 +8,22 @@
 import { readTextNow } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import { isMissing, reason } from "../../base/errors.ts";
-import { readBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 
 /** The result of inlining file-based xDS resources into a bootstrap. */
-export type Inlined =
+export type InlineResult =
   /** The bootstrap has no file-based xDS resources. */
   | { readonly kind: "none" }
   | { readonly kind: "inlined"; readonly bootstrap: Tree; readonly files: readonly string[] }
   | { readonly kind: "unreadable"; readonly path: string; readonly problem: string };
 
-interface Resources {
+interface ResourceFile {
   readonly path: string;
   readonly resources: readonly Tree[];
 }
 
-class Unreadable extends Error {
+class UnreadableResourceFile extends Error {
   constructor(readonly path: string, readonly problem: string) {
     super(`${path}: ${problem}`);
   }
@@ -34,24 +34,26 @@ class Unreadable extends Error {
  *
  * @param text A bootstrap that Envoy accepts, as YAML or JSON.
  */
-export function inlineFiles(text: string): Inlined {
+export function inlineFileResources(text: string): InlineResult {
   // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/path_?config_?source/i.test(text)) return { kind: "none" };
-  const read = readBootstrapYaml(text);
-  const bootstrap = read.kind === "read" ? asTree(copy(read.value)) : undefined;
+  const read = parseBootstrapYaml(text);
+  const bootstrap = read.kind === "read" ? asTree(deepCopy(read.value)) : undefined;
   if (bootstrap === undefined) return { kind: "none" };
   try {
-    return inline(bootstrap);
+    return inlineIntoBootstrap(bootstrap);
   } catch (error) {
-    if (error instanceof Unreadable) return { kind: "unreadable", path: error.path, problem: error.problem };
+    if (error instanceof UnreadableResourceFile) {
+      return { kind: "unreadable", path: error.path, problem: error.problem };
+    }
     throw error;
   }
 }
 
-function inline(bootstrap: Tree): Inlined {
+function inlineIntoBootstrap(bootstrap: Tree): InlineResult {
   const files = new Set<string>();
-  const load = (source: unknown): Resources | undefined => {
-    const path = pathOf(source);
+  const load = (source: unknown): ResourceFile | undefined => {
+    const path = getConfigSourcePath(source);
     if (path === undefined) return undefined;
     const resources = readResources(path);
     if (resources !== undefined) files.add(path);
@@ -61,12 +63,12 @@ function inline(bootstrap: Tree): Inlined {
   const [lds, cds] = [load(field(dynamic, "lds_config")), load(field(dynamic, "cds_config"))];
   const existing = asTree(field(bootstrap, "static_resources")) ?? {};
   const secrets = [...list(field(existing, "secrets"))];
-  const listeners = withoutTwins(list(field(existing, "listeners")), lds?.resources ?? []);
-  const clusters = withoutTwins(list(field(existing, "clusters")), cds?.resources ?? []);
+  const listeners = mergeResourcesByName(list(field(existing, "listeners")), lds?.resources ?? []);
+  const clusters = mergeResourcesByName(list(field(existing, "clusters")), cds?.resources ?? []);
   // If clusters come from a control plane, a route to a cluster that is unknown here is not an error.
-  const isOpen = field(dynamic, "cds_config") !== undefined && cds === undefined;
-  for (const tree of [...listeners, ...clusters]) replaceSources(tree, load, secrets);
-  if (isOpen) { for (const listener of listeners) leaveClustersOpen(listener); }
+  const hasRemoteClusters = field(dynamic, "cds_config") !== undefined && cds === undefined;
+  for (const tree of [...listeners, ...clusters]) inlineRoutesAndSecrets(tree, load, secrets);
+  if (hasRemoteClusters) { for (const listener of listeners) disableClusterValidation(listener); }
   if (files.size === 0) return { kind: "none" };
   const { staticResources: _, ...rest } = bootstrap;
   return {
@@ -77,14 +79,14 @@ function inline(bootstrap: Tree): Inlined {
 }
 
 /** Appends resources from a file to the static ones. If both have the same name, the static resource wins. */
-function withoutTwins(fixed: readonly Tree[], more: readonly Tree[]): readonly Tree[] {
-  const names = new Set(fixed.map((tree) => tree.name));
-  return [...fixed, ...more.filter(({ name }) => name === undefined || !names.has(name))];
+function mergeResourcesByName(staticResources: readonly Tree[], fileResources: readonly Tree[]): readonly Tree[] {
+  const names = new Set(staticResources.map((tree) => tree.name));
+  return [...staticResources, ...fileResources.filter(({ name }) => name === undefined || !names.has(name))];
 }
 
-type Load = (source: unknown) => Resources | undefined;
+type LoadResourceFile = (source: unknown) => ResourceFile | undefined;
 
-function replaceSources(tree: Tree, load: Load, secrets: Tree[]): void {
+function inlineRoutesAndSecrets(tree: Tree, load: LoadResourceFile, secrets: Tree[]): void {
   const rds = asTree(field(tree, "rds"));
   const routes = load(field(rds, "config_source"));
   if (routes !== undefined) {
@@ -103,40 +105,40 @@ function replaceSources(tree: Tree, load: Load, secrets: Tree[]): void {
     delete tree.sdsConfig;
     tree.name = unique;
     if (secret !== undefined && !secrets.some(({ name }) => name === unique)) {
-      secrets.push({ ...withoutWatch(secret), name: unique });
+      secrets.push({ ...removeWatchedDirectories(secret), name: unique });
     }
   }
   for (const value of Object.values(tree)) {
     for (const inner of Array.isArray(value) ? value : [value]) {
       const child = asTree(inner);
-      if (child !== undefined) replaceSources(child, load, secrets);
+      if (child !== undefined) inlineRoutesAndSecrets(child, load, secrets);
     }
   }
 }
 
-function withoutWatch(secret: Tree): Tree {
+function removeWatchedDirectories(secret: Tree): Tree {
   return Object.fromEntries(
     Object.entries(secret).filter(([key]) => key !== "watched_directory" && key !== "watchedDirectory").map((
       [key, value],
     ) => {
       const inner = asTree(value);
-      return [key, inner === undefined ? value : withoutWatch(inner)];
+      return [key, inner === undefined ? value : removeWatchedDirectories(inner)];
     }),
   );
 }
 
-function leaveClustersOpen(tree: Tree): void {
+function disableClusterValidation(tree: Tree): void {
   const routes = asTree(field(tree, "route_config"));
   if (routes !== undefined) routes.validate_clusters = false;
   for (const value of Object.values(tree)) {
     for (const inner of Array.isArray(value) ? value : [value]) {
       const child = asTree(inner);
-      if (child !== undefined) leaveClustersOpen(child);
+      if (child !== undefined) disableClusterValidation(child);
     }
   }
 }
 
-function pathOf(source: unknown): string | undefined {
+function getConfigSourcePath(source: unknown): string | undefined {
   const tree = asTree(source);
   const path = field(asTree(field(tree, "path_config_source")), "path");
   return typeof path === "string" && path !== "" ? absolutePath(path) : undefined;
@@ -153,18 +155,18 @@ function readResources(path: string): readonly Tree[] | undefined {
     text = readTextNow(path);
   } catch (error) {
     if (isMissing(error)) return undefined;
-    throw new Unreadable(path, reason(error));
+    throw new UnreadableResourceFile(path, reason(error));
   }
-  const read = readBootstrapYaml(text);
-  if (read.kind === "refused") throw new Unreadable(path, read.problem);
-  return list(field(asTree(copy(read.value)), "resources")).map((resource) => {
+  const read = parseBootstrapYaml(text);
+  if (read.kind === "refused") throw new UnreadableResourceFile(path, read.problem);
+  return list(field(asTree(deepCopy(read.value)), "resources")).map((resource) => {
     const { "@type": _, ...rest } = asTree(field(resource, "resource")) ?? resource;
     return rest;
   });
 }
 
 /** Makes a deep copy in which YAML aliases no longer share objects, so that it can be modified in place. */
-function copy(value: unknown): unknown {
+function deepCopy(value: unknown): unknown {
   try {
     return JSON.parse(JSON.stringify(value ?? null));
   } catch {

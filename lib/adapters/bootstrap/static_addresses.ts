@@ -33,18 +33,18 @@ export interface StaticAddress {
  *
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
-export function staticAddresses(trees: readonly Tree[]): readonly StaticAddress[] {
+export function findStaticAddresses(trees: readonly Tree[]): readonly StaticAddress[] {
   const listeners = trees.flatMap((tree) => list(field(asTree(field(tree, "static_resources")), "listeners")));
   const admin = trees.map((tree) => asTree(field(asTree(tree.admin), "address"))).findLast((it) => it !== undefined);
   return [
-    ...listeners.flatMap(ofListener),
+    ...listeners.flatMap(getListenerAddresses),
     ...(admin === undefined
       ? []
-      : socketOf(admin, { reusePort: false, isAnywhere: false }).map((socket) => ({ of: "admin", socket }))),
+      : parseSocketAddress(admin, { reusePort: false, isAnywhere: false }).map((socket) => ({ of: "admin", socket }))),
   ];
 }
 
-function ofListener(listener: Tree): readonly StaticAddress[] {
+function getListenerAddresses(listener: Tree): readonly StaticAddress[] {
   const bindsNothing = field(listener, "bind_to_port") === false ||
     field(asTree(field(listener, "deprecated_v1")), "bind_to_port") === false ||
     field(listener, "api_listener") !== undefined || field(listener, "internal_listener") !== undefined;
@@ -56,7 +56,7 @@ function ofListener(listener: Tree): readonly StaticAddress[] {
   const isAnywhere = field(listener, "freebind") === true || field(listener, "transparent") === true ||
     list(field(listener, "socket_options")).length > 0;
   const sockets = [address, ...more].flatMap((one) =>
-    one === undefined ? [] : socketOf(one, { reusePort, isAnywhere })
+    one === undefined ? [] : parseSocketAddress(one, { reusePort, isAnywhere })
   );
   const name = field(listener, "name");
   return sockets.map((socket) => ({
@@ -65,7 +65,7 @@ function ofListener(listener: Tree): readonly StaticAddress[] {
   }));
 }
 
-function socketOf(
+function parseSocketAddress(
   address: Tree,
   { reusePort, isAnywhere }: { readonly reusePort: boolean; readonly isAnywhere: boolean },
 ): readonly StaticAddress["socket"][] {
@@ -73,9 +73,11 @@ function socketOf(
   if (typeof path === "string" && path !== "") return [{ kind: "unix", path }];
   const socket = asTree(field(address, "socket_address"));
   const [host, port] = [socket?.address, Number(field(socket, "port_value") ?? 0)];
-  const isElsewhere = field(socket, "network_namespace_filepath") !== undefined ||
+  const isResolvedElsewhere = field(socket, "network_namespace_filepath") !== undefined ||
     field(socket, "resolver_name") !== undefined;
-  if (typeof host !== "string" || isElsewhere || !(Number.isInteger(port) && port >= 1 && port <= 65535)) return [];
+  if (typeof host !== "string" || isResolvedElsewhere || !(Number.isInteger(port) && port >= 1 && port <= 65535)) {
+    return [];
+  }
   const protocol = socket?.protocol === "UDP" || socket?.protocol === 1 ? "udp" : "tcp";
   const takesIpv4 = field(socket, "ipv4_compat") === true;
   return [{ kind: "inet", protocol, host, port, reusePort, takesIpv4, isAnywhere }];

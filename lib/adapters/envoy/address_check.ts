@@ -13,7 +13,7 @@ import { addsRights } from "../system/file_rights.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
 import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";
-import { holders, type HotRestartSocket } from "./hot_restart_sockets.ts";
+import { findSocketOwnerPids, type HotRestartSocket } from "./hot_restart_sockets.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 
 /** What `checkAddresses` needs to know about the Envoy binary and the running Envoys. */
@@ -27,16 +27,16 @@ export interface AddressCheckOptions {
   readonly pids?: () => Iterable<number>;
 }
 
-type Inet = Extract<StaticAddress["socket"], { kind: "inet" }>;
+type InetSocket = Extract<StaticAddress["socket"], { kind: "inet" }>;
 
 /**
  * The Envoys that run on this base id. Their addresses are no conflict: in a hot restart they pass on their listen
  * sockets and release the admin address (Envoy 1.38 to 1.40).
  */
-interface Family {
+interface RunningEnvoys {
   readonly pids: readonly number[];
   /** Whether an Envoy runs on this base id whose process is not visible (another user or PID namespace). */
-  readonly hasUnseen: boolean;
+  readonly hasInvisibleProcess: boolean;
 }
 
 /** Returns a refusal for the first address that a new Envoy could not bind, or undefined if none is found. */
@@ -44,19 +44,22 @@ export async function checkAddresses(
   addresses: readonly StaticAddress[],
   { sockets, executable, procDir = "/proc", pids = () => [] }: AddressCheckOptions,
 ): Promise<Refusal | undefined> {
-  const look = () => ({ family: familyOf(sockets, procDir, pids()), bound: new BoundSockets(procDir) });
-  let seen: ReturnType<typeof look> | undefined;
+  const readSocketState = () => ({
+    family: findRunningEnvoys(sockets, procDir, pids()),
+    bound: new BoundSockets(procDir),
+  });
+  let state: ReturnType<typeof readSocketState> | undefined;
   for (const address of addresses) {
-    const doubt = address.socket.kind === "unix"
-      ? pathDoubt(address.socket.path)
-      : bindDoubt(address.socket, executable);
-    if (doubt === undefined) continue;
-    seen ??= look();
-    if (await judge(address, doubt, await seen.family, seen.bound, procDir) === undefined) continue;
+    const obstacle = address.socket.kind === "unix"
+      ? probeUnixPath(address.socket.path)
+      : probeInetAddress(address.socket, executable);
+    if (obstacle === undefined) continue;
+    state ??= readSocketState();
+    if (await confirmBindConflict(address, obstacle, await state.family, state.bound, procDir) === undefined) continue;
     // Check again before refusing: if another supervisor is taking over, the admin address may have moved to the next
     // Envoy between two reads of /proc.
-    seen = look();
-    const found = await judge(address, doubt, await seen.family, seen.bound, procDir);
+    state = readSocketState();
+    const found = await confirmBindConflict(address, obstacle, await state.family, state.bound, procDir);
     if (found !== undefined) return found;
   }
   return undefined;
@@ -65,31 +68,31 @@ export async function checkAddresses(
 /**
  * A possible obstacle to binding an address. `forbidden` does not apply if the socket is inherited from a predecessor.
  */
-type Doubt =
+type BindObstacle =
   | { readonly kind: "in_use" }
-  | { readonly kind: "impossible"; readonly why: string }
-  | { readonly kind: "forbidden"; readonly why: string };
+  | { readonly kind: "impossible"; readonly cause: string }
+  | { readonly kind: "forbidden"; readonly cause: string };
 
-function bindDoubt(socket: Inet, executable: string | undefined): Doubt | undefined {
+function probeInetAddress(socket: InetSocket, executable: string | undefined): BindObstacle | undefined {
   const answer = attemptBind(socket);
   if (answer.kind !== "refused") return undefined;
   if (answer.errno === EADDRINUSE) return { kind: "in_use" };
   if (answer.errno === EACCES && executable !== undefined && addsRights(executable) === false) {
-    return { kind: "forbidden", why: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
+    return { kind: "forbidden", cause: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
   }
   if (answer.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
-  return { kind: "impossible", why: "this machine does not have the address" };
+  return { kind: "impossible", cause: "this machine does not have the address" };
 }
 
 /**
  * Checks the path of a unix socket. An existing socket counts as in use, because Envoy would unlink it and bind its own
  * (1.38 to 1.40), which cuts off the process that listens there.
  */
-function pathDoubt(path: string): Doubt | undefined {
+function probeUnixPath(path: string): BindObstacle | undefined {
   if (path.startsWith("@")) return { kind: "in_use" };
   try {
     const { isDirectory, isSocket } = Deno.lstatSync(path);
-    if (isDirectory) return { kind: "impossible", why: "the path is a directory" };
+    if (isDirectory) return { kind: "impossible", cause: "the path is a directory" };
     return isSocket ? { kind: "in_use" } : undefined;
   } catch (error) {
     if (!isMissing(error)) return undefined;
@@ -98,38 +101,40 @@ function pathDoubt(path: string): Doubt | undefined {
     Deno.statSync(dirname(path));
     return undefined;
   } catch (error) {
-    return isMissing(error) ? { kind: "impossible", why: `${dirname(path)} does not exist` } : undefined;
+    return isMissing(error) ? { kind: "impossible", cause: `${dirname(path)} does not exist` } : undefined;
   }
 }
 
-async function judge(
+async function confirmBindConflict(
   { of, socket }: StaticAddress,
-  doubt: Doubt,
-  family: Family,
+  obstacle: BindObstacle,
+  envoys: RunningEnvoys,
   bound: BoundSockets,
   procDir: string,
 ): Promise<Refusal | undefined> {
-  if (await isElsewhere(family, procDir)) return undefined;
+  if (await isInOtherNetworkNamespace(envoys, procDir)) return undefined;
   const text = socket.kind === "unix"
     ? `unix:${socket.path}`
     : `${socket.protocol} ${hostPort(socket.host, socket.port)}`;
-  if (doubt.kind === "impossible") return refusal("address_unavailable", `bind ${text} for ${of}: ${doubt.why}`);
-  const there = await bound.at(socket);
-  if (doubt.kind === "forbidden" && there.length === 0) {
-    return refusal("address_unavailable", `bind ${text} for ${of}: ${doubt.why}`);
+  if (obstacle.kind === "impossible") {
+    return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }
-  const isOurs = async (one: BoundSocket) => {
-    const pids = await holders([one], procDir, family.pids);
-    return pids.length === 0 ? family.hasUnseen : pids.some((pid) => family.pids.includes(pid));
+  const existing = await bound.at(socket);
+  if (obstacle.kind === "forbidden" && existing.length === 0) {
+    return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
+  }
+  const isHeldByEnvoy = async (one: BoundSocket) => {
+    const pids = await findSocketOwnerPids([one], procDir, envoys.pids);
+    return pids.length === 0 ? envoys.hasInvisibleProcess : pids.some((pid) => envoys.pids.includes(pid));
   };
-  for (const one of there) if (one.isExact && await isOurs(one)) return undefined;
-  const others = there.filter((one) => !mayShare(socket, one));
+  for (const one of existing) if (one.isExact && await isHeldByEnvoy(one)) return undefined;
+  const others = existing.filter((one) => !mayShare(socket, one));
   // For a unix socket or a UDP port, only the kernel's socket table proves a conflict. For TCP, the failed test bind is
   // proof enough, even if no owner is visible.
   const isTcp = socket.kind === "inet" && socket.protocol === "tcp";
-  if (others.length === 0 && (!isTcp || there.length > 0 || family.hasUnseen)) return undefined;
-  const pids = [...new Set((await Promise.all(others.map((one) => holders([one], procDir)))).flat())];
-  return refusal("address_in_use", `bind ${text} for ${of}: in use by ${who(pids, others, procDir)}`);
+  if (others.length === 0 && (!isTcp || existing.length > 0 || envoys.hasInvisibleProcess)) return undefined;
+  const pids = [...new Set((await Promise.all(others.map((one) => findSocketOwnerPids([one], procDir)))).flat())];
+  return refusal("address_in_use", `bind ${text} for ${of}: in use by ${describeSocketOwners(pids, others, procDir)}`);
 }
 
 /**
@@ -140,13 +145,13 @@ function mayShare(socket: StaticAddress["socket"], { uid }: BoundSocket): boolea
   return socket.kind === "inet" && socket.protocol === "udp" && socket.reusePort && uid === Deno.uid();
 }
 
-function who(pids: readonly number[], sockets: readonly BoundSocket[], procDir: string): string {
-  if (pids.length > 0) return pids.map((pid) => `process ${pid}${nameOf(pid, procDir)}`).join(" and ");
+function describeSocketOwners(pids: readonly number[], sockets: readonly BoundSocket[], procDir: string): string {
+  if (pids.length > 0) return pids.map((pid) => `process ${pid}${formatProcessName(pid, procDir)}`).join(" and ");
   const uid = sockets.find((one) => one.uid !== undefined)?.uid;
   return `a process that is not visible to epochd${uid === undefined ? "" : ` (uid ${uid})`}`;
 }
 
-function nameOf(pid: number, procDir: string): string {
+function formatProcessName(pid: number, procDir: string): string {
   try {
     return ` (${Deno.readTextFileSync(`${procDir}/${pid}/comm`).trim()})`;
   } catch {
@@ -154,22 +159,22 @@ function nameOf(pid: number, procDir: string): string {
   }
 }
 
-async function familyOf(
+async function findRunningEnvoys(
   read: AddressCheckOptions["sockets"],
   procDir: string,
   likely: Iterable<number>,
-): Promise<Family> {
+): Promise<RunningEnvoys> {
   try {
     const sockets = await read();
-    const pids = await holders(sockets, procDir, likely);
-    return { pids, hasUnseen: sockets.length > 0 && pids.length === 0 };
+    const pids = await findSocketOwnerPids(sockets, procDir, likely);
+    return { pids, hasInvisibleProcess: sockets.length > 0 && pids.length === 0 };
   } catch {
-    return { pids: [], hasUnseen: true };
+    return { pids: [], hasInvisibleProcess: true };
   }
 }
 
 /** Whether a running Envoy is in a different network namespace than epochd, for example because of a wrapper script. */
-async function isElsewhere({ pids }: Family, procDir: string): Promise<boolean> {
+async function isInOtherNetworkNamespace({ pids }: RunningEnvoys, procDir: string): Promise<boolean> {
   const [own, ...theirs] = await Promise.all(
     ["self", ...pids].map((pid) => Deno.readLink(`${procDir}/${pid}/ns/net`).catch(() => undefined)),
   );

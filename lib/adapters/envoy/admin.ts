@@ -12,11 +12,17 @@ import { addressText } from "../../base/address.ts";
 import { AdminHolder } from "../sockets/admin_holder.ts";
 import { stalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
-import { LISTENERS_TARGET, SOURCES_TARGET, withTimeouts } from "../xds/fetch_timeouts.ts";
-import { listenerError, REASONS_ALONE, WITH_LISTENERS } from "../xds/listener_errors.ts";
+import { addFetchDeadlines, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";
+import { findListenerError, LISTENER_ERROR_DETAILS_URL, LISTENER_ERRORS_URL } from "../xds/listener_errors.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
-import { slowRequestsIn, trafficIn, trafficTarget } from "./traffic_stats.ts";
-import { COUNTERS, hasSubscriptions, LISTENERS, subscriptionsIn, TIMES } from "../xds/subscriptions.ts";
+import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
+import {
+  hasSubscriptions,
+  LDS_STAT_PREFIX,
+  parseSubscriptions,
+  UPDATE_COUNTERS_FILTER,
+  UPDATE_TIME_FILTER,
+} from "../xds/subscriptions.ts";
 
 /** Limits and dependencies of the `EnvoyAdmin` client. */
 export interface EnvoyAdminOptions {
@@ -60,15 +66,15 @@ export class EnvoyAdmin implements Admin {
   }
 
   async identity(admin: AdminAddress, pid?: number): Promise<IdentityResult> {
-    const reply = await this.ask(admin, pid, "GET", "/server_info");
-    if (reply.kind === "none") {
-      const stalled = this.#stalledOf(pid);
-      return { kind: "silent", why: reply.why, detail: reply.detail, ...(stalled === undefined ? {} : { stalled }) };
+    const result = await this.request(admin, pid, "GET", "/server_info");
+    if (result.kind === "none") {
+      const stalled = this.#findBlockedOutput(pid);
+      return { kind: "silent", why: result.why, detail: result.detail, ...(stalled === undefined ? {} : { stalled }) };
     }
-    const identity = reply.status === 200 ? parseServerInfo(reply.body) : undefined;
+    const identity = result.status === 200 ? parseServerInfo(result.body) : undefined;
     if (identity !== undefined) return { kind: "answered", identity };
-    const detail = `GET /server_info returned status ${reply.status} and ${
-      JSON.stringify(reply.body.slice(0, 80))
+    const detail = `GET /server_info returned status ${result.status} and ${
+      JSON.stringify(result.body.slice(0, 80))
     }, which is not a valid Envoy response`;
     return { kind: "silent", why: "garbage", detail };
   }
@@ -79,20 +85,24 @@ export class EnvoyAdmin implements Admin {
     pid?: number,
     ageMs?: number,
   ): Promise<Inventory | undefined> {
-    const stats = await this.#stats(admin, pid, gaugesTarget(inventoryFilter(controlPlaneClusters ?? [])));
+    const stats = await this.#getStats(admin, pid, buildGaugesUrl(buildInventoryFilter(controlPlaneClusters ?? [])));
     const listeners = stats?.get("listener_manager.total_listeners_active");
     const clusters = stats?.get("cluster_manager.active_clusters");
     if (stats === undefined || listeners === undefined || clusters === undefined) return undefined;
     const connected = stats.get("control_plane.connected_state");
     const controlPlane = connected === undefined
       ? {}
-      : { controlPlaneConnected: connected > 0 && !isConnecting(stats) };
+      : { controlPlaneConnected: connected > 0 && !isConnectingToControlPlane(stats) };
     if (!hasSubscriptions(stats)) return { listeners, clusters, ...controlPlane };
     // `usedonly` omits counters that were never incremented, which cuts the query to a third of the time with 1,000
     // listeners.
-    const counters = await this.#stats(admin, pid, `${statsTarget(COUNTERS)}&type=Counters&usedonly`);
+    const counters = await this.#getStats(
+      admin,
+      pid,
+      `${buildStatsUrl(UPDATE_COUNTERS_FILTER)}&type=Counters&usedonly`,
+    );
     if (counters === undefined) return undefined;
-    const subscriptions = await this.#withWhy(admin, pid, subscriptionsIn(stats, counters));
+    const subscriptions = await this.#addListenerError(admin, pid, parseSubscriptions(stats, counters));
     const found = { listeners, clusters, ...controlPlane, subscriptions };
     if (ageMs === undefined || subscriptions.every(({ isAnswered }) => isAnswered)) return found;
     const now = Date.now();
@@ -101,40 +111,40 @@ export class EnvoyAdmin implements Admin {
       updatedAt: (name: string) => stats.get(`${name}.update_time`) ?? 0,
       startedAt: now - ageMs,
       now,
-      sources: await this.#body(admin, pid, SOURCES_TARGET),
-      listeners: await this.#body(admin, pid, LISTENERS_TARGET),
+      sources: await this.#getBody(admin, pid, CONFIG_SOURCES_URL),
+      listeners: await this.#getBody(admin, pid, DYNAMIC_LISTENERS_URL),
     };
-    return { ...found, subscriptions: withTimeouts(waiting) };
+    return { ...found, subscriptions: addFetchDeadlines(waiting) };
   }
 
   /**
    * Adds Envoy's error message to the LDS subscription if it has rejected an update. The message is fetched once per
    * update, because /config_dump is slow with many listeners.
    */
-  async #withWhy(
+  async #addListenerError(
     admin: AdminAddress,
     pid: number | undefined,
     subscriptions: readonly Subscription[],
   ): Promise<readonly Subscription[]> {
-    const lds = subscriptions.find(({ name, rejected }) => name === LISTENERS && rejected > 0);
+    const lds = subscriptions.find(({ name, rejected }) => name === LDS_STAT_PREFIX && rejected > 0);
     if (lds === undefined) return subscriptions;
     const key = `${pid} ${lds.accepted} ${lds.rejected}`;
     if (this.#listenerError?.key !== key) {
-      const why = listenerError(await this.#body(admin, pid, WITH_LISTENERS) ?? "") ??
-        listenerError(await this.#body(admin, pid, REASONS_ALONE) ?? "");
+      const why = findListenerError(await this.#getBody(admin, pid, LISTENER_ERRORS_URL) ?? "") ??
+        findListenerError(await this.#getBody(admin, pid, LISTENER_ERROR_DETAILS_URL) ?? "");
       this.#listenerError = { key, why };
     }
     const { why } = this.#listenerError;
     return why === undefined ? subscriptions : subscriptions.map((one) => one === lds ? { ...one, why } : one);
   }
 
-  async #body(admin: AdminAddress, pid: number | undefined, target: string): Promise<string | undefined> {
-    const reply = await this.ask(admin, pid, "GET", target);
-    return reply.kind === "reply" && reply.status === 200 ? reply.body : undefined;
+  async #getBody(admin: AdminAddress, pid: number | undefined, target: string): Promise<string | undefined> {
+    const result = await this.request(admin, pid, "GET", target);
+    return result.kind === "reply" && result.status === 200 ? result.body : undefined;
   }
 
   async connections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
-    const stats = await this.#stats(admin, pid, CONNECTIONS_TARGET);
+    const stats = await this.#getStats(admin, pid, CONNECTION_STATS_URL);
     return stats === undefined ? undefined : sumConnections(stats);
   }
 
@@ -143,10 +153,10 @@ export class EnvoyAdmin implements Admin {
     pid?: number,
     question: TrafficQuery = {},
   ): Promise<TrafficCounters | undefined> {
-    const rows = parseRows(await this.#body(admin, pid, trafficTarget(question)) ?? "");
+    const rows = parseStatRows(await this.#getBody(admin, pid, buildTrafficStatsUrl(question)) ?? "");
     if (rows === undefined) return undefined;
     const { slowRequestMs: boundMs } = question;
-    return { ...trafficIn(numbersOf(rows)), ...(boundMs && { slowRequests: slowRequestsIn(rows, boundMs) }) };
+    return { ...summarizeTraffic(toStatMap(rows)), ...(boundMs && { slowRequests: countSlowRequests(rows, boundMs) }) };
   }
 
   async drain(
@@ -155,31 +165,34 @@ export class EnvoyAdmin implements Admin {
     pid?: number,
   ): Promise<{ readonly ok: boolean; readonly detail: string }> {
     const target = form === "fail_health" ? "/healthcheck/fail" : "/drain_listeners?graceful";
-    const reply = await this.ask(admin, pid, "POST", target);
-    if (reply.kind === "none") return { ok: false, detail: reply.detail };
-    return { ok: reply.status === 200, detail: `POST ${target}: ${reply.status} ${reply.body.trim().slice(0, 120)}` };
+    const result = await this.request(admin, pid, "POST", target);
+    if (result.kind === "none") return { ok: false, detail: result.detail };
+    return {
+      ok: result.status === 200,
+      detail: `POST ${target}: ${result.status} ${result.body.trim().slice(0, 120)}`,
+    };
   }
 
   /**
    * Describes an Envoy that is blocked writing to stdout or stderr, if any. The result is cached for a second, because
    * a starting Envoy is polled every 10 ms.
    */
-  #stalledOf(pid: number | undefined): string | undefined {
+  #findBlockedOutput(pid: number | undefined): string | undefined {
     const now = performance.now();
-    if (this.#stall === undefined || now - this.#stall.atMs >= STALL_LOOK_MS) {
+    if (this.#stall === undefined || now - this.#stall.atMs >= BLOCKED_OUTPUT_CACHE_MS) {
       const pids = [...(pid === undefined ? [] : [pid]), ...this.#pids()];
       this.#stall = { atMs: now, found: stalledOutput(pids, this.#stall?.found) };
     }
     return this.#stall.found;
   }
 
-  async #stats(
+  async #getStats(
     admin: AdminAddress,
     pid: number | undefined,
     target: string,
   ): Promise<ReadonlyMap<string, number> | undefined> {
-    const reply = await this.ask(admin, pid, "GET", target);
-    return reply.kind === "reply" && reply.status === 200 ? parseStats(reply.body) : undefined;
+    const result = await this.request(admin, pid, "GET", target);
+    return result.kind === "reply" && result.status === 200 ? parseStats(result.body) : undefined;
   }
 
   /**
@@ -187,55 +200,55 @@ export class EnvoyAdmin implements Admin {
    * before and after the request. If it is another process, the result is `refused`, as if nothing listened: this Envoy
    * has released the admin address or has not bound it yet.
    */
-  async ask(
+  async request(
     admin: AdminAddress,
     pid: number | undefined,
     method: "GET" | "POST",
     target: string,
   ): Promise<AdminResult> {
-    const foreign = async (): Promise<AdminResult | undefined> => {
+    const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
       const holder = await this.#holder.look(admin, pid);
       if (holder.kind !== "other") return undefined;
       return { kind: "none", why: "refused", detail: `${method} ${target} of ${addressText(admin)}: ${holder.detail}` };
     };
-    const before = await foreign();
+    const before = await checkSocketOwner();
     if (before !== undefined) return before;
     const isBusy = pid === undefined ? () => false : watchMainThread(pid);
     const deadlineMs = performance.now() + this.#busyTimeoutMs;
-    const reply = await sendAdminRequest(admin, {
+    const result = await sendAdminRequest(admin, {
       method,
       target,
       timeoutMs: this.#timeoutMs,
       shouldKeepWaiting: () => performance.now() < deadlineMs && isBusy(),
       maxBytes: this.#maxBytes,
     });
-    return reply.kind === "none" ? reply : await foreign() ?? reply;
+    return result.kind === "none" ? result : await checkSocketOwner() ?? result;
   }
 }
 
-function statsTarget(filter: string): string {
+function buildStatsUrl(filter: string): string {
   return `/stats?format=json&filter=${encodeURIComponent(filter)}`;
 }
 
 /** The admin URL of the per-listener connection statistics that `sumConnections` adds up. */
-export const CONNECTIONS_TARGET = statsTarget("^listener\\..*\\.downstream_cx_(active|total)$");
+export const CONNECTION_STATS_URL = buildStatsUrl("^listener\\..*\\.downstream_cx_(active|total)$");
 
 /**
  * Builds the admin URL that returns the gauges matching a regular expression. Envoy's main thread runs the filter on
  * every name, which with 1,000 listeners takes 26 ms for all stats but 4 ms for gauges only (1.38.3 and 1.40.0).
  */
-export function gaugesTarget(filter: string): string {
-  return `${statsTarget(filter)}&type=Gauges`;
+export function buildGaugesUrl(filter: string): string {
+  return `${buildStatsUrl(filter)}&type=Gauges`;
 }
 
 /** Builds the stats filter for listener, cluster and xDS state. Envoy replaces `:` with `_` in stat names. */
-function inventoryFilter(controlPlaneClusters: readonly string[]): string {
+function buildInventoryFilter(controlPlaneClusters: readonly string[]): string {
   const names = controlPlaneClusters.map((name) => name.replaceAll(":", "_").replaceAll(/[^\w]/g, "\\$&"));
   const rows = [
     "control_plane\\.connected_state",
     "listener_manager\\.total_listeners_active",
     "cluster_manager\\.active_clusters",
-    TIMES,
+    UPDATE_TIME_FILTER,
     ...(names.length === 0 ? [] : [`cluster\\.(${names.join("|")})\\.upstream_rq_(pending_)?active`]),
   ];
   return `^(${rows.join("|")})$`;
@@ -245,7 +258,7 @@ function inventoryFilter(controlPlaneClusters: readonly string[]): string {
  * Whether the xDS stream is still waiting for a connection to the control plane. `connected_state` cannot tell: Envoy
  * sets it when it opens the stream, so for an unreachable host it is 1 during every connect timeout (1.38 to 1.40).
  */
-function isConnecting(stats: ReadonlyMap<string, number>): boolean {
+function isConnectingToControlPlane(stats: ReadonlyMap<string, number>): boolean {
   let [pending, active] = [0, 0];
   for (const [name, value] of stats) {
     if (name.endsWith(".upstream_rq_pending_active")) pending += value;
@@ -254,17 +267,17 @@ function isConnecting(stats: ReadonlyMap<string, number>): boolean {
   return pending > 0 && active === 0;
 }
 
-const STALL_LOOK_MS = 1_000;
+const BLOCKED_OUTPUT_CACHE_MS = 1_000;
 /**
  * The start of the `node` field in /server_info. It comes last and is 99 % of the text (Envoy 1.38 to 1.40), so it is
  * cut off before parsing.
  */
-const NODE = ',\n "node": {';
+const NODE_FIELD_START = ',\n "node": {';
 const STATES = ["LIVE", "DRAINING", "PRE_INITIALIZING", "INITIALIZING"] as const;
 
 /** Parses the epoch, state and versions from a /server_info response. Returns undefined if the body is not one. */
 export function parseServerInfo(body: string): Identity | undefined {
-  const node = body.indexOf(NODE);
+  const node = body.indexOf(NODE_FIELD_START);
   const info = (node < 0 ? undefined : parseObject(`${body.slice(0, node)}}`)) ?? parseObject(body);
   const options = asObject(info?.command_line_options);
   const state = STATES.find((known) => known === info?.state);
@@ -283,17 +296,17 @@ export function parseServerInfo(body: string): Identity | undefined {
 
 /** Parses the counters and gauges from a /stats?format=json response. Returns undefined if the body is not one. */
 export function parseStats(body: string): ReadonlyMap<string, number> | undefined {
-  const rows = parseRows(body);
-  return rows && numbersOf(rows);
+  const rows = parseStatRows(body);
+  return rows && toStatMap(rows);
 }
 
-function parseRows(body: string): readonly unknown[] | undefined {
+function parseStatRows(body: string): readonly unknown[] | undefined {
   const rows = parseObject(body)?.stats;
   return Array.isArray(rows) ? rows : undefined;
 }
 
 /** Maps stat names to values. Histograms have no single value and are skipped. */
-function numbersOf(rows: readonly unknown[]): ReadonlyMap<string, number> {
+function toStatMap(rows: readonly unknown[]): ReadonlyMap<string, number> {
   const stats = new Map<string, number>();
   for (const row of rows) {
     const { name, value } = asObject(row) ?? {};

@@ -22,9 +22,9 @@ export interface EpochFlags {
  *
  * @param socketPath The value of `--socket-path`, if the hot restart sockets are files instead of abstract sockets.
  */
-export function epochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
-  const args = ["-c", bootstrapPath, "--restart-epoch", String(epoch), ...commonArgs(flags)];
-  if (!hasFlag(flags.userArgs, "--log-format")) args.push("--log-format", defaultLogFormat(epoch));
+export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
+  const args = ["-c", bootstrapPath, "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
+  if (!hasFlag(flags.userArgs, "--log-format")) args.push("--log-format", buildEpochLogFormat(epoch));
   if (socketPath !== undefined) {
     args.push("--socket-path", socketPath);
     if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
@@ -39,7 +39,7 @@ export function epochArgs(flags: EpochFlags, epoch: number, bootstrapPath: strin
  * Returns the environment variables for an epoch. RESTART_EPOCH is set as by Envoy's hot-restarter.py, since wrapper
  * scripts and bootstraps read it.
  */
-export function epochEnv(epoch: number): Record<string, string> {
+export function buildEpochEnv(epoch: number): Record<string, string> {
   return { RESTART_EPOCH: String(epoch) };
 }
 
@@ -47,8 +47,8 @@ export function epochEnv(epoch: number): Record<string, string> {
  * Builds the arguments for `envoy --mode validate`. They match those of a real start, except that the user's logging
  * flags are replaced so that the error can be read from stderr.
  */
-export function validateArgs(flags: EpochFlags, bootstrapPath: string): string[] {
-  const quiet = new Set([
+export function buildValidateArgs(flags: EpochFlags, bootstrapPath: string): string[] {
+  const loggingFlags = new Set([
     "--log-path",
     "--log-format",
     "--log-format-escaped",
@@ -56,13 +56,13 @@ export function validateArgs(flags: EpochFlags, bootstrapPath: string): string[]
     "--log-level",
     "--component-log-level",
   ]);
-  const kept = splitArgs(flags.userArgs).filter((item) => !quiet.has(item.flag)).flatMap((item) => item.items);
+  const kept = splitArgs(flags.userArgs).filter((item) => !loggingFlags.has(item.flag)).flatMap((item) => item.items);
   return [
     "--mode",
     "validate",
     "-c",
     bootstrapPath,
-    ...commonArgs(flags),
+    ...buildCommonArgs(flags),
     "-l",
     "warning",
     "--log-format",
@@ -72,11 +72,11 @@ export function validateArgs(flags: EpochFlags, bootstrapPath: string): string[]
 }
 
 /** Serializes all Envoy arguments except the epoch number and the bootstrap path, for use in cache keys. */
-export function argsIdentity(flags: EpochFlags): string {
-  return JSON.stringify([...commonArgs(flags), ...flags.userArgs]);
+export function serializeEnvoyFlags(flags: EpochFlags): string {
+  return JSON.stringify([...buildCommonArgs(flags), ...flags.userArgs]);
 }
 
-function commonArgs(flags: EpochFlags): string[] {
+function buildCommonArgs(flags: EpochFlags): string[] {
   return [
     ...["--base-id", String(flags.baseId), "--concurrency", String(flags.concurrency)],
     ...["--drain-time-s", String(Math.floor(flags.drainTimeMs / 1000))],
@@ -85,6 +85,6 @@ function commonArgs(flags: EpochFlags): string[] {
 }
 
 /** Returns Envoy's default log format with the epoch number added, because all epochs share one stderr. */
-function defaultLogFormat(epoch: number): string {
+function buildEpochLogFormat(epoch: number): string {
   return `[%Y-%m-%d %T.%e][epoch ${epoch}][%t][%l][%n] [%g:%#] %v`;
 }

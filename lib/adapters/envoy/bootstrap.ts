@@ -5,12 +5,12 @@
  * @module
  */
 
-import { missingAdminPaths } from "../bootstrap/admin_paths.ts";
+import { findBlockedAdminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { READ_ONCE } from "../bootstrap/named_files.ts";
-import { type StaticAddress, staticAddresses } from "../bootstrap/static_addresses.ts";
-import { readBootstrapYaml } from "./bootstrap_yaml.ts";
-import { masked } from "../reasons/mask.ts";
+import { INPUT_FILE_FIELDS } from "../bootstrap/named_files.ts";
+import { findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
+import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
+import { maskValues } from "../reasons/mask.ts";
 import { messageOf } from "../../base/errors.ts";
 import { asTree, field, type Tree } from "../../base/proto_json.ts";
 
@@ -18,7 +18,7 @@ import { asTree, field, type Tree } from "../../base/proto_json.ts";
 export type Bootstrap =
   | {
     readonly kind: "parsed";
-    readonly admin: AdminFound;
+    readonly admin: AdminLookup;
     readonly namedFiles: readonly string[];
     /** The names of the clusters through which Envoy reaches its gRPC control plane. */
     readonly controlPlaneClusters: readonly string[];
@@ -34,7 +34,7 @@ export type Bootstrap =
   | { readonly kind: "malformed"; readonly problem: string };
 
 /** The admin address of a bootstrap, or the reason why it has none that epochd can use. */
-export type AdminFound =
+export type AdminLookup =
   | { readonly kind: "found"; readonly address: AdminAddress }
   | {
     readonly kind: "missing";
@@ -60,19 +60,19 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   const extra = configYaml === undefined ? {} : parseTree(configYaml, true);
   if (typeof extra === "string") return { kind: "malformed", problem: `--config-yaml: ${extra}` };
   // Envoy merges --config-yaml over the file, field by field.
-  const [overridden, own] = [findAdmin(extra), findAdmin(file)];
+  const [overridden, own] = [findAdminAddress(extra), findAdminAddress(file)];
   const isOverridden = overridden.kind === "found" || (own.kind === "missing" && asTree(extra.admin) !== undefined);
   return {
     kind: "parsed",
     admin: isOverridden ? overridden : own,
-    missingAdminPaths: missingAdminPaths([file, extra]),
-    addresses: staticAddresses([file, extra]),
-    namedFiles: [...new Set([...filesIn(file), ...filesIn(extra)])],
+    missingAdminPaths: findBlockedAdminPaths([file, extra]),
+    addresses: findStaticAddresses([file, extra]),
+    namedFiles: [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])],
     hasDynamicListeners: [file, extra].some((tree) =>
       field(asTree(field(tree, "dynamic_resources")), "lds_config") !== undefined
     ),
     controlPlaneClusters: [
-      ...new Set([file, extra].flatMap((tree) => [...grpcClusters(field(tree, "dynamic_resources"))])),
+      ...new Set([file, extra].flatMap((tree) => [...collectGrpcClusterNames(field(tree, "dynamic_resources"))])),
     ],
   };
 }
@@ -82,17 +82,17 @@ function parseTree(text: string, yaml: boolean): Tree | string {
     try {
       return asTree(JSON.parse(text)) ?? "not a JSON object";
     } catch (error) {
-      return `not JSON, which its file extension requires: ${masked(messageOf(error), [text])}`;
+      return `not JSON, which its file extension requires: ${maskValues(messageOf(error), [text])}`;
     }
   }
   // Parse as leniently as Envoy does: duplicate keys and additional YAML documents are accepted.
-  const read = readBootstrapYaml(text);
-  if (read.kind === "refused") return `not YAML: ${masked(read.problem, [text])}`;
+  const read = parseBootstrapYaml(text);
+  if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
   return asTree(read.value) ?? "not a YAML map";
 }
 
-function findAdmin(bootstrap: Tree): AdminFound {
-  const missing = (why: string): AdminFound => ({ kind: "missing", why });
+function findAdminAddress(bootstrap: Tree): AdminLookup {
+  const missing = (why: string): AdminLookup => ({ kind: "missing", why });
   const admin = asTree(bootstrap.admin);
   if (admin === undefined) return missing("it has no admin");
   const address = asTree(admin.address);
@@ -113,51 +113,51 @@ function findAdmin(bootstrap: Tree): AdminFound {
     const why = `its admin's port_value is ${port}, which is not a fixed port`;
     return port === 0 ? { kind: "missing", why, anyPortOf: host } : missing(why);
   }
-  return { kind: "found", address: { kind: "tcp", host: reachable(host), port } };
+  return { kind: "found", address: { kind: "tcp", host: wildcardToLoopback(host), port } };
 }
 
 /** Maps a wildcard listen address (0.0.0.0 or ::) to the loopback address. Returns any other host unchanged. */
-function reachable(host: string): string {
+function wildcardToLoopback(host: string): string {
   if (host === "0.0.0.0") return "127.0.0.1";
   return /^[0:]+$/.test(host) && host.includes(":") ? "::1" : host;
 }
 
 /** Bootstrap fields whose value is the path of a file that Envoy reads. */
-const FILE_KEYS = new Set([...READ_ONCE, "path"]);
-const WRITTEN = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
+const FILE_KEYS = new Set([...INPUT_FILE_FIELDS, "path"]);
+const NON_INPUT_FIELDS = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
 
 /**
  * Yields the paths of all input files in a parsed bootstrap, skipping sockets and files that Envoy writes.
  *
  * @param seen The objects already visited. Without it, nested YAML aliases could take exponential time.
  */
-export function* filesIn(tree: unknown, seen = new Set<unknown>()): Generator<string> {
-  if (isSeen(tree, seen)) return;
+export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Generator<string> {
+  if (checkAndMarkVisited(tree, seen)) return;
   if (Array.isArray(tree)) {
-    for (const item of tree) yield* filesIn(item, seen);
+    for (const item of tree) yield* collectInputFiles(item, seen);
     return;
   }
   for (const [key, value] of Object.entries(asTree(tree) ?? {})) {
-    if (WRITTEN.has(key)) continue;
-    if (typeof value !== "string") yield* filesIn(value, seen);
+    if (NON_INPUT_FIELDS.has(key)) continue;
+    if (typeof value !== "string") yield* collectInputFiles(value, seen);
     else if (FILE_KEYS.has(key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`))) yield value;
   }
 }
 
 /** Yields the cluster name of every `envoy_grpc` service. LDS, CDS and ADS can each use a different one. */
-function* grpcClusters(tree: unknown, seen = new Set<unknown>()): Generator<string> {
-  if (isSeen(tree, seen)) return;
+function* collectGrpcClusterNames(tree: unknown, seen = new Set<unknown>()): Generator<string> {
+  if (checkAndMarkVisited(tree, seen)) return;
   if (Array.isArray(tree)) {
-    for (const item of tree) yield* grpcClusters(item, seen);
+    for (const item of tree) yield* collectGrpcClusterNames(item, seen);
     return;
   }
   const fields = asTree(tree) ?? {};
   const name = field(asTree(field(fields, "envoy_grpc")) ?? {}, "cluster_name");
   if (typeof name === "string") yield name;
-  for (const value of Object.values(fields)) yield* grpcClusters(value, seen);
+  for (const value of Object.values(fields)) yield* collectGrpcClusterNames(value, seen);
 }
 
-function isSeen(tree: unknown, seen: Set<unknown>): boolean {
+function checkAndMarkVisited(tree: unknown, seen: Set<unknown>): boolean {
   if (typeof tree !== "object" || tree === null) return false;
   const before = seen.size;
   return seen.add(tree).size === before;

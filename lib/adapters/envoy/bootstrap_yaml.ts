@@ -22,11 +22,11 @@ export type BootstrapYaml =
   | { readonly kind: "refused"; readonly problem: string };
 
 /** The nesting limit. It is well above protobuf's limit of 100 and well below a stack overflow. */
-const DEEPEST = 1_000;
+const MAX_DEPTH = 1_000;
 
 // Envoy supports the `!ignore` tag and tolerates unknown tags (1.38 to 1.40), so this parser ignores all custom tags.
 const neverDumped = { matchByTagPrefix: true, identify: () => false };
-const ignored = (prefix: string) => [
+const definePassThroughTags = (prefix: string) => [
   defineScalarTag(prefix, { ...neverDumped, resolve: (source: string) => source }),
   defineSequenceTag(prefix, {
     ...neverDumped,
@@ -35,12 +35,12 @@ const ignored = (prefix: string) => [
   }),
   defineMappingTag(prefix, { ...mapTag, ...neverDumped }),
 ];
-const schema = CORE_SCHEMA.withTags(...ignored("!"));
+const schema = CORE_SCHEMA.withTags(...definePassThroughTags("!"));
 
 /** Parses YAML or JSON text. Never throws: a syntax error is returned with its line and column. */
-export function readBootstrapYaml(text: string): BootstrapYaml {
+export function parseBootstrapYaml(text: string): BootstrapYaml {
   try {
-    return { kind: "read", value: loadAll(text, { schema, json: true, maxDepth: DEEPEST })[0] };
+    return { kind: "read", value: loadAll(text, { schema, json: true, maxDepth: MAX_DEPTH })[0] };
   } catch (error) {
     if (!(error instanceof YAMLException)) return { kind: "refused", problem: String(error) };
     const { reason, mark } = error;

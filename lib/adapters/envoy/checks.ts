@@ -8,20 +8,20 @@ import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { type Ran, type Run, runBounded } from "../processes/bounded_run.ts";
-import { argsIdentity, type EpochFlags, validateArgs } from "./argv.ts";
-import { maskerOf, oneLine, statedReason } from "../reasons/stated_reason.ts";
+import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
+import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/stated_reason.ts";
 import { execRefusal } from "../processes/child_process.ts";
 
-const SIGKILLED = 137;
+const SIGKILL_EXIT_CODE = 137;
 
 /**
  * The limit on concurrent Envoy check processes across all services. Without it, a change to a thousand services would
  * start a thousand Envoys of 40 MB each.
  */
-const AT_ONCE = 16;
+const MAX_CONCURRENT_CHECKS = 16;
 
 /** The output of `envoy --hot-restart-version`, or the refusal if the command failed. */
-export type Printed =
+export type HotRestartVersionResult =
   | { readonly kind: "printed"; readonly version: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
@@ -33,25 +33,32 @@ export interface EnvoyChecksOptions {
    * The number of results in each cache; default 64. Failures are cached too, because they are the ones that get
    * retried.
    */
-  readonly kept?: number;
+  readonly cacheSize?: number;
 }
 
 /**
  * Runs an Envoy binary to read its hot restart version or to validate a bootstrap. One instance serves all services.
  */
 export class EnvoyChecks {
-  readonly #versions: Remembered<Printed>;
-  readonly #verdicts: Remembered<Refusal | undefined>;
-  readonly #runs = new TaskQueue(AT_ONCE);
+  readonly #versions: AsyncCache<HotRestartVersionResult>;
+  readonly #validations: AsyncCache<Refusal | undefined>;
+  readonly #runs = new TaskQueue(MAX_CONCURRENT_CHECKS);
 
   constructor(private readonly options: EnvoyChecksOptions = {}) {
-    this.#versions = new Remembered(options.kept ?? 64);
-    this.#verdicts = new Remembered(options.kept ?? 64);
+    this.#versions = new AsyncCache(options.cacheSize ?? 64);
+    this.#validations = new AsyncCache(options.cacheSize ?? 64);
   }
 
   /** Returns the output of `envoy --hot-restart-version`, for example `11.104`. Cached by the binary's digest. */
-  async hotRestartVersion(plan: Pick<Plan, "binaryPath" | "binaryDigest">, signal: AbortSignal): Promise<Printed> {
-    return (await this.#versions.get(plan.binaryDigest, signal, (ended) => this.#askVersion(plan.binaryPath, ended)))
+  async readHotRestartVersion(
+    plan: Pick<Plan, "binaryPath" | "binaryDigest">,
+    signal: AbortSignal,
+  ): Promise<HotRestartVersionResult> {
+    return (await this.#versions.get(
+      plan.binaryDigest,
+      signal,
+      (abortSignal) => this.#runVersionCommand(plan.binaryPath, abortSignal),
+    ))
       .value;
   }
 
@@ -66,36 +73,44 @@ export class EnvoyChecks {
     files: string,
     signal: AbortSignal,
   ): Promise<{ readonly refusal: Refusal | undefined; readonly cached: boolean }> {
-    const key = [plan.binaryDigest, plan.bootstrapDigest, argsIdentity(flags), files].join("\n");
-    const { value, cached } = await this.#verdicts.get(key, signal, (ended) => this.#askValidate(plan, flags, ended));
+    const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), files].join("\n");
+    const { value, cached } = await this.#validations.get(
+      key,
+      signal,
+      (abortSignal) => this.#runValidateCommand(plan, flags, abortSignal),
+    );
     return { refusal: value, cached };
   }
 
-  async #askVersion(path: string, signal: AbortSignal): Promise<Final<Printed>> {
+  async #runVersionCommand(path: string, signal: AbortSignal): Promise<CacheableResult<HotRestartVersionResult>> {
     const timeoutMs = this.options.versionTimeoutMs ?? 5000;
-    const ran = await this.#runs.run(() => runWhenWritten(path, ["--hot-restart-version"], { timeoutMs, signal }));
-    const no = (name: Refusal, final: boolean): Final<Printed> => ({
+    const result = await this.#runs.run(() =>
+      runRetryingWhileBusy(path, ["--hot-restart-version"], { timeoutMs, signal })
+    );
+    const refuse = (name: Refusal, final: boolean): CacheableResult<HotRestartVersionResult> => ({
       value: { kind: "refused", refusal: name },
       final,
     });
     const call = `run ${path} --hot-restart-version`;
-    switch (ran.kind) {
+    switch (result.kind) {
       case "failed":
-        return no(execRefusal(path, ran.error), false);
+        return refuse(execRefusal(path, result.error), false);
       case "timeout":
-        return no(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`), false);
+        return refuse(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`), false);
       case "aborted":
-        return no(refusal("stopping", `${call}: cancelled`), false);
+        return refuse(refusal("stopping", `${call}: cancelled`), false);
       case "ended": {
         // Envoy 1.38.3 to 1.40.0 print the version on stderr, possibly after warnings (from cgroup_cpu_util.cc, on
         // unexpected cgroup v1 layouts), so take the last line.
-        const version = (ran.stdout.trim() || ran.stderr.trim()).split("\n").at(-1)!.trim();
-        if (ran.code === 0 && /^\S{1,64}$/.test(version)) return { value: { kind: "printed", version }, final: true };
-        const said = oneLine(ran.stderr || ran.stdout) || "nothing";
-        return no(
+        const version = (result.stdout.trim() || result.stderr.trim()).split("\n").at(-1)!.trim();
+        if (result.code === 0 && /^\S{1,64}$/.test(version)) {
+          return { value: { kind: "printed", version }, final: true };
+        }
+        const output = collapseWhitespace(result.stderr || result.stdout) || "nothing";
+        return refuse(
           refusal(
             "spawn_failed",
-            `${call}: exited with code ${ran.code} and printed ${said}; is it Envoy with hot restart?`,
+            `${call}: exited with code ${result.code} and printed ${output}; is it Envoy with hot restart?`,
           ),
           true,
         );
@@ -103,13 +118,17 @@ export class EnvoyChecks {
     }
   }
 
-  async #askValidate(plan: Plan, flags: EpochFlags, signal: AbortSignal): Promise<Final<Refusal | undefined>> {
+  async #runValidateCommand(
+    plan: Plan,
+    flags: EpochFlags,
+    signal: AbortSignal,
+  ): Promise<CacheableResult<Refusal | undefined>> {
     const timeoutMs = this.options.validateTimeoutMs ?? 30_000;
-    const args = validateArgs(flags, plan.bootstrapPath);
-    const ran = await this.#runs.run(() => runBounded(plan.binaryPath, args, { timeoutMs, signal }));
-    switch (ran.kind) {
+    const args = buildValidateArgs(flags, plan.bootstrapPath);
+    const result = await this.#runs.run(() => runBounded(plan.binaryPath, args, { timeoutMs, signal }));
+    switch (result.kind) {
       case "failed":
-        return { value: execRefusal(plan.binaryPath, ran.error), final: false };
+        return { value: execRefusal(plan.binaryPath, result.error), final: false };
       case "timeout":
         return {
           value: refusal("binary_hangs", `run ${plan.binaryPath} --mode validate: did not exit within ${timeoutMs} ms`),
@@ -118,18 +137,18 @@ export class EnvoyChecks {
       case "aborted":
         return { value: refusal("stopping", "validation was cancelled"), final: false };
       case "ended": {
-        if (ran.code === 0) return { value: undefined, final: true };
-        if (ran.code === SIGKILLED) {
+        if (result.code === 0) return { value: undefined, final: true };
+        if (result.code === SIGKILL_EXIT_CODE) {
           const how = "killed by SIGKILL, possibly because memory ran out (see `epochd doctor`)";
           return { value: refusal("spawn_failed", `run ${plan.binaryPath} --mode validate: ${how}`), final: false };
         }
-        const said = statedReason(ran.stderr, await maskerOf(plan, flags));
+        const output = extractEnvoyError(result.stderr, await loadSecretMasker(plan, flags));
         // A crash may not be reproducible, so this result is not cached.
-        if (ran.code > 128) {
+        if (result.code > 128) {
           return {
             value: refusal(
               "bootstrap_invalid",
-              `Envoy crashed with exit code ${ran.code} during validation: ${said}`,
+              `Envoy crashed with exit code ${result.code} during validation: ${output}`,
             ),
             final: false,
           };
@@ -137,7 +156,7 @@ export class EnvoyChecks {
         return {
           value: refusal(
             "bootstrap_invalid",
-            said || `Envoy rejected the bootstrap with exit code ${ran.code}`,
+            output || `Envoy rejected the bootstrap with exit code ${result.code}`,
           ),
           final: true,
         };
@@ -149,16 +168,16 @@ export class EnvoyChecks {
 /**
  * Runs a program, retrying until the timeout while exec fails with ETXTBSY (another process is still writing the file).
  */
-async function runWhenWritten(path: string, args: readonly string[], run: Run): Promise<Ran> {
+async function runRetryingWhileBusy(path: string, args: readonly string[], run: Run): Promise<Ran> {
   for (const started = performance.now();;) {
-    const ran = await runBounded(path, args, run);
-    const isBusy = ran.kind === "failed" && /os error 26\b/.test(String(ran.error));
-    if (!isBusy || performance.now() - started >= run.timeoutMs) return ran;
+    const result = await runBounded(path, args, run);
+    const isBusy = result.kind === "failed" && /os error 26\b/.test(String(result.error));
+    if (!isBusy || performance.now() - started >= run.timeoutMs) return result;
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
 
-interface Final<T> {
+interface CacheableResult<T> {
   readonly value: T;
   /** False for a transient result, such as a timeout or a cancellation, which must not be cached. */
   readonly final: boolean;
@@ -168,9 +187,9 @@ interface Final<T> {
  * Caches the results of an async computation by key. Concurrent callers share one computation, which is aborted when
  * all of them have aborted.
  */
-class Remembered<T> {
-  readonly #answers = new Map<string, T>();
-  readonly #asking = new Map<
+class AsyncCache<T> {
+  readonly #results = new Map<string, T>();
+  readonly #inFlight = new Map<
     string,
     { readonly answer: Promise<T>; readonly end: AbortController; waiting: number }
   >();
@@ -180,39 +199,39 @@ class Remembered<T> {
   async get(
     key: string,
     signal: AbortSignal,
-    askFor: (ended: AbortSignal) => Promise<Final<T>>,
+    compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>,
   ): Promise<{ readonly value: T; readonly cached: boolean }> {
-    const known = this.#answers.get(key);
-    if (known !== undefined || this.#answers.has(key)) return { value: known as T, cached: true };
-    const asked = this.#asking.get(key) ?? this.#start(key, askFor);
-    asked.waiting++;
-    const leave = () => {
-      if (--asked.waiting > 0) return;
-      asked.end.abort();
+    const known = this.#results.get(key);
+    if (known !== undefined || this.#results.has(key)) return { value: known as T, cached: true };
+    const computation = this.#inFlight.get(key) ?? this.#start(key, compute);
+    computation.waiting++;
+    const onAbort = () => {
+      if (--computation.waiting > 0) return;
+      computation.end.abort();
       // Forget the aborted computation, so that the next caller starts a new one.
-      if (this.#asking.get(key) === asked) this.#asking.delete(key);
+      if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);
     };
-    if (signal.aborted) leave();
-    signal.addEventListener("abort", leave, { once: true });
+    if (signal.aborted) onAbort();
+    signal.addEventListener("abort", onAbort, { once: true });
     try {
-      return { value: await asked.answer, cached: false };
+      return { value: await computation.answer, cached: false };
     } finally {
-      signal.removeEventListener("abort", leave);
+      signal.removeEventListener("abort", onAbort);
     }
   }
 
-  #start(key: string, askFor: (ended: AbortSignal) => Promise<Final<T>>) {
+  #start(key: string, compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>) {
     const end = new AbortController();
-    const answer = askFor(end.signal).then(({ value, final }) => {
-      if (this.#asking.get(key) === asked) this.#asking.delete(key);
+    const answer = compute(end.signal).then(({ value, final }) => {
+      if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);
       if (final) {
-        this.#answers.set(key, value);
-        for (const oldest of this.#answers.keys()) if (this.#answers.size > this.limit) this.#answers.delete(oldest);
+        this.#results.set(key, value);
+        for (const oldest of this.#results.keys()) if (this.#results.size > this.limit) this.#results.delete(oldest);
       }
       return value;
     });
-    const asked = { answer, end, waiting: 0 };
-    this.#asking.set(key, asked);
-    return asked;
+    const computation = { answer, end, waiting: 0 };
+    this.#inFlight.set(key, computation);
+    return computation;
   }
 }

@@ -8,17 +8,17 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RemainingConnections } from "../../core/model/event.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { AskedEnvoy } from "../../runtime/service/ports.ts";
-import type { IdleWitness } from "../metrics/idle_witness.ts";
-import type { StaleCount } from "../metrics/stale_count.ts";
+import type { IdlePredecessorDetector } from "../metrics/idle_witness.ts";
+import type { StaleConnectionCounter } from "../metrics/stale_count.ts";
 import { countAccepted, readListening } from "../sockets/listening_sockets.ts";
-import { type EnvoyAdmin, gaugesTarget, parseStats, sumConnections } from "./admin.ts";
+import { buildGaugesUrl, type EnvoyAdmin, parseStats, sumConnections } from "./admin.ts";
 
 /**
  * The gauges needed to count connections. A hot restart child's listener gauges include its parent's connections, and
  * `server.parent_connections` is the parent's share. Both are updated at each stats flush, starting when the child is
  * LIVE, and keep their value after the parent exits until the next flush (Envoy 1.38.3 to 1.40.0).
  */
-const FILTER = "^(server\\.parent_connections|listener\\..*\\.downstream_cx_active)$";
+const CONNECTION_GAUGES = "^(server\\.parent_connections|listener\\..*\\.downstream_cx_active)$";
 
 /**
  * Returns an Envoy's active connections and, as `draining`, those of its current or most recent predecessor. Returns
@@ -32,7 +32,7 @@ export async function countConnections(
   pid: number | undefined,
   staleCount = 0,
 ): Promise<ConnectionCount | undefined> {
-  const reply = await envoy.ask(admin, pid, "GET", gaugesTarget(FILTER));
+  const reply = await envoy.request(admin, pid, "GET", buildGaugesUrl(CONNECTION_GAUGES));
   const stats = reply.kind === "reply" && reply.status === 200 ? parseStats(reply.body) : undefined;
   if (stats === undefined) return undefined;
   const draining = stats.get("server.parent_connections");
@@ -41,7 +41,7 @@ export async function countConnections(
 }
 
 /** Envoy updates both of these gauges only at a stats flush (1.40.0), so the uptime identifies the flush. */
-const LAST_FLUSH = "^server\\.(parent_connections|uptime)$";
+const FLUSH_GAUGES = "^server\\.(parent_connections|uptime)$";
 
 /**
  * Reports whether the draining predecessor `pid` still listens and how many connections it holds.
@@ -49,16 +49,16 @@ const LAST_FLUSH = "^server\\.(parent_connections|uptime)$";
  * The listeners are read before the stats, so any later stats flush is also later than the listener check. Accepted
  * sockets are counted only if Envoy reports no connections, because that reads the socket table of the whole machine.
  */
-export async function readHeld(
+export async function readPredecessorConnections(
   envoy: EnvoyAdmin,
   { pid, admin }: AskedEnvoy & { readonly pid: number },
   successor: AskedEnvoy,
-  isDeaf: boolean,
-  witness: IdleWitness,
-  stale: StaleCount,
+  hasStoppedListening: boolean,
+  witness: IdlePredecessorDetector,
+  stale: StaleConnectionCounter,
 ): Promise<RemainingConnections | undefined> {
-  const listening = isDeaf ? { admin: false, traffic: false } : await readListening(pid, admin);
-  const last = await lastFlush(envoy, successor, await stale.of((epoch) => epoch.pid === pid));
+  const listening = hasStoppedListening ? { admin: false, traffic: false } : await readListening(pid, admin);
+  const last = await readLastStatsFlush(envoy, successor, await stale.getStaleCount((epoch) => epoch.pid === pid));
   const sockets = last?.connections === 0 ? await countAccepted(pid, admin) : last?.connections;
   if (listening === undefined || last === undefined || sockets === undefined) return undefined;
   const listens = listening.admin || listening.traffic;
@@ -66,12 +66,12 @@ export async function readHeld(
   return { ...last, listens, sockets, ...(isIdle ? { isIdle } : {}) };
 }
 
-async function lastFlush(
+async function readLastStatsFlush(
   envoy: EnvoyAdmin,
   { admin, pid }: AskedEnvoy,
   staleCount: number,
 ): Promise<Pick<RemainingConnections, "connections" | "flush"> | undefined> {
-  const reply = await envoy.ask(admin, pid, "GET", gaugesTarget(LAST_FLUSH));
+  const reply = await envoy.request(admin, pid, "GET", buildGaugesUrl(FLUSH_GAUGES));
   const stats = reply.kind === "reply" && reply.status === 200 ? parseStats(reply.body) : undefined;
   const [connections, flush] = [stats?.get("server.parent_connections"), stats?.get("server.uptime")];
   if (connections === undefined || flush === undefined) return undefined;

@@ -3,7 +3,7 @@ import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtim
 import type { EpochFlags } from "./argv.ts";
 
 /** A preflight for one version of the configuration, with the Envoy flags of that version. */
-export interface Generation {
+export interface PreflightWithFlags {
   readonly preflight: Preflight;
   readonly flags: () => EpochFlags;
 }
@@ -12,19 +12,19 @@ export interface Generation {
  * How many plans' flags are remembered. Only the running plan, the last good one and those in progress can still be
  * started.
  */
-const MOST_PLANS = 16;
+const MAX_REMEMBERED_PLANS = 16;
 
 /**
  * Delegates to the preflight of the current configuration. It remembers the flags that each plan was checked with, so
  * that a plan started again after a configuration change still runs with those flags.
  */
 export class CurrentPreflight implements Preflight {
-  readonly #flagsOf = new Map<string, EpochFlags>();
+  readonly #flagsByPlanKey = new Map<string, EpochFlags>();
 
-  constructor(private generation: Generation) {}
+  constructor(private generation: PreflightWithFlags) {}
 
   /** Switches to a new configuration. A preflight that is already running is not affected. */
-  use(generation: Generation): void {
+  switchTo(generation: PreflightWithFlags): void {
     this.generation = generation;
   }
 
@@ -34,9 +34,11 @@ export class CurrentPreflight implements Preflight {
     if (outcome.kind === "refused") return outcome;
     const { key } = outcome.plan;
     const given = flags();
-    this.#flagsOf.delete(key);
-    this.#flagsOf.set(key, given);
-    if (this.#flagsOf.size > MOST_PLANS) this.#flagsOf.delete(this.#flagsOf.keys().next().value!);
+    this.#flagsByPlanKey.delete(key);
+    this.#flagsByPlanKey.set(key, given);
+    if (this.#flagsByPlanKey.size > MAX_REMEMBERED_PLANS) {
+      this.#flagsByPlanKey.delete(this.#flagsByPlanKey.keys().next().value!);
+    }
     const { drainTimeMs, parentShutdownTimeMs } = given;
     return { ...outcome, plan: { ...outcome.plan, drainTimeMs, parentShutdownTimeMs } };
   }
@@ -45,7 +47,7 @@ export class CurrentPreflight implements Preflight {
     return this.generation.preflight.prune(keepDigests);
   }
 
-  flagsOf({ key }: Plan): EpochFlags {
-    return this.#flagsOf.get(key) ?? this.generation.flags();
+  getPlanFlags({ key }: Plan): EpochFlags {
+    return this.#flagsByPlanKey.get(key) ?? this.generation.flags();
   }
 }

@@ -12,10 +12,10 @@ import { SharedMemory } from "./shared_memory.ts";
  * 10` still fits in 32 bits.
  */
 const [FIRST, COUNT] = [100_000, 400_000_000];
-const TRIES = 32;
+const MAX_ATTEMPTS = 32;
 
 /** Overrides for system paths and randomness, for tests. */
-export interface Places {
+export interface BaseIdOptions {
   readonly shmDir?: string;
   readonly procDir?: string;
   /** Returns a number from 0 (inclusive) to 1 (exclusive), like `Math.random`. */
@@ -26,12 +26,14 @@ export interface Places {
  * Returns a base id that has neither hot restart sockets nor a shared memory segment, or undefined after 32 attempts.
  * Ids are random, as with Envoy's --use-dynamic-base-id, so concurrent callers are unlikely to collide.
  */
-export async function findFreeBaseId({ random = Math.random, ...places }: Places = {}): Promise<number | undefined> {
-  for (let tried = 0; tried < TRIES; tried++) {
+export async function findFreeBaseId(
+  { random = Math.random, ...places }: BaseIdOptions = {},
+): Promise<number | undefined> {
+  for (let tried = 0; tried < MAX_ATTEMPTS; tried++) {
     const baseId = FIRST + Math.floor(random() * COUNT);
     const sockets = await readHotRestartSockets(baseId, places);
     if (sockets.length > 0) continue;
-    if ((await new SharedMemory(baseId, places).look()).kind === "absent") return baseId;
+    if ((await new SharedMemory(baseId, places).inspect()).kind === "absent") return baseId;
   }
   return undefined;
 }
@@ -40,7 +42,7 @@ export async function findFreeBaseId({ random = Math.random, ...places }: Places
  * Removes the shared memory segment of an automatic base id, unless an Envoy still runs on it. Envoy never removes the
  * segment, and no later run will reuse a random id.
  */
-export async function leaveBaseId(baseId: number, places: Places = {}): Promise<void> {
-  if ((await readHotRestartSockets(baseId, places).catch(() => [undefined])).length > 0) return;
-  await Deno.remove(new SharedMemory(baseId, places).path).catch(() => {});
+export async function releaseBaseId(baseId: number, paths: BaseIdOptions = {}): Promise<void> {
+  if ((await readHotRestartSockets(baseId, paths).catch(() => [undefined])).length > 0) return;
+  await Deno.remove(new SharedMemory(baseId, paths).path).catch(() => {});
 }

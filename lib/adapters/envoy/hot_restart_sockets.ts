@@ -22,14 +22,14 @@ export interface HotRestartSocket {
 }
 
 /** Where to look for hot restart sockets. */
-export interface SocketPlaces {
+export interface SocketSearchOptions {
   readonly procDir?: string;
   /** Envoy's `--socket-path`, if its hot restart sockets are files. */
   readonly path?: string;
 }
 
-const SLOTS = [0, 1, 2];
-const NAME = /^@envoy_domain_socket_(udp_)?(parent|child)_(\d+)@*$/;
+const SOCKET_INDEXES = [0, 1, 2];
+const ABSTRACT_SOCKET_NAME = /^@envoy_domain_socket_(udp_)?(parent|child)_(\d+)@*$/;
 
 /**
  * Parses the abstract hot restart sockets of one base id from /proc/net/unix. Envoy pads the names with NUL bytes,
@@ -40,9 +40,9 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
   for (const line of procNetUnix.split("\n")) {
     if (!line.includes("@envoy_domain_socket_")) continue;
     const fields = line.trim().split(/\s+/);
-    const match = NAME.exec(fields[7] ?? "");
+    const match = ABSTRACT_SOCKET_NAME.exec(fields[7] ?? "");
     if (match === null) continue;
-    const slot = SLOTS.find((one) => numberOf(baseId, one) === match[3]);
+    const slot = SOCKET_INDEXES.find((one) => computeSocketNumber(baseId, one) === match[3]);
     if (slot === undefined) continue;
     found.push({
       role: match[2] === "parent" ? "parent" : "child",
@@ -58,23 +58,23 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
  * Computes the number at the end of a socket name. Envoy stores it as a signed 32-bit integer but prints it as unsigned
  * 64-bit, so from 2^31 on it differs from the number in the shared memory segment's name.
  */
-function numberOf(baseId: number, epoch: number): string {
+function computeSocketNumber(baseId: number, epoch: number): string {
   return String(BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId) * 10n + BigInt(epoch % 3))));
 }
 
 /** Returns the name of an epoch's abstract hot restart socket, without the leading `@`. */
-export function abstractName(baseId: number, role: Role, epoch: number): string {
-  return `envoy_domain_socket_${role}_${numberOf(baseId, epoch)}`;
+export function getAbstractSocketName(baseId: number, role: Role, epoch: number): string {
+  return `envoy_domain_socket_${role}_${computeSocketNumber(baseId, epoch)}`;
 }
 
 /** Returns the `--socket-path` that puts Envoy's hot restart sockets in the state directory. */
-export function socketPathIn(stateDir: string): string {
+export function getSocketPathPrefix(stateDir: string): string {
   return `${stateDir}/envoy`;
 }
 
 /** Returns the path of an epoch's hot restart socket file, given Envoy's `--socket-path`. */
-export function socketFile(path: string, baseId: number, role: Role, epoch: number): string {
-  return `${path}_${role}_${numberOf(baseId, epoch)}`;
+export function getSocketFilePath(path: string, baseId: number, role: Role, epoch: number): string {
+  return `${path}_${role}_${computeSocketNumber(baseId, epoch)}`;
 }
 
 /**
@@ -85,19 +85,19 @@ export function socketFile(path: string, baseId: number, role: Role, epoch: numb
  */
 export async function readHotRestartSockets(
   baseId: number,
-  { procDir = "/proc", path }: SocketPlaces = {},
+  { procDir = "/proc", path }: SocketSearchOptions = {},
 ): Promise<HotRestartSocket[]> {
   const text = await Deno.readTextFile(`${procDir}/net/unix`);
   const abstract = parseHotRestartSockets(text, baseId);
   if (path === undefined) return abstract;
-  const files = readFiles(text, baseId, path);
+  const files = findSocketFiles(text, baseId, path);
   const hasFiles = (slot: number) => files.some((file) => file.slot === slot && file.role === "child");
   return [...files, ...abstract.filter(({ slot }) => !hasFiles(slot))];
 }
 
-function readFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
-  const all = SLOTS.flatMap((slot) =>
-    (["child", "parent"] as const).map((role) => ({ role, slot, file: socketFile(path, baseId, role, slot) }))
+function findSocketFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
+  const all = SOCKET_INDEXES.flatMap((slot) =>
+    (["child", "parent"] as const).map((role) => ({ role, slot, file: getSocketFilePath(path, baseId, role, slot) }))
   );
   const bound = boundFiles(all.map(({ file }) => file));
   const lines = bound.length === 0 ? [] : procNetUnix.split("\n");
@@ -111,34 +111,34 @@ function readFiles(procNetUnix: string, baseId: number, path: string): HotRestar
  * Returns the sorted pids of the processes that hold any of these sockets. Processes of other users and PID namespaces
  * are not visible.
  *
- * @param likely Pids to check first. All of /proc, which may have 100,000 descriptors, is scanned only if they do not
+ * @param likelyPids Pids to check first. All of /proc, which may have 100,000 descriptors, is scanned only if they do not
  *   hold every socket.
  */
-export async function holders(
+export async function findSocketOwnerPids(
   sockets: readonly { readonly inode: number }[],
   procDir = "/proc",
-  likely: Iterable<number> = [],
+  likelyPids: Iterable<number> = [],
 ): Promise<number[]> {
   const left = new Set(sockets.map(({ inode }) => `socket:[${inode}]`));
   const wanted = new Set(left);
   const pids = new Set<number>();
-  for (const pid of likely) {
-    const held = await heldBy(`${procDir}/${pid}/fd`, wanted);
+  for (const pid of likelyPids) {
+    const held = await findOpenSockets(`${procDir}/${pid}/fd`, wanted);
     if (held.length > 0) pids.add(pid);
     for (const one of held) left.delete(one);
   }
   if (left.size === 0) return [...pids].sort((a, b) => a - b);
   for (const { name } of Deno.readDirSync(procDir)) {
     const isOther = /^\d+$/.test(name) && !pids.has(Number(name));
-    if (isOther && (await heldBy(`${procDir}/${name}/fd`, wanted)).length > 0) pids.add(Number(name));
+    if (isOther && (await findOpenSockets(`${procDir}/${name}/fd`, wanted)).length > 0) pids.add(Number(name));
   }
   return [...pids].sort((a, b) => a - b);
 }
 
 /** How many descriptor links are read before yielding to the event loop. This many take about 1 ms. */
-const AT_ONCE = 512;
+const DESCRIPTORS_PER_BATCH = 512;
 
-async function heldBy(fdDir: string, wanted: ReadonlySet<string>): Promise<readonly string[]> {
+async function findOpenSockets(fdDir: string, wanted: ReadonlySet<string>): Promise<readonly string[]> {
   const held: string[] = [];
   try {
     let count = 0;
@@ -147,7 +147,7 @@ async function heldBy(fdDir: string, wanted: ReadonlySet<string>): Promise<reado
       if (wanted.has(target)) held.push(target);
       // Stop early: Envoy opens these sockets at startup, so they come before its many connections.
       if (held.length === wanted.size) break;
-      if (++count % AT_ONCE === 0) await new Promise((resolve) => setTimeout(resolve));
+      if (++count % DESCRIPTORS_PER_BATCH === 0) await new Promise((resolve) => setTimeout(resolve));
     }
   } catch {
     // The process has exited or belongs to another user.

@@ -1,16 +1,16 @@
-import { adminPaths } from "../bootstrap/admin_paths.ts";
+import { REQUIRED_ADMIN_PATHS } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal, type RefusalName } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/slots_port.ts";
 import { dirname, join } from "node:path";
-import { inlineFiles } from "../bootstrap/file_resources.ts";
-import { type Bootstrap, filesIn, parseBootstrap } from "./bootstrap.ts";
+import { inlineFileResources } from "../bootstrap/file_resources.ts";
+import { type Bootstrap, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
 import { readContent, sha256, statKey } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
-import { argsIdentity, type EpochFlags } from "./argv.ts";
+import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EnvoyChecks } from "./checks.ts";
 import { headerProblem } from "../processes/child_process.ts";
@@ -35,24 +35,24 @@ export interface EnvoyPreflightOptions {
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
   /** Returns a refusal if this user cannot hot restart from another supervisor's Envoy (`SharedMemory.checkJoin`). */
-  readonly joinObstacle?: () => Promise<Refusal | undefined>;
+  readonly checkJoin?: () => Promise<Refusal | undefined>;
   /** Returns a fingerprint of a binary that other supervisors can compare. Only set if the base id is shared. */
   readonly fingerprint?: (path: string) => Promise<string | undefined>;
   /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkHandoff`). */
-  readonly handoffObstacle?: () => Promise<Refusal | undefined>;
+  readonly checkHandoff?: () => Promise<Refusal | undefined>;
   /**
    * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkFirstStart`). Called only for a first start.
    */
-  readonly obstacle?: (printedLayout: () => Promise<string | undefined>) => Promise<Refusal | undefined>;
+  readonly checkFirstStart?: (readBinaryLayout: () => Promise<string | undefined>) => Promise<Refusal | undefined>;
   /**
    * Returns a refusal if an address cannot be bound (`checkAddresses`). Called last, because its result goes stale
    * fastest.
    */
-  readonly addressObstacle?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
+  readonly checkBindable?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
 }
 
 type Parsed = Extract<Bootstrap, { kind: "parsed" }>;
-type Step<T> = { readonly kind: "ok"; readonly value: T } | { readonly kind: "no"; readonly refusal: Refusal };
+type StepResult<T> = { readonly kind: "ok"; readonly value: T } | { readonly kind: "no"; readonly refusal: Refusal };
 
 /**
  * Checks that a new Envoy would start before it is spawned, and produces its plan: the exact binary, bootstrap snapshot
@@ -63,7 +63,7 @@ export class EnvoyPreflight implements Preflight {
    * For each plan key, a fingerprint of the bootstrap's referenced files when the plan last passed. It is lost when the
    * settings change.
    */
-  readonly #passedWith = new Map<string, string>();
+  readonly #fileStatsAtLastPass = new Map<string, string>();
 
   /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
@@ -75,7 +75,7 @@ export class EnvoyPreflight implements Preflight {
     const kept = request.snapshot === undefined ? undefined : await snapshots.read(request.snapshot);
     const bootstrapPath = kept === undefined ? this.options.bootstrapPath : request.snapshot!;
     const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
-    if (executable.kind === "refused") return refused(executable.refusal);
+    if (executable.kind === "refused") return toRefusedOutcome(executable.refusal);
     const envoyPath = executable.path;
     const [bootstrap, binary] = await Promise.all([kept ?? readContent(bootstrapPath), binaries.look(envoyPath)]);
     if (bootstrap.kind === "unusable") {
@@ -84,7 +84,7 @@ export class EnvoyPreflight implements Preflight {
         unreadable: "bootstrap_unreadable",
         empty: "bootstrap_invalid",
       } as const;
-      return refused(refusal(names[bootstrap.why], bootstrap.problem));
+      return toRefusedOutcome(refusal(names[bootstrap.why], bootstrap.problem));
     }
     if (binary.kind === "unusable") {
       const names = {
@@ -92,30 +92,30 @@ export class EnvoyPreflight implements Preflight {
         not_executable: "binary_not_executable",
         unreadable: "binary_not_executable",
       } as const;
-      return refused(refusal(names[binary.why], binary.problem));
+      return toRefusedOutcome(refusal(names[binary.why], binary.problem));
     }
     const looked = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
-    const no = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, looked });
+    const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, looked });
     const foreign = headerProblem(envoyPath);
-    if (foreign !== undefined) return no(foreign);
+    if (foreign !== undefined) return refuse(foreign);
     const read = this.#readBootstrap(bootstrap);
-    if (read.kind === "no") return no(read.refusal);
+    if (read.kind === "no") return refuse(read.refusal);
     // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
       const layout = async () => {
-        const printed = await this.options.checks.hotRestartVersion({ ...looked, binaryPath: envoyPath }, signal);
+        const printed = await this.options.checks.readHotRestartVersion({ ...looked, binaryPath: envoyPath }, signal);
         return printed.kind === "printed" ? printed.version : undefined;
       };
-      const obstacle = await this.options.obstacle?.(layout);
-      if (obstacle !== undefined) return refused(obstacle);
+      const obstacle = await this.options.checkFirstStart?.(layout);
+      if (obstacle !== undefined) return toRefusedOutcome(obstacle);
     }
-    const snapshot = await snapshots.take(bootstrap.digest, bootstrapPath, bootstrap.bytes);
+    const snapshot = await snapshots.save(bootstrap.digest, bootstrapPath, bootstrap.bytes);
     // A full disk is not the bootstrap's fault, so the refusal carries no digests that would mark it as bad.
-    if (snapshot.kind === "failed") return refused(refusal("snapshot_failed", snapshot.problem));
-    const proof = await this.#proofOf(envoyPath, bootstrap.digest, read.value.namedFiles);
+    if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
+    const proof = await this.#computePeerFingerprint(envoyPath, bootstrap.digest, read.value.namedFiles);
     const plan: Plan = {
       ...(proof === undefined ? {} : { proof }),
-      key: sha256([bootstrap.digest, binary.digest, argsIdentity(this.options.flags())].join("\n")),
+      key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
       ...looked,
       bootstrapPath: snapshot.path,
       binaryPath: envoyPath,
@@ -125,30 +125,30 @@ export class EnvoyPreflight implements Preflight {
         : { controlPlaneClusters: read.value.controlPlaneClusters }),
       ...(read.value.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
-    const files = await statsOf(read.value.namedFiles);
+    const files = await fingerprintFiles(read.value.namedFiles);
     if (request.joining || request.hotRestartVersion !== undefined) {
-      const missing = await this.options.handoffObstacle?.();
-      if (missing !== undefined) return refused(missing);
+      const missing = await this.options.checkHandoff?.();
+      if (missing !== undefined) return toRefusedOutcome(missing);
     }
     if (request.joining) {
-      const foreign = await this.options.joinObstacle?.();
-      if (foreign !== undefined) return refused(foreign);
+      const foreign = await this.options.checkJoin?.();
+      if (foreign !== undefined) return toRefusedOutcome(foreign);
       if (plan.proof !== undefined && plan.proof === request.proven) {
-        return this.#passed(plan, files, "runs_elsewhere");
+        return this.#recordPass(plan, files, "runs_elsewhere");
       }
     }
-    if (request.depth === "first") return this.#passed(plan, files);
-    const isProven = request.provenKeys.includes(plan.key) && (this.#passedWith.get(plan.key) ?? "") === files;
+    if (request.depth === "first") return this.#recordPass(plan, files);
+    const isProven = request.provenKeys.includes(plan.key) && (this.#fileStatsAtLastPass.get(plan.key) ?? "") === files;
     const outcome = isProven
-      ? this.#passed(plan, files, "live_before")
-      : await this.#check(plan, files, request, signal);
+      ? this.#recordPass(plan, files, "live_before")
+      : await this.#checkVersionAndValidate(plan, files, request, signal);
     if (outcome.kind === "refused") return outcome;
     const obstacle =
-      (request.force === true ? undefined : await this.#resourceObstacle(plan, bootstrap.bytes, signal)) ??
-        await this.options.addressObstacle?.(addressesToBind(read.value.addresses, plan, request), envoyPath);
-    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
+      (request.force === true ? undefined : await this.#validateFileResources(plan, bootstrap.bytes, signal)) ??
+        await this.options.checkBindable?.(selectAddressesToCheck(read.value.addresses, plan, request), envoyPath);
+    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
     if (obstacle === undefined) return outcome;
-    return obstacle.name === "snapshot_failed" ? refused(obstacle) : no(obstacle);
+    return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
   }
 
   /**
@@ -156,18 +156,18 @@ export class EnvoyPreflight implements Preflight {
    * Envoy would start without it. `--mode validate` ignores such files (1.38 to 1.40), so they are inlined into a
    * temporary bootstrap, which is validated instead.
    */
-  async #resourceObstacle(
+  async #validateFileResources(
     plan: Plan,
     bytes: Uint8Array,
     signal: AbortSignal,
   ): Promise<Refusal | undefined> {
-    const inlined = inlineFiles(new TextDecoder().decode(bytes));
+    const inlined = inlineFileResources(new TextDecoder().decode(bytes));
     if (inlined.kind === "none") return undefined;
     if (inlined.kind === "unreadable") {
       return refusal("resource_invalid", `read ${inlined.path}: ${inlined.problem}`);
     }
     const text = JSON.stringify(inlined.bootstrap);
-    const files = await statsOf([...new Set(filesIn(inlined.bootstrap))]);
+    const files = await fingerprintFiles([...new Set(collectInputFiles(inlined.bootstrap))]);
     const bootstrapPath = join(dirname(plan.bootstrapPath), `resources-${crypto.randomUUID()}.tmp`);
     try {
       try {
@@ -194,7 +194,7 @@ export class EnvoyPreflight implements Preflight {
    * Computes a hash of bootstrap, binary and flags, which lets a pod skip validation if its peer already runs the same.
    * Returns undefined if the bootstrap refers to other files, because those can differ between pods.
    */
-  async #proofOf(
+  async #computePeerFingerprint(
     envoyPath: string,
     bootstrapDigest: string,
     namedFiles: readonly string[],
@@ -204,10 +204,12 @@ export class EnvoyPreflight implements Preflight {
       return undefined;
     }
     const binary = await fingerprint(envoyPath);
-    return binary === undefined ? undefined : sha256([bootstrapDigest, binary, argsIdentity(flags())].join("\n"));
+    return binary === undefined
+      ? undefined
+      : sha256([bootstrapDigest, binary, serializeEnvoyFlags(flags())].join("\n"));
   }
 
-  async #check(
+  async #checkVersionAndValidate(
     plan: Plan,
     files: string,
     request: PreflightRequest,
@@ -219,37 +221,37 @@ export class EnvoyPreflight implements Preflight {
     // When taking over from another pod, run both checks in parallel: a rollout is waiting, and the new pod's CPUs are
     // idle.
     const [printed, validated] = await Promise.all([
-      checks.hotRestartVersion(plan, signal),
+      checks.readHotRestartVersion(plan, signal),
       request.joining ? validate() : undefined,
     ]);
-    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
+    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
     if (printed.kind === "refused") return { kind: "refused", refusal: printed.refusal, looked };
     const wanted = request.hotRestartVersion;
     if (wanted !== undefined && wanted !== "" && printed.version !== wanted) {
       const versions =
         `${plan.binaryPath} prints hot restart version ${printed.version}, the serving epoch has ${wanted}`;
-      const way = request.joining
+      const advice = request.joining
         ? "the new Envoy can start only after the running one has exited"
         : "use `epochd restart --drained` to switch to it";
-      const detail = `${versions}: a hot restart between them is not possible; ${way}`;
+      const detail = `${versions}: a hot restart between them is not possible; ${advice}`;
       return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), looked };
     }
     const verdict = validated ?? await validate();
-    if (signal.aborted) return refused(refusal("stopping", "preflight was cancelled"));
+    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
     if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, looked };
-    return this.#passed(plan, files, verdict.cached ? "checked_before" : undefined);
+    return this.#recordPass(plan, files, verdict.cached ? "checked_before" : undefined);
   }
 
-  #passed(plan: Plan, files: string, known?: ValidationShortcut): PreflightOutcome {
-    this.#passedWith.set(plan.key, files);
+  #recordPass(plan: Plan, files: string, known?: ValidationShortcut): PreflightOutcome {
+    this.#fileStatsAtLastPass.set(plan.key, files);
     return { kind: "passed", plan, cached: known !== undefined, ...(known === undefined ? {} : { known }) };
   }
 
   #readBootstrap(
     bootstrap: { readonly digest: string; readonly bytes: Uint8Array },
-  ): Step<Omit<Parsed, "kind" | "admin" | "missingAdminPaths"> & { readonly admin: AdminAddress }> {
+  ): StepResult<Omit<Parsed, "kind" | "admin" | "missingAdminPaths"> & { readonly admin: AdminAddress }> {
     const { bootstrapPath, adminAddress, flags } = this.options;
-    const no = (name: RefusalName, detail: string) => ({ kind: "no", refusal: refusal(name, detail) } as const);
+    const refuse = (name: RefusalName, detail: string) => ({ kind: "no", refusal: refusal(name, detail) } as const);
     const configYaml = findFlagValue(flags().userArgs, "--config-yaml");
     const of = `${bootstrap.digest} ${configYaml}`;
     // Parse only when the content has changed: YAML parsing blocks the event loop for about 1 ms per kilobyte.
@@ -260,7 +262,7 @@ export class EnvoyPreflight implements Preflight {
       };
     }
     const parsed = this.#parsed.bootstrap;
-    if (parsed.kind === "malformed") return no("bootstrap_invalid", `read ${bootstrapPath}: ${parsed.problem}`);
+    if (parsed.kind === "malformed") return refuse("bootstrap_invalid", `read ${bootstrapPath}: ${parsed.problem}`);
     const { namedFiles, controlPlaneClusters, addresses, hasDynamicListeners } = parsed.kind === "parsed"
       ? parsed
       : { namedFiles: [], controlPlaneClusters: [], addresses: [], hasDynamicListeners: false };
@@ -270,18 +272,18 @@ export class EnvoyPreflight implements Preflight {
       const { admin, missingAdminPaths } = parsed;
       if (admin.kind === "missing") {
         const instead = adminAddress === undefined ? "" : `, so nothing would listen on --admin-address`;
-        return no(
+        return refuse(
           "admin_address_missing",
           `read the admin address from ${bootstrapPath}: ${admin.why}${instead}; expected an admin with a fixed address`,
         );
       }
       // If epochd polled the wrong address, it would never see the successor become LIVE and would kill it while it
       // serves traffic.
-      const differs = adminAddress === undefined ? undefined : adminMismatch(admin.address, adminAddress);
-      if (differs !== undefined) return no("admin_address_differs", `${bootstrapPath} ${differs}`);
+      const differs = adminAddress === undefined ? undefined : describeAdminMismatch(admin.address, adminAddress);
+      if (differs !== undefined) return refuse("admin_address_differs", `${bootstrapPath} ${differs}`);
       if (missingAdminPaths.length > 0) {
-        const needed = adminPaths.map(({ path }) => path).join(", ");
-        return no(
+        const needed = REQUIRED_ADMIN_PATHS.map(({ path }) => path).join(", ");
+        return refuse(
           "admin_paths_missing",
           `admin.allow_paths of ${bootstrapPath} does not allow ${
             missingAdminPaths.join(", ")
@@ -291,7 +293,7 @@ export class EnvoyPreflight implements Preflight {
       return ok(adminAddress ?? admin.address);
     }
     if (adminAddress !== undefined) return ok(adminAddress);
-    return no(
+    return refuse(
       "admin_address_missing",
       `read the admin address from ${bootstrapPath}: ${parsed.why}; expected --admin-address`,
     );
@@ -302,7 +304,7 @@ export class EnvoyPreflight implements Preflight {
  * Drops the admin address from the bind check if the serving epoch holds it. Checking it would read the kernel's socket
  * tables, which is the slowest step of a preflight.
  */
-function addressesToBind(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
+function selectAddressesToCheck(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
   const isHandedOver = admin !== undefined && addressText(admin) === addressText(plan.admin);
   return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
 }
@@ -311,7 +313,7 @@ function addressesToBind(addresses: readonly StaticAddress[], plan: Plan, { admi
  * Describes how `--admin-address` differs from the bootstrap's admin address, or returns undefined if they match. Hosts
  * are not compared, because a wildcard address is reachable under any local address.
  */
-function adminMismatch(bootstrap: AdminAddress, given: AdminAddress): string | undefined {
+function describeAdminMismatch(bootstrap: AdminAddress, given: AdminAddress): string | undefined {
   const isSame = bootstrap.kind === "tcp"
     ? given.kind === "tcp" && given.port === bootstrap.port
     : given.kind === "unix" && given.path === bootstrap.path;
@@ -321,12 +323,12 @@ function adminMismatch(bootstrap: AdminAddress, given: AdminAddress): string | u
   }; make them match or remove --admin-address`;
 }
 
-function refused(name: Refusal): PreflightOutcome {
+function toRefusedOutcome(name: Refusal): PreflightOutcome {
   return { kind: "refused", refusal: name };
 }
 
 /** Returns a string that changes whenever one of the files is modified, created or removed. */
-async function statsOf(paths: readonly string[]): Promise<string> {
+async function fingerprintFiles(paths: readonly string[]): Promise<string> {
   const stats = await Promise.all(paths.map(async (path) => {
     try {
       const info = await Deno.stat(path);

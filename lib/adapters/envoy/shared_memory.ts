@@ -11,7 +11,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RepairOutcome, Vitals } from "../../core/model/event.ts";
 import type { Segment } from "../../runtime/service/ports.ts";
-import { holders, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
+import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { type Descriptor, descriptorTo, isUnchanged } from "../processes/descriptor_link.ts";
 import { findListening } from "../sockets/listening_sockets.ts";
 import { deadState, readProcStatSync } from "../processes/proc_stat.ts";
@@ -22,19 +22,19 @@ import { temporaryFor } from "../../base/temporary_name.ts";
  * The segment layout for hot restart version 11.104 (Envoy 1.38 to 1.40): size (u64) at offset 0, layout version (u64)
  * at 8, two mutexes, then flags (u64) at 96.
  */
-const SIZE = 104;
-const LAYOUT = 11;
-const FLAGS_AT = 96;
+const SEGMENT_BYTES = 104;
+const LAYOUT_VERSION = 11;
+const FLAGS_OFFSET = 96;
 const INITIALIZING = 1;
 const ENOSPC = 28;
 /**
  * EPERM, ENOENT, EACCES, ENOTDIR and EROFS, which mean that Envoy could not create a file in /dev/shm either. Other
  * errors may be specific to epochd's process.
  */
-const UNUSABLE = [1, 2, 13, 20, 30];
+const SHM_UNUSABLE_ERRNOS = [1, 2, 13, 20, 30];
 
 /** The state of Envoy's shared memory segment. */
-export type SegmentLook =
+export type SegmentState =
   | { readonly kind: "absent" }
   | { readonly kind: "unreadable"; readonly why: string }
   | {
@@ -60,28 +60,28 @@ export interface SharedMemoryOptions {
    * SIGTERM and normally exit within a second, but a successor whose parent exited first tries to reach it for 10 s and
    * then aborts (Envoy 1.38 to 1.40).
    */
-  readonly endingMs?: number;
+  readonly exitWaitMs?: number;
 }
 
 /** The shared memory segment and the hot restart sockets of one Envoy base id. */
 export class SharedMemory implements Segment {
   readonly path: string;
   readonly #procDir: string;
-  readonly #endingMs: number;
+  readonly #exitWaitMs: number;
 
   /**
    * The last healthy result of `vitals`, with the descriptors that proved it. While those are unchanged, the periodic
    * check can skip the socket tables.
    */
-  #well: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
+  #lastHealthy: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
 
   constructor(private readonly baseId: number, private readonly options: SharedMemoryOptions = {}) {
     this.path = `${options.shmDir ?? "/dev/shm"}/envoy_shared_memory_${baseId * 10}`;
     this.#procDir = options.procDir ?? "/proc";
-    this.#endingMs = options.endingMs ?? 12_000;
+    this.#exitWaitMs = options.exitWaitMs ?? 12_000;
   }
 
-  async look(): Promise<SegmentLook> {
+  async inspect(): Promise<SegmentState> {
     try {
       const info = await Deno.lstat(this.path);
       const known = {
@@ -97,8 +97,8 @@ export class SharedMemory implements Segment {
       if (bytes.length < 16) return known;
       const view = new DataView(bytes.buffer);
       const header = { sizeBytes: Number(view.getBigUint64(0, true)), layout: Number(view.getBigUint64(8, true)) };
-      if (!isKnown(bytes.length, header)) return { ...known, header };
-      return { ...known, header, initializing: ((bytes[FLAGS_AT] ?? 0) & INITIALIZING) !== 0 };
+      if (!isKnownLayout(bytes.length, header)) return { ...known, header };
+      return { ...known, header, initializing: ((bytes[FLAGS_OFFSET] ?? 0) & INITIALIZING) !== 0 };
     } catch (error) {
       if (error instanceof Deno.errors.NotFound) return { kind: "absent" };
       return { kind: "unreadable", why: reason(error) };
@@ -109,7 +109,7 @@ export class SharedMemory implements Segment {
    * Returns the uids that an Envoy on this base id may run as: epochd's own and root. If epochd runs as root, which can
    * take over from any user, the owner of the segment is included.
    */
-  chainUids(): readonly number[] {
+  getAllowedEnvoyUids(): readonly number[] {
     const own = Deno.uid() ?? -1;
     if (own !== 0) return [own, 0];
     try {
@@ -126,20 +126,20 @@ export class SharedMemory implements Segment {
     });
     try {
       using file = await Deno.open(this.path, { read: true, write: true });
-      const bytes = new Uint8Array(SIZE + 1);
-      const size = await readUpTo(file, bytes);
+      const bytes = new Uint8Array(SEGMENT_BYTES + 1);
+      const size = await readIntoBuffer(file, bytes);
       const view = new DataView(bytes.buffer);
       const header = { sizeBytes: Number(view.getBigUint64(0, true)), layout: Number(view.getBigUint64(8, true)) };
-      if (!isKnown(size, header)) {
+      if (!isKnownLayout(size, header)) {
         return failed(
-          `expected ${SIZE} bytes with layout ${LAYOUT}, found ${
-            size > SIZE ? "more" : size
+          `expected ${SEGMENT_BYTES} bytes with layout ${LAYOUT_VERSION}, found ${
+            size > SEGMENT_BYTES ? "more" : size
           } bytes whose header has size ${header.sizeBytes} and layout ${header.layout}`,
         );
       }
-      const flags = bytes[FLAGS_AT] ?? 0;
+      const flags = bytes[FLAGS_OFFSET] ?? 0;
       if ((flags & INITIALIZING) === 0) return { kind: "clean" };
-      await file.seek(FLAGS_AT, Deno.SeekMode.Start);
+      await file.seek(FLAGS_OFFSET, Deno.SeekMode.Start);
       // Write only the byte that holds the flag, so that the rest of Envoy's flags word is untouched.
       await file.write(Uint8Array.of(flags & ~INITIALIZING));
       return { kind: "cleared" };
@@ -148,7 +148,7 @@ export class SharedMemory implements Segment {
     }
   }
 
-  sockets(): Promise<HotRestartSocket[]> {
+  listSockets(): Promise<HotRestartSocket[]> {
     const { socketPath: path } = this.options;
     return readHotRestartSockets(this.baseId, { procDir: this.#procDir, ...(path === undefined ? {} : { path }) });
   }
@@ -161,25 +161,27 @@ export class SharedMemory implements Segment {
     const name = `parent socket of epoch ${epoch}`;
     const identity = `${pid} ${process.startTicks}`;
     try {
-      if (this.#well?.process === identity && this.#well.by.every(isUnchanged)) return this.#well.vitals;
-      const parent = (await this.sockets()).find(({ role, udp, slot }) =>
+      if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isUnchanged)) {
+        return this.#lastHealthy.vitals;
+      }
+      const parent = (await this.listSockets()).find(({ role, udp, slot }) =>
         role === "parent" && !udp && slot === epoch % 3
       );
-      const there = parent !== undefined;
+      const hasParentSocket = parent !== undefined;
       const by = admin && await findListening(pid, admin, this.#procDir);
       const listens = by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
-      const isDeaf = listens !== undefined && !listens.admin && !listens.traffic;
+      const hasNoListener = listens !== undefined && !listens.admin && !listens.traffic;
       const vitals: Vitals = {
-        alive: there,
-        detail: `process ${pid} is running, the ${name} is ${there ? "present" : "gone"}${
-          isDeaf ? ", it has no listening socket" : ""
+        alive: hasParentSocket,
+        detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
+          hasNoListener ? ", it has no listening socket" : ""
         }`,
         ...(listens === undefined ? {} : { listens }),
       };
-      this.#well = undefined;
+      this.#lastHealthy = undefined;
       if (parent !== undefined && by?.admin !== undefined && by.traffic !== undefined) {
         const own = descriptorTo(`${this.#procDir}/${pid}/fd`, `socket:[${parent.inode}]`);
-        if (own !== undefined) this.#well = { process: identity, by: [own, by.admin, by.traffic], vitals };
+        if (own !== undefined) this.#lastHealthy = { process: identity, by: [own, by.admin, by.traffic], vitals };
       }
       return vitals;
     } catch (error) {
@@ -191,48 +193,50 @@ export class SharedMemory implements Segment {
    * Returns a refusal if epoch 0 must not start now, because the base id is in use or its segment is unusable. Envoy
    * itself does not notice a running epoch 1 or 2 on the same base id, and both would serve the same ports.
    *
-   * @param printedLayout Returns the binary's `--hot-restart-version`. Called only if the segment's layout is unknown
+   * @param readBinaryLayout Returns the binary's `--hot-restart-version`. Called only if the segment's layout is unknown
    *   to epochd.
    */
-  async startObstacle(printedLayout?: () => Promise<string | undefined>): Promise<Refusal | undefined> {
-    const held = await this.#heldAfterWaiting();
-    if (held.length > 0) return refusal("base_id_held", await this.#describeHolders(held));
-    const segment = await this.look();
-    if (segment.kind === "absent" || isBlank(segment)) return await this.#roomObstacle();
-    const foreign = (why: string) =>
+  async checkFirstStart(readBinaryLayout?: () => Promise<string | undefined>): Promise<Refusal | undefined> {
+    const held = await this.#waitForSocketsToClose();
+    if (held.length > 0) return refusal("base_id_held", await this.#describeBaseIdInUse(held));
+    const segment = await this.inspect();
+    if (segment.kind === "absent" || isUninitializedSegment(segment)) return await this.#checkShmWritable();
+    const refuseSegment = (why: string) =>
       refusal(
         "segment_foreign",
         `start on base id ${this.baseId}: ${this.path} ${why}; remove it if nothing uses it, or use another --base-id`,
       );
-    if (segment.kind === "unreadable") return foreign(`cannot be used: ${segment.why}`);
+    if (segment.kind === "unreadable") return refuseSegment(`cannot be used: ${segment.why}`);
     if (!segment.ours) {
       // Epoch 0 unlinks the old segment first, and root may do that to any user's file (CAP_FOWNER).
       return Deno.uid() === 0
         ? undefined
-        : foreign(`belongs to uid ${segment.uid}, epochd and Envoy run as uid ${Deno.uid()}`);
+        : refuseSegment(`belongs to uid ${segment.uid}, epochd and Envoy run as uid ${Deno.uid()}`);
     }
     if (segment.header === undefined || segment.header.sizeBytes !== segment.sizeBytes) {
-      return foreign("was not created by an Envoy with hot restart");
+      return refuseSegment("was not created by an Envoy with hot restart");
     }
-    if (isKnown(segment.sizeBytes, segment.header)) return undefined;
+    if (isKnownLayout(segment.sizeBytes, segment.header)) return undefined;
     const layout = `${segment.header.layout}.${segment.sizeBytes}`;
-    const printed = await printedLayout?.();
-    return printed === layout ? undefined : foreign(`has layout ${layout}, expected ${printed ?? `${LAYOUT}.${SIZE}`}`);
+    const printed = await readBinaryLayout?.();
+    return printed === layout
+      ? undefined
+      : refuseSegment(`has layout ${layout}, expected ${printed ?? `${LAYOUT_VERSION}.${SEGMENT_BYTES}`}`);
   }
 
   /**
    * Checks that a segment can be created in /dev/shm. Otherwise Envoy would die without a useful message: of SIGBUS if
    * /dev/shm is full (1.40.0), or of SIGABRT if it cannot create the file.
    */
-  async #roomObstacle(): Promise<Refusal | undefined> {
+  async #checkShmWritable(): Promise<Refusal | undefined> {
     const directory = dirname(this.path);
     const probe = temporaryFor(`${directory}/epochd-room`);
     try {
-      await Deno.writeFile(probe, new Uint8Array(SIZE), { createNew: true, mode: 0o600 });
+      await Deno.writeFile(probe, new Uint8Array(SEGMENT_BYTES), { createNew: true, mode: 0o600 });
       return undefined;
     } catch (error) {
       const errno = errnoOf(error);
-      if (UNUSABLE.includes(errno)) {
+      if (SHM_UNUSABLE_ERRNOS.includes(errno)) {
         return refusal(
           "shared_memory_unusable",
           `start on base id ${this.baseId}: cannot create a file in ${directory}, which Envoy needs: ${reason(error)}`,
@@ -252,8 +256,8 @@ export class SharedMemory implements Segment {
    * Returns a refusal if the segment belongs to another user. A successor would exit with "Permission denied" (Envoy
    * 1.38 to 1.40), and epochd could not repair the segment either.
    */
-  async joinObstacle(): Promise<Refusal | undefined> {
-    const segment = await this.look();
+  async checkJoin(): Promise<Refusal | undefined> {
+    const segment = await this.inspect();
     if (segment.kind !== "present" || segment.ours || Deno.uid() === 0) return undefined;
     return refusal(
       "segment_foreign",
@@ -267,9 +271,9 @@ export class SharedMemory implements Segment {
    * open shared memory region" (1.38 to 1.40). systemd's RemoveIPC= removes the segment when a non-system user logs
    * out.
    */
-  async handoffObstacle(): Promise<Refusal | undefined> {
+  async checkHandoff(): Promise<Refusal | undefined> {
     if (await exists(this.path)) return undefined;
-    const pids = await holders(await this.sockets(), this.#procDir);
+    const pids = await findSocketOwnerPids(await this.listSockets(), this.#procDir);
     // The running Envoy may see a different /dev/shm than epochd does, so look through its root directory too.
     const isThere = await Promise.all(pids.map((pid) => exists(`${this.#procDir}/${pid}/root${this.path}`)));
     if (pids.length === 0 || isThere.includes(true)) return undefined;
@@ -282,24 +286,24 @@ export class SharedMemory implements Segment {
     );
   }
 
-  async #heldAfterWaiting(): Promise<HotRestartSocket[]> {
-    const deadline = performance.now() + this.#endingMs;
+  async #waitForSocketsToClose(): Promise<HotRestartSocket[]> {
+    const deadline = performance.now() + this.#exitWaitMs;
     for (;;) {
-      const sockets = await this.sockets();
-      if (sockets.length === 0 || performance.now() >= deadline) return sockets;
+      const listSockets = await this.listSockets();
+      if (listSockets.length === 0 || performance.now() >= deadline) return listSockets;
       await new Promise((resolve) => setTimeout(resolve, 25));
     }
   }
 
-  async #describeHolders(sockets: readonly HotRestartSocket[]): Promise<string> {
-    const slots = [...new Set(sockets.map(({ slot }) => slot))].sort();
-    const pids = await holders(sockets, this.#procDir);
-    const who = pids.length > 0
+  async #describeBaseIdInUse(listSockets: readonly HotRestartSocket[]): Promise<string> {
+    const slots = [...new Set(listSockets.map(({ slot }) => slot))].sort();
+    const pids = await findSocketOwnerPids(listSockets, this.#procDir);
+    const owner = pids.length > 0
       ? `process ${pids.join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
     return `start on base id ${this.baseId}: an Envoy is already running on it (hot restart sockets ${
       slots.map((slot) => this.baseId * 10 + slot).join(", ")
-    }), held by ${who}; ` + "stop it or use another --base-id";
+    }), held by ${owner}; ` + "stop it or use another --base-id";
   }
 }
 
@@ -315,17 +319,17 @@ async function exists(path: string): Promise<boolean> {
 /**
  * Whether the segment is empty or zeroed because its Envoy died before initializing it. The next epoch 0 recreates it.
  */
-function isBlank(segment: SegmentLook): boolean {
+function isUninitializedSegment(segment: SegmentState): boolean {
   if (segment.kind !== "present" || !segment.ours) return false;
   if (segment.sizeBytes === 0) return true;
-  return segment.sizeBytes === SIZE && segment.header?.sizeBytes === 0 && segment.header.layout === 0;
+  return segment.sizeBytes === SEGMENT_BYTES && segment.header?.sizeBytes === 0 && segment.header.layout === 0;
 }
 
-function isKnown(sizeBytes: number, header: { readonly sizeBytes: number; readonly layout: number }): boolean {
-  return sizeBytes === SIZE && header.sizeBytes === SIZE && header.layout === LAYOUT;
+function isKnownLayout(sizeBytes: number, header: { readonly sizeBytes: number; readonly layout: number }): boolean {
+  return sizeBytes === SEGMENT_BYTES && header.sizeBytes === SEGMENT_BYTES && header.layout === LAYOUT_VERSION;
 }
 
-async function readUpTo(file: Deno.FsFile, into: Uint8Array): Promise<number> {
+async function readIntoBuffer(file: Deno.FsFile, into: Uint8Array): Promise<number> {
   let filled = 0;
   while (filled < into.length) {
     const count = await file.read(into.subarray(filled));

@@ -6,7 +6,7 @@ import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /** The path of a bootstrap snapshot, or the reason why it could not be written. */
-export type Taken =
+export type SnapshotResult =
   | { readonly kind: "taken"; readonly path: string }
   | { readonly kind: "failed"; readonly problem: string };
 
@@ -14,7 +14,7 @@ export type Taken =
  * Pruning spares files newer than this if another process may use them. Envoy reads its bootstrap well within this
  * time.
  */
-const YOUNG_MS = 60_000;
+const PRUNE_MIN_AGE_MS = 60_000;
 
 /**
  * Stores copies of bootstraps in the state directory, named by their SHA-256. Envoy starts from such a snapshot, so it
@@ -26,9 +26,9 @@ export class Snapshots {
   /** Serializes file operations, so that pruning cannot remove a snapshot that was just found to exist. */
   readonly #queue = new TaskQueue();
   /** The digests of the two latest snapshots. They are never pruned, since an epoch may be about to start from one. */
-  #recent: readonly string[] = [];
+  #recentDigests: readonly string[] = [];
   /** The content of each snapshot by digest, so that it can be restored if another supervisor prunes the file. */
-  readonly #kept = new Map<string, Uint8Array<ArrayBuffer>>();
+  readonly #contentByDigest = new Map<string, Uint8Array<ArrayBuffer>>();
 
   /**
    * @param options.isShared Whether another supervisor uses the same state directory. Its recent snapshots are then not
@@ -44,17 +44,17 @@ export class Snapshots {
    * file is not synced, because that would dominate the startup time; instead, an existing snapshot is compared byte by
    * byte before reuse.
    */
-  take(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<Taken> {
-    this.#recent = [digest, ...this.#recent.filter((other) => other !== digest)].slice(0, 2);
-    this.#kept.set(digest, bytes);
-    return this.#queue.run(() => this.#takeNow(digest, originalPath, bytes));
+  save(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
+    this.#recentDigests = [digest, ...this.#recentDigests.filter((other) => other !== digest)].slice(0, 2);
+    this.#contentByDigest.set(digest, bytes);
+    return this.#queue.run(() => this.#writeSnapshot(digest, originalPath, bytes));
   }
 
   /** Reads the bootstrap at `path` and takes a snapshot of it. */
-  async takeFile(path: string): Promise<Taken> {
+  async saveFromFile(path: string): Promise<SnapshotResult> {
     const read = await readContent(path);
     return read.kind === "read"
-      ? await this.take(read.digest, path, read.bytes)
+      ? await this.save(read.digest, path, read.bytes)
       : { kind: "failed", problem: read.problem };
   }
 
@@ -70,9 +70,9 @@ export class Snapshots {
 
   /** Removes all snapshots except the given digests and the two latest. Errors are ignored. */
   prune(keepDigests: readonly string[]): Promise<void> {
-    const keep = new Set([...keepDigests, ...this.#recent]);
-    for (const digest of this.#kept.keys()) if (!keep.has(digest)) this.#kept.delete(digest);
-    return this.#queue.run(() => this.#pruneNow(keep));
+    const keep = new Set([...keepDigests, ...this.#recentDigests]);
+    for (const digest of this.#contentByDigest.keys()) if (!keep.has(digest)) this.#contentByDigest.delete(digest);
+    return this.#queue.run(() => this.#removeUnused(keep));
   }
 
   /**
@@ -80,10 +80,10 @@ export class Snapshots {
    * immediately before Envoy is spawned.
    */
   restore(path: string): void {
-    const bytes = this.#kept.get(basename(path, extname(path)));
+    const bytes = this.#contentByDigest.get(basename(path, extname(path)));
     if (bytes === undefined) return;
     this.#touch(path);
-    if (holdsNow(path, bytes)) return;
+    if (hasContentSync(path, bytes)) return;
     const temporary = temporaryFor(path);
     try {
       Deno.mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -103,12 +103,12 @@ export class Snapshots {
     }
   }
 
-  async #takeNow(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<Taken> {
+  async #writeSnapshot(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
     const path = join(this.#directory, digest + extname(originalPath));
     const temporary = temporaryFor(path);
     this.#touch(path);
     try {
-      if (await holds(path, bytes)) return { kind: "taken", path };
+      if (await hasContent(path, bytes)) return { kind: "taken", path };
       await Deno.mkdir(this.#directory, { recursive: true, mode: 0o700 });
       await Deno.remove(temporary).catch(() => {});
       {
@@ -124,13 +124,13 @@ export class Snapshots {
     }
   }
 
-  async #pruneNow(keep: ReadonlySet<string>): Promise<void> {
+  async #removeUnused(keep: ReadonlySet<string>): Promise<void> {
     try {
       for await (const { name } of Deno.readDir(this.#directory)) {
         const path = join(this.#directory, name);
         const isTemporary = name.endsWith(".tmp");
         if (!isTemporary && keep.has(name.slice(0, 64))) continue;
-        if ((isTemporary || this.#isShared) && await isYoung(path)) continue;
+        if ((isTemporary || this.#isShared) && await isRecentlyModified(path)) continue;
         await Deno.remove(path).catch(() => {});
       }
     } catch {
@@ -139,7 +139,7 @@ export class Snapshots {
   }
 }
 
-async function holds(path: string, bytes: Uint8Array): Promise<boolean> {
+async function hasContent(path: string, bytes: Uint8Array): Promise<boolean> {
   try {
     const info = await Deno.lstat(path);
     if (!info.isFile || info.size !== bytes.length) return false;
@@ -150,7 +150,7 @@ async function holds(path: string, bytes: Uint8Array): Promise<boolean> {
   }
 }
 
-function holdsNow(path: string, bytes: Uint8Array): boolean {
+function hasContentSync(path: string, bytes: Uint8Array): boolean {
   try {
     const info = Deno.lstatSync(path);
     return info.isFile && info.size === bytes.length &&
@@ -161,9 +161,9 @@ function holdsNow(path: string, bytes: Uint8Array): boolean {
 }
 
 /** Whether the file is so new that another process may still be writing it or be about to read it. */
-async function isYoung(path: string): Promise<boolean> {
+async function isRecentlyModified(path: string): Promise<boolean> {
   try {
-    return Date.now() - ((await Deno.lstat(path)).mtime?.getTime() ?? 0) < YOUNG_MS;
+    return Date.now() - ((await Deno.lstat(path)).mtime?.getTime() ?? 0) < PRUNE_MIN_AGE_MS;
   } catch {
     return true;
   }

@@ -3,7 +3,13 @@ import type { SocketKind } from "../../runtime/service/ports.ts";
 import { isMissing } from "../../base/errors.ts";
 import { EADDRINUSE } from "../system/libc.ts";
 import { boundFiles, startWithName } from "../system/unix_names.ts";
-import { abstractName, holders, parseHotRestartSockets, socketFile, socketPathIn } from "./hot_restart_sockets.ts";
+import {
+  findSocketOwnerPids,
+  getAbstractSocketName,
+  getSocketFilePath,
+  getSocketPathPrefix,
+  parseHotRestartSockets,
+} from "./hot_restart_sockets.ts";
 
 /** The settings that determine an Envoy's hot restart socket names. */
 export interface SocketNamesOptions {
@@ -25,39 +31,39 @@ export class SocketNames {
   readonly #path: string;
 
   constructor(private readonly options: SocketNamesOptions) {
-    this.#path = socketPathIn(options.stateDir);
+    this.#path = getSocketPathPrefix(options.stateDir);
   }
 
   /** Returns the `--socket-path` for a new epoch, or undefined if it must use abstract sockets. */
-  pathFor(epoch: number): string | undefined {
-    return epoch === 0 ? this.#begun() : this.#pathOf("parent", epoch - 1);
+  getSocketPath(epoch: number): string | undefined {
+    return epoch === 0 ? this.#getConfiguredPath() : this.#detectSocketPath("parent", epoch - 1);
   }
 
   /**
    * Returns the kind of socket that this `--socket-path` implies if it differs from the configured kind, else
    * undefined.
    */
-  kept(path: string | undefined): SocketKind | undefined {
+  getKindIfNotConfigured(path: string | undefined): SocketKind | undefined {
     const kind = path === undefined ? "abstract" : "files";
     return kind === this.options.kind ? undefined : kind;
   }
 
   /** Returns the `--socket-path` of the running successor of `epoch`, or undefined if it uses abstract sockets. */
-  successorPath(epoch: number): string | undefined {
-    return this.#pathOf("child", epoch + 1);
+  getSuccessorSocketPath(epoch: number): string | undefined {
+    return this.#detectSocketPath("child", epoch + 1);
   }
 
-  #begun(): string | undefined {
+  #getConfiguredPath(): string | undefined {
     return this.options.kind === "files" ? this.#path : undefined;
   }
 
-  #pathOf(role: "parent" | "child", epoch: number): string | undefined {
+  #detectSocketPath(role: "parent" | "child", epoch: number): string | undefined {
     const { baseId, isShared, procDir = "/proc" } = this.options;
-    if (!isShared) return this.#begun();
-    if (boundFiles([socketFile(this.#path, baseId, role, epoch)]).length > 0) return this.#path;
+    if (!isShared) return this.#getConfiguredPath();
+    if (boundFiles([getSocketFilePath(this.#path, baseId, role, epoch)]).length > 0) return this.#path;
     const isAbstract = parseHotRestartSockets(Deno.readTextFileSync(`${procDir}/net/unix`), baseId)
       .some((one) => one.role === role && !one.udp && one.slot === epoch % 3);
-    return isAbstract ? undefined : this.#begun();
+    return isAbstract ? undefined : this.#getConfiguredPath();
   }
 
   /**
@@ -75,7 +81,7 @@ export class SocketNames {
   ): { readonly started: T } | { readonly refusal: Refusal } {
     if (path === undefined) return { started: start() };
     const { baseId } = this.options;
-    const name = abstractName(baseId, "child", epoch);
+    const name = getAbstractSocketName(baseId, "child", epoch);
     const outcome = startWithName(name, start);
     if ("started" in outcome) return outcome;
     if (outcome.errno !== EADDRINUSE) {
@@ -83,7 +89,7 @@ export class SocketNames {
     }
     // Any local user can bind the abstract name. That must not block a hot restart, so continue if no Envoy has bound
     // the socket file.
-    if (epoch > 0 && boundFiles([socketFile(this.#path, baseId, "child", epoch)]).length === 0) {
+    if (epoch > 0 && boundFiles([getSocketFilePath(this.#path, baseId, "child", epoch)]).length === 0) {
       return { started: start() };
     }
     const why = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;
@@ -94,26 +100,26 @@ export class SocketNames {
    * Explains an epoch's unexpected exit if its hot restart sockets were the cause: the predecessor's socket file was
    * removed, or another process holds the abstract name. Otherwise returns undefined.
    */
-  async whyEnded(epoch: number, path: string | undefined): Promise<string | undefined> {
+  async explainExit(epoch: number, path: string | undefined): Promise<string | undefined> {
     const { baseId, procDir = "/proc" } = this.options;
     if (path !== undefined) {
-      const file = socketFile(path, baseId, "parent", epoch - 1);
-      return epoch === 0 || isThere(file)
+      const file = getSocketFilePath(path, baseId, "parent", epoch - 1);
+      return epoch === 0 || pathExists(file)
         ? undefined
         : `${file}, the hot restart socket of its predecessor, was removed`;
     }
     const all = parseHotRestartSockets(await Deno.readTextFile(`${procDir}/net/unix`), baseId);
     const taken = all.filter(({ slot }) => slot === epoch % 3);
     if (taken.length === 0) return undefined;
-    const pids = await holders(taken, procDir);
-    const who = pids.length > 0
+    const pids = await findSocketOwnerPids(taken, procDir);
+    const owner = pids.length > 0
       ? `process ${pids.join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
-    return `${who} has bound its hot restart socket ${abstractName(baseId, taken[0]!.role, epoch)}`;
+    return `${owner} has bound its hot restart socket ${getAbstractSocketName(baseId, taken[0]!.role, epoch)}`;
   }
 }
 
-function isThere(path: string): boolean {
+function pathExists(path: string): boolean {
   try {
     return Deno.lstatSync(path) !== undefined;
   } catch (error) {

@@ -48,7 +48,7 @@ const COUNTED = [
  * Builds one admin URL for all traffic stats, so that no stats flush can fall between two requests. With 1,000
  * listeners and 1,000 clusters, Envoy's main thread needs 17 ms for the counters and 56 ms for all stat types (1.40.0).
  */
-export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuery): string {
+export function buildTrafficStatsUrl({ withFlush, slowRequestMs }: TrafficQuery): string {
   const names = slowRequestMs === undefined ? COUNTED : [...COUNTED, REQUEST_TIMES];
   const filter = encodeURIComponent(`^(${names.join("|")})$`);
   const more = slowRequestMs !== undefined ? "&histogram_buckets=detailed" : withFlush ? "" : "&type=Counters";
@@ -59,9 +59,9 @@ export function trafficTarget({ withFlush, slowRequestMs }: TrafficQuery): strin
  * Sums Envoy's stats into totals and failures for requests, TLS handshakes and upstream connections. A missing stat
  * counts as 0.
  */
-export function trafficIn(stats: ReadonlyMap<string, number>): TrafficCounters {
+export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCounters {
   const flush = stats.get(FLUSH);
-  const own = [...stats].filter(([name]) => !/^(http|listener)\.admin\./.test(name) && !isPart(name, stats));
+  const own = [...stats].filter(([name]) => !/^(http|listener)\.admin\./.test(name) && !isBreakdownStat(name, stats));
   const sum = (scope: string, ...names: readonly string[]) =>
     own.reduce(
       (total, [name, value]) =>
@@ -72,10 +72,10 @@ export function trafficIn(stats: ReadonlyMap<string, number>): TrafficCounters {
   const unhealthy = sum("cluster", "upstream_cx_none_healthy");
   return {
     ...(flush === undefined ? {} : { flush }),
-    requests: share(sum("http", "downstream_rq_completed"), sum("http", "downstream_rq_5xx", "no_route")),
-    upstreamRequests: share(sum("cluster", "upstream_rq_completed"), sum("cluster", "upstream_rq_5xx")),
-    handshakes: share(sum("listener", "ssl.handshake") + failed, failed),
-    upstreamConnections: share(
+    requests: toShare(sum("http", "downstream_rq_completed"), sum("http", "downstream_rq_5xx", "no_route")),
+    upstreamRequests: toShare(sum("cluster", "upstream_rq_completed"), sum("cluster", "upstream_rq_5xx")),
+    handshakes: toShare(sum("listener", "ssl.handshake") + failed, failed),
+    upstreamConnections: toShare(
       sum("cluster", "upstream_cx_total") + unhealthy,
       sum("cluster", "upstream_cx_connect_fail") + unhealthy,
     ),
@@ -83,12 +83,12 @@ export function trafficIn(stats: ReadonlyMap<string, number>): TrafficCounters {
   };
 }
 
-function share(all: number, bad: number): Share {
+function toShare(all: number, bad: number): Share {
   return { all, bad };
 }
 
 /** Whether a stat is a breakdown of another one by request origin, such as `cluster.NAME.external.upstream_rq_5xx`. */
-function isPart(name: string, stats: ReadonlyMap<string, number>): boolean {
+function isBreakdownStat(name: string, stats: ReadonlyMap<string, number>): boolean {
   const whole = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
   return whole !== name && stats.has(whole);
 }
@@ -98,13 +98,17 @@ function isPart(name: string, stats: ReadonlyMap<string, number>): boolean {
  * `/stats?format=json&histogram_buckets=detailed`. Those buckets have two significant digits (250 to 260 ms, 1.2 to 1.3
  * s) regardless of `histogram_bucket_settings`, and so has the threshold.
  */
-export function slowRequestsIn(rows: readonly unknown[], boundMs: number): SlowRequests {
+export function countSlowRequests(rows: readonly unknown[], boundMs: number): SlowRequests {
   let [all, bad] = [0, 0];
   const histograms = list(rows).flatMap((row) => list(asTree(row.histograms)?.details));
   for (const { name, totals } of histograms) {
     if (typeof name !== "string" || name.startsWith("http.admin.")) continue;
     for (const bin of list(totals)) {
-      const [count, from, width] = [numberOf(bin, "count"), numberOf(bin, "lower_bound"), numberOf(bin, "width")];
+      const [count, from, width] = [
+        getNumberField(bin, "count"),
+        getNumberField(bin, "lower_bound"),
+        getNumberField(bin, "width"),
+      ];
       all += count;
       // Compare the bucket's midpoint, because its bounds have rounding errors such as 110.00000000000001.
       if (from + width / 2 > boundMs) bad += count;
@@ -113,7 +117,7 @@ export function slowRequestsIn(rows: readonly unknown[], boundMs: number): SlowR
   return { boundMs, all, bad };
 }
 
-function numberOf(tree: Tree, name: string): number {
+function getNumberField(tree: Tree, name: string): number {
   const value = tree[name];
   return typeof value === "number" ? value : 0;
 }

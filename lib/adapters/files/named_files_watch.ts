@@ -1,6 +1,6 @@
 // Owns: noticing that a file changed which the bootstrap names and Envoy does not read again by itself. Must not: ask for a new epoch.
 
-import { type NamedFile, namedFiles, type ReadAgain } from "../bootstrap/named_files.ts";
+import { findReferencedFiles, type ReferencedFile, type ReloadTrigger } from "../bootstrap/named_files.ts";
 import { ContentWatch } from "./file_watch.ts";
 
 export interface NamedFilesOptions {
@@ -35,7 +35,7 @@ export class NamedFilesWatch {
 
   #follow(): void {
     const { bootstrapPath, configYaml } = this.options;
-    const named = new Map(namedFiles(bootstrapPath, configYaml).map((file) => [file.path, file]));
+    const named = new Map(findReferencedFiles(bootstrapPath, configYaml).map((file) => [file.path, file]));
     for (const [path, close] of this.#watches) {
       if (named.has(path)) continue;
       close();
@@ -53,7 +53,7 @@ export class NamedFilesWatch {
     this.options.watching(paths);
   }
 
-  #begin({ path, readAgain, hasResources }: NamedFile): () => void {
+  #begin({ path, readAgain, hasResources }: ReferencedFile): () => void {
     let before: { readonly digest: string | undefined; readonly inodes: Inodes } | undefined;
     const { close } = this.#watch.watch(path, (content, last) => {
       const inodes = inodesOf(path);
@@ -92,7 +92,7 @@ function inodesOf(path: string): Inodes {
 }
 
 /** Envoy waits for a move, so an edit in place is none of its news. */
-function readsAgain(readAgain: ReadAgain, before: Inodes, now: Inodes): boolean {
+function readsAgain(readAgain: ReloadTrigger, before: Inodes, now: Inodes): boolean {
   switch (readAgain) {
     case "never":
       return false;

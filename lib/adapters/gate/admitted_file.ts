@@ -7,14 +7,14 @@ import type { GateBackend } from "./recorded_gate.ts";
  * Matches one approval: a bootstrap digest (at least the 12 digits that `epochd status` shows) or `*` for any. An
  * optional `@MARK` suffix approves a bootstrap again after it was rolled back.
  */
-const PERMISSION = /^(?<of>[0-9a-f]{12,64}|\*)(?:@(?<mark>[\w.:+-]{1,64}))?$/;
+const APPROVAL_PATTERN = /^(?<of>[0-9a-f]{12,64}|\*)(?:@(?<mark>[\w.:+-]{1,64}))?$/;
 
 /**
  * A fleet gate that reads the approved bootstrap digests from a file, typically a pod annotation written by a
  * controller. It takes no lock, since the controller decides how many nodes update at the same time.
  */
-export class AdmittedFile implements GateBackend {
-  readonly hasPlaces = false;
+export class ApprovalFile implements GateBackend {
+  readonly usesLock = false;
 
   constructor(private readonly path: string, private readonly bootstrapPath: () => string) {}
 
@@ -26,25 +26,27 @@ export class AdmittedFile implements GateBackend {
     const read = await readContent(this.path);
     if (read.kind === "unusable" && read.why !== "empty") return { kind: "away", problem: read.problem };
     const text = read.kind === "read" ? new TextDecoder().decode(read.bytes) : "";
-    const named = text.split(/[\s,]+/).filter((word) => word !== "");
-    const wrong = named.find((word) => !PERMISSION.test(word));
-    if (wrong !== undefined) {
-      const shown = JSON.stringify(wrong.slice(0, 80));
+    const entries = text.split(/[\s,]+/).filter((word) => word !== "");
+    const invalid = entries.find((word) => !APPROVAL_PATTERN.test(word));
+    if (invalid !== undefined) {
+      const shown = JSON.stringify(invalid.slice(0, 80));
       return { kind: "away", problem: `${this.path} contains ${shown}, expected bootstrap digests or *` };
     }
-    const permissions = named.map((word) => PERMISSION.exec(word)!.groups!)
+    const approvals = entries.map((word) => APPROVAL_PATTERN.exec(word)!.groups!)
       .filter(({ of }) => of === "*" || digest.startsWith(of!));
-    const before = refused.find((one) => one.digest === digest);
-    const given = permissions.find(({ mark }) => before === undefined || (mark ?? before.mark) !== before.mark);
+    const rolledBack = refused.find((one) => one.digest === digest);
+    const given = approvals.find(({ mark }) =>
+      rolledBack === undefined || (mark ?? rolledBack.mark) !== rolledBack.mark
+    );
     if (given !== undefined) {
       const { mark } = given;
-      return { kind: "open", digest, ...(mark ? { mark } : {}), ...(before ? { isAgain: true } : {}) };
+      return { kind: "open", digest, ...(mark ? { mark } : {}), ...(rolledBack ? { isAgain: true } : {}) };
     }
-    if (permissions.length > 0) {
+    if (approvals.length > 0) {
       const what = `bootstrap ${digest.slice(0, 12)} was rolled back on this node`;
       return { kind: "closed", why: `${what}; to retry it, approve it in ${this.path} with a new mark: DIGEST@MARK` };
     }
-    const others = named.length === 0 ? "none" : named.map((word) => word.slice(0, 12)).slice(0, 5).join(", ");
+    const others = entries.length === 0 ? "none" : entries.map((word) => word.slice(0, 12)).slice(0, 5).join(", ");
     return {
       kind: "closed",
       why: `bootstrap ${digest.slice(0, 12)} is not approved yet; ${this.path} lists ${others}`,

@@ -21,13 +21,13 @@ export interface FleetLockOptions {
 
 const TIMEOUT_MS = 5_000;
 const MAX_BODY_BYTES = 65_536;
-const MAX_SAID = 300;
+const MAX_MESSAGE_LENGTH = 300;
 
-type Reply = { readonly kind: "done" } | Exclude<GateResponse, { readonly kind: "open" }>;
+type LockResult = { readonly kind: "done" } | Exclude<GateResponse, { readonly kind: "open" }>;
 
 /** A fleet gate that acquires a lock from a FleetLock server before a hot restart and releases it afterwards. */
 export class FleetLock implements GateBackend {
-  readonly hasPlaces = true;
+  readonly usesLock = true;
 
   constructor(private readonly options: FleetLockOptions) {}
 
@@ -41,7 +41,7 @@ export class FleetLock implements GateBackend {
     return reply.kind === "done" ? undefined : reply.kind === "closed" ? reply.why : reply.problem;
   }
 
-  async #post(operation: "pre-reboot" | "steady-state"): Promise<Reply> {
+  async #post(operation: "pre-reboot" | "steady-state"): Promise<LockResult> {
     const { url, group, id, timeoutMs = TIMEOUT_MS } = this.options;
     const target = `${url.replace(/\/+$/, "")}/v1/${operation}`;
     try {
@@ -63,7 +63,7 @@ export class FleetLock implements GateBackend {
         if (error instanceof BodyTooLarge) return error.message;
         throw error;
       });
-      return judge(target, response.status, said(text));
+      return classifyErrorResponse(target, response.status, extractErrorMessage(text));
     } catch (error) {
       const why = error instanceof DOMException && error.name === "TimeoutError"
         ? `no response within ${timeoutMs} ms`
@@ -78,14 +78,14 @@ export class FleetLock implements GateBackend {
  * uses 500). Since a handoff may proceed when the server is unreachable, only clear cases count as that: 502 to 504
  * from a proxy, and airlock timing out on etcd.
  */
-function judge(target: string, status: number, text: string): Reply {
-  const isAway = (status >= 502 && status <= 504) || /context deadline exceeded/.test(text);
-  const answered = `${target} returned status ${status}${text === "" ? "" : `: ${text}`}`;
-  return isAway ? { kind: "away", problem: answered } : { kind: "closed", why: answered };
+function classifyErrorResponse(target: string, status: number, text: string): LockResult {
+  const isUnreachable = (status >= 502 && status <= 504) || /context deadline exceeded/.test(text);
+  const message = `${target} returned status ${status}${text === "" ? "" : `: ${text}`}`;
+  return isUnreachable ? { kind: "away", problem: message } : { kind: "closed", why: message };
 }
 
 /** Extracts a one-line message from an error body, which is plain text or `{"kind": ..., "value": ...}`. */
-function said(text: string): string {
+function extractErrorMessage(text: string): string {
   let plain = text;
   try {
     const { value } = JSON.parse(text);
@@ -93,5 +93,5 @@ function said(text: string): string {
   } catch {
     // The body is not JSON, so use it as it is.
   }
-  return plain.replaceAll(/\s+/g, " ").trim().slice(0, MAX_SAID);
+  return plain.replaceAll(/\s+/g, " ").trim().slice(0, MAX_MESSAGE_LENGTH);
 }

@@ -6,24 +6,24 @@ import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { FleetGate } from "../../runtime/service/ports.ts";
 import { reason } from "../../base/errors.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
-import type { Taken } from "../envoy/snapshots.ts";
+import type { SnapshotResult } from "../envoy/snapshots.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /** Decides whether this node may hot restart now: a FleetLock server or a file of approvals. */
 export interface GateBackend {
   /** Whether an approval is a lock that must be released afterwards. */
-  readonly hasPlaces: boolean;
+  readonly usesLock: boolean;
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
   leave(): Promise<string | undefined>;
 }
 
-interface Recorded extends GateRecord {
+interface GateFileContent extends GateRecord {
   /** How many times epochd has started since an epoch with the last approved bootstrap was LIVE. */
   readonly starts?: number | undefined;
 }
 
 /** The gate state that a supervisor loads at startup. */
-export interface Begun {
+export interface InitialGateState {
   readonly record: GateRecord;
   /**
    * Which bootstrap to start with. Absent for a slot of a pod that has already served, which continues with the other
@@ -41,7 +41,7 @@ export interface Begun {
 export class RecordedGate implements FleetGate {
   readonly #path: string;
   /** The fleet lock that this supervisor may hold. Another supervisor in the same state directory tracks its own. */
-  #place: GateRecord["place"];
+  #lock: GateRecord["place"];
   #hasRequestedLock = false;
   readonly #queue = new TaskQueue();
 
@@ -49,7 +49,7 @@ export class RecordedGate implements FleetGate {
     stateDir: string,
     private readonly backend: GateBackend,
     /** Takes a snapshot of the last bootstrap that was rolled out to the whole fleet. */
-    private readonly takeFleets?: () => Promise<Taken>,
+    private readonly snapshotFleetBootstrap?: () => Promise<SnapshotResult>,
   ) {
     this.#path = join(stateDir, "gate.json");
   }
@@ -58,15 +58,15 @@ export class RecordedGate implements FleetGate {
    * Loads gate.json and chooses the bootstrap for the first start. With `isCounted`, that start is recorded as an
    * attempt of the bootstrap.
    */
-  async begin(isSlot = false, { isCounted = true } = {}): Promise<Begun> {
-    const { place, admitted: own, starts = 0 } = await read(this.#path);
-    this.#place = place;
-    const isByDigest = this.backend.hasPlaces ? {} : { isByDigest: true } as const;
+  async load(isSlot = false, { isCounted = true } = {}): Promise<InitialGateState> {
+    const { place, admitted: own, starts = 0 } = await readGateFile(this.#path);
+    this.#lock = place;
+    const isByDigest = this.backend.usesLock ? {} : { isByDigest: true } as const;
     if (own !== undefined && isSlot) return { record: { place, ...isByDigest } };
-    const taken = await this.takeFleets?.();
+    const taken = await this.snapshotFleetBootstrap?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = chooseFirstBootstrap({ own, fleet, starts });
-    if (isCounted && (own !== undefined || fleet !== undefined)) await this.#write({ starts: starts + 1 });
+    if (isCounted && (own !== undefined || fleet !== undefined)) await this.#updateFile({ starts: starts + 1 });
     return {
       record: { place, ...isByDigest, ...(first.snapshot === undefined ? {} : { admitted: first.snapshot }) },
       first,
@@ -77,16 +77,16 @@ export class RecordedGate implements FleetGate {
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse> {
     return this.#queue.run(async () => {
       const { backend } = this;
-      const isFirstRequest = backend.hasPlaces && this.#place === undefined;
+      const isFirstRequest = backend.usesLock && this.#lock === undefined;
       if (isFirstRequest) {
         // Record the lock before requesting it: the server may grant it even if the response is lost.
-        const problem = await this.#record({});
+        const problem = await this.#recordLock({});
         if (problem !== undefined) return { kind: "away", problem };
       }
       this.#hasRequestedLock = true;
       const answer = await backend.ask(serving, refused);
       // A denial does not release a lock from an earlier request, so clear the record only for a first request.
-      if (answer.kind === "closed" && isFirstRequest) await this.#record(undefined);
+      if (answer.kind === "closed" && isFirstRequest) await this.#recordLock(undefined);
       return answer;
     });
   }
@@ -94,20 +94,20 @@ export class RecordedGate implements FleetGate {
   leave(): Promise<string | undefined> {
     return this.#queue.run(async () => {
       const problem = await this.backend.leave();
-      if (problem === undefined) await this.#record(undefined);
+      if (problem === undefined) await this.#recordLock(undefined);
       return problem;
     });
   }
 
   keepPlace(keptFor: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#record({ keptFor });
+      await this.#recordLock({ keptFor });
     });
   }
 
   keepAdmitted(admitted: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#write({ admitted, starts: 0 });
+      await this.#updateFile({ admitted, starts: 0 });
     });
   }
 
@@ -117,19 +117,19 @@ export class RecordedGate implements FleetGate {
    */
   async close(): Promise<void> {
     await this.#queue.flush();
-    if (this.#hasRequestedLock && this.#place !== undefined && this.#place.keptFor === undefined) await this.leave();
+    if (this.#hasRequestedLock && this.#lock !== undefined && this.#lock.keptFor === undefined) await this.leave();
   }
 
-  async #record(place: GateRecord["place"]): Promise<string | undefined> {
-    const problem = await this.#write({ place });
-    if (problem === undefined || place === undefined) this.#place = place;
+  async #recordLock(place: GateRecord["place"]): Promise<string | undefined> {
+    const problem = await this.#updateFile({ place });
+    if (problem === undefined || place === undefined) this.#lock = place;
     return problem;
   }
 
   /** Merges `patch` into gate.json atomically. Returns an error message, or undefined on success. */
-  async #write(patch: Recorded): Promise<string | undefined> {
+  async #updateFile(patch: GateFileContent): Promise<string | undefined> {
     try {
-      await replaceFile(this.#path, `${JSON.stringify({ ...await read(this.#path), ...patch })}\n`);
+      await replaceFile(this.#path, `${JSON.stringify({ ...await readGateFile(this.#path), ...patch })}\n`);
       return undefined;
     } catch (error) {
       return `write ${this.#path}: ${reason(error)}`;
@@ -138,13 +138,13 @@ export class RecordedGate implements FleetGate {
 }
 
 /** Reads gate.json. Returns an empty record if the file is missing or corrupt. */
-async function read(path: string): Promise<Recorded> {
+async function readGateFile(path: string): Promise<GateFileContent> {
   try {
     const { place, admitted, starts } = JSON.parse(await readText(path));
     const keptFor = place?.keptFor;
-    const isPlace = typeof place === "object" && place !== null;
+    const hasLock = typeof place === "object" && place !== null;
     return {
-      ...(isPlace ? { place: typeof keptFor === "string" ? { keptFor } : {} } : {}),
+      ...(hasLock ? { place: typeof keptFor === "string" ? { keptFor } : {} } : {}),
       ...(typeof admitted === "string" ? { admitted } : {}),
       ...(typeof starts === "number" ? { starts } : {}),
     };

@@ -5,42 +5,42 @@
  */
 
 /** How the end of an HTTP body is marked: by chunked encoding, or else by its length in `bodyBytes`. */
-export interface BodyShape {
+export interface BodyFraming {
   readonly bodyBytes: number;
   readonly isChunked: boolean;
 }
 
 /** Reads the next bytes from a connection. Resolves to undefined when the peer has closed it. */
-export type ReadSome = () => Promise<Uint8Array | undefined>;
+export type ReadChunk = () => Promise<Uint8Array | undefined>;
 
 /** The size limit for a chunk-size line or a trailer line. */
-const MOST_LINE_BYTES = 1_024;
-const MOST_TRAILER_LINES = 64;
-const largestChunk = /^[0-9a-fA-F]{1,8}$/;
+const MAX_LINE_BYTES = 1_024;
+const MAX_TRAILER_LINES = 64;
+const CHUNK_SIZE_PATTERN = /^[0-9a-fA-F]{1,8}$/;
 
 /**
  * Yields an HTTP body without its framing, reading only as fast as it is consumed. The caller limits the total size.
  *
- * @param first The bytes that were already read after the headers.
+ * @param alreadyRead The bytes that were already read after the headers.
  * @throws {Error} If the body is truncated or its chunk framing is invalid.
  */
 export async function* readBody(
-  shape: BodyShape,
-  first: Uint8Array,
-  readSome: ReadSome,
+  framing: BodyFraming,
+  alreadyRead: Uint8Array,
+  readSome: ReadChunk,
 ): AsyncGenerator<Uint8Array, void, void> {
-  const source = new Source(first, readSome);
-  if (!shape.isChunked) return yield* source.take(shape.bodyBytes);
+  const source = new BufferedReader(alreadyRead, readSome);
+  if (!framing.isChunked) return yield* source.readBytes(framing.bodyBytes);
   for (;;) {
     const line = (await source.line()).split(";", 1)[0]!.trim();
-    if (!largestChunk.test(line)) throw new Error("invalid chunk size");
+    if (!CHUNK_SIZE_PATTERN.test(line)) throw new Error("invalid chunk size");
     const size = parseInt(line, 16);
     if (size === 0) break;
-    yield* source.take(size);
+    yield* source.readBytes(size);
     if (await source.line() !== "") throw new Error("a chunk is longer than its declared size");
   }
   for (let lines = 0; await source.line() !== "";) {
-    if (++lines > MOST_TRAILER_LINES) throw new Error("the chunked body has too many trailer lines");
+    if (++lines > MAX_TRAILER_LINES) throw new Error("the chunked body has too many trailer lines");
   }
 }
 
@@ -54,14 +54,14 @@ export function encodeChunk(bytes: Uint8Array): Uint8Array {
   return chunk;
 }
 
-class Source {
-  constructor(private held: Uint8Array, private readonly readSome: ReadSome) {}
+class BufferedReader {
+  constructor(private buffered: Uint8Array, private readonly readSome: ReadChunk) {}
 
-  async *take(count: number): AsyncGenerator<Uint8Array, void, void> {
+  async *readBytes(count: number): AsyncGenerator<Uint8Array, void, void> {
     for (let left = count; left > 0;) {
-      if (this.held.length === 0) await this.#more();
-      const piece = this.held.subarray(0, left);
-      this.held = this.held.subarray(piece.length);
+      if (this.buffered.length === 0) await this.#refill();
+      const piece = this.buffered.subarray(0, left);
+      this.buffered = this.buffered.subarray(piece.length);
       left -= piece.length;
       yield piece;
     }
@@ -71,19 +71,19 @@ class Source {
   async line(): Promise<string> {
     let line = "";
     for (;;) {
-      if (this.held.length === 0) await this.#more();
-      const end = this.held.indexOf(10);
-      const part = end < 0 ? this.held : this.held.subarray(0, end);
-      line += String.fromCharCode(...part.subarray(0, MOST_LINE_BYTES));
-      this.held = this.held.subarray(end < 0 ? part.length : end + 1);
-      if (line.length > MOST_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
+      if (this.buffered.length === 0) await this.#refill();
+      const end = this.buffered.indexOf(10);
+      const part = end < 0 ? this.buffered : this.buffered.subarray(0, end);
+      line += String.fromCharCode(...part.subarray(0, MAX_LINE_BYTES));
+      this.buffered = this.buffered.subarray(end < 0 ? part.length : end + 1);
+      if (line.length > MAX_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
       if (end >= 0) return line.replace(/\r$/, "");
     }
   }
 
-  async #more(): Promise<void> {
+  async #refill(): Promise<void> {
     const more = await this.readSome();
     if (more === undefined) throw new Error("the connection ended in the middle of the body");
-    this.held = more;
+    this.buffered = more;
   }
 }

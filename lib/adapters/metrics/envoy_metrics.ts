@@ -17,40 +17,40 @@ import { Sums } from "../../observe/metrics/sums.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import { getStream, getText, HttpStatusError, openAdmin } from "./own_admin.ts";
-import type { KeptSums, SumsFile } from "./sums_file.ts";
+import { connectToAdmin, getStream, getText, HttpStatusError } from "./own_admin.ts";
+import type { CounterOffsetsFile, SavedCounterOffsets } from "./sums_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-const TARGET = "/stats/prometheus";
+const PROMETHEUS_PATH = "/stats/prometheus";
 /**
  * The idle timeout of a scrape, equal to Prometheus' default timeout. Envoy builds the whole response before sending
  * any of it, which takes 1 to 3 s for 5,000 clusters.
  */
-const SILENCE_MS = 10_000;
+const IDLE_TIMEOUT_MS = 10_000;
 /** The size limit for a compressed scrape, enough for about 100,000 clusters. */
 const MAX_GZIP_BYTES = 67_108_864;
 
 /**
  * The epoch being scraped. Its counter offsets must be kept as long as it serves, or the exported counters would drop.
  */
-interface Counted extends KeptSums {
+interface ScrapedEpoch extends SavedCounterOffsets {
   /** Identifies the spawn of this epoch. Absent if another supervisor started it. */
   readonly attempt?: number;
   connection: HttpConnection;
-  readonly forLast: HttpConnection;
+  readonly finalScrapeConnection: HttpConnection;
 }
 
 /** The dependencies of `EnvoyMetrics`. */
 export interface EnvoyMetricsOptions {
   readonly holder: AdminHolder;
-  readonly file: SumsFile;
+  readonly file: CounterOffsetsFile;
   /** Called with an explanation when counters reset to zero or their offsets cannot be saved. */
   readonly problem: (problem: string) => void;
 }
 
 /** Exports the serving Envoy's metrics with counters that continue across hot restarts. */
 export class EnvoyMetrics {
-  #counted: Counted | undefined;
+  #scraped: ScrapedEpoch | undefined;
   /** Serializes scrapes and epoch changes, so that a counter value is never processed after a newer one. */
   readonly #queue = new TaskQueue();
 
@@ -60,12 +60,12 @@ export class EnvoyMetrics {
    * Scrapes the serving epoch. The whole response is buffered as gzip, so a slow client cannot tie up the admin
    * connection. Never rejects.
    */
-  async scrape(newest: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
+  async scrape(serving: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
     try {
       const gzipChunks = await this.#queue.run(async () => {
-        const counted = this.#counted ??= await this.#begin(newest);
-        if (!counted.connection.isOpen) await this.#connectAgain(counted, newest);
-        return await compress(readContinued(counted, query));
+        const scraped = this.#scraped ??= await this.#startTracking(serving);
+        if (!scraped.connection.isOpen) await this.#reconnect(scraped, serving);
+        return await gzipWithLimit(streamMetricsWithOffsets(scraped, query));
       });
       return { kind: "scraped", gzipChunks };
     } catch (error) {
@@ -76,14 +76,14 @@ export class EnvoyMetrics {
   }
 
   /** Switches to an epoch that has become LIVE, and adds its predecessor's final counter values to the offsets. */
-  entered(epoch: Epoch): void {
+  onEpochLive(epoch: Epoch): void {
     void this.#queue.run(async () => {
-      const before = this.#counted;
-      this.#counted = undefined;
+      const before = this.#scraped;
+      this.#scraped = undefined;
       if (before === undefined) return await this.options.file.remove();
       try {
-        this.#counted = await this.#goOn(before, epoch);
-        await this.#keep(this.#counted);
+        this.#scraped = await this.#carryCountersOver(before, epoch);
+        await this.#saveOffsets(this.#scraped);
       } catch (error) {
         await this.options.file.remove();
         // Epoch 0 has no predecessor, so a counter reset is expected and not reported.
@@ -91,7 +91,7 @@ export class EnvoyMetrics {
           this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${reason(error)}`);
         }
       } finally {
-        close(before);
+        closeConnections(before);
       }
     });
   }
@@ -100,13 +100,13 @@ export class EnvoyMetrics {
    * Prepares to take over from another supervisor's Envoy: loads its counter offsets, and connects to it while it still
    * holds the admin address.
    */
-  joins(): void {
+  prepareTakeover(): void {
     void this.#queue.run(async () => {
-      const kept = this.#counted === undefined ? await this.options.file.read() : undefined;
+      const kept = this.#scraped === undefined ? await this.options.file.read() : undefined;
       if (kept === undefined) return;
-      const connection = await openAdmin(this.options.holder, kept.admin, undefined);
-      if (parseServerInfo(await getText(connection, "/server_info", SILENCE_MS))?.epoch === kept.epoch) {
-        this.#counted = { ...kept, connection, forLast: connection };
+      const connection = await connectToAdmin(this.options.holder, kept.admin, undefined);
+      if (parseServerInfo(await getText(connection, "/server_info", IDLE_TIMEOUT_MS))?.epoch === kept.epoch) {
+        this.#scraped = { ...kept, connection, finalScrapeConnection: connection };
       } else connection.close();
     }).catch(() => {
       // The other supervisor's Envoy is gone, so there are no counters to continue.
@@ -114,75 +114,83 @@ export class EnvoyMetrics {
   }
 
   close(): void {
-    if (this.#counted !== undefined) close(this.#counted);
+    if (this.#scraped !== undefined) closeConnections(this.#scraped);
   }
 
-  async #begin(epoch: Epoch): Promise<Counted> {
-    const connection = await openAdmin(this.options.holder, epoch.plan.admin, epoch.pid);
-    const counted = await this.#follow(epoch, new Sums(), connection);
-    await this.#keep(counted);
-    return counted;
+  async #startTracking(epoch: Epoch): Promise<ScrapedEpoch> {
+    const connection = await connectToAdmin(this.options.holder, epoch.plan.admin, epoch.pid);
+    const scraped = await this.#trackEpoch(epoch, new Sums(), connection);
+    await this.#saveOffsets(scraped);
+    return scraped;
   }
 
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
-  async #follow(
+  async #trackEpoch(
     { number, attempt, plan: { admin }, pid }: Epoch,
     sums: Sums,
     connection: HttpConnection,
-  ): Promise<Counted> {
+  ): Promise<ScrapedEpoch> {
     try {
-      const forLast = await openAdmin(this.options.holder, admin, pid);
-      return { epoch: number, attempt, admin, sums, connection, forLast };
+      const finalScrapeConnection = await connectToAdmin(this.options.holder, admin, pid);
+      return { epoch: number, attempt, admin, sums, connection, finalScrapeConnection };
     } catch (error) {
       connection.close();
       throw error;
     }
   }
 
-  async #connectAgain(counted: Counted, { attempt, plan, pid }: Epoch): Promise<void> {
-    if (counted.attempt !== attempt) {
-      throw new Error(`the admin connection to epoch ${counted.epoch} is closed and cannot be reopened`);
+  async #reconnect(scraped: ScrapedEpoch, { attempt, plan, pid }: Epoch): Promise<void> {
+    if (scraped.attempt !== attempt) {
+      throw new Error(`the admin connection to epoch ${scraped.epoch} is closed and cannot be reopened`);
     }
-    counted.connection = await openAdmin(this.options.holder, plan.admin, pid);
+    scraped.connection = await connectToAdmin(this.options.holder, plan.admin, pid);
   }
 
-  async #goOn({ epoch, sums, forLast }: Counted, successor: Epoch): Promise<Counted> {
+  async #carryCountersOver(
+    { epoch, sums, finalScrapeConnection: forLast }: ScrapedEpoch,
+    successor: Epoch,
+  ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
-    const connection = await openAdmin(this.options.holder, successor.plan.admin, successor.pid);
+    const connection = await connectToAdmin(this.options.holder, successor.plan.admin, successor.pid);
     try {
       // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
       // when the request arrives, however late it is read.
-      const [first, last] = [getStream(connection, TARGET, SILENCE_MS), getStream(forLast, TARGET, SILENCE_MS)];
-      await read(last, lastScrape(sums));
+      const [first, last] = [
+        getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
+        getStream(forLast, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
+      ];
+      await feedExposition(last, lastScrape(sums));
       sums.beginNext();
-      await read(first, firstScrape(sums));
+      await feedExposition(first, firstScrape(sums));
     } catch (error) {
       connection.close();
       throw error;
     }
-    return await this.#follow(successor, sums, connection);
+    return await this.#trackEpoch(successor, sums, connection);
   }
 
-  async #keep(counted: Counted): Promise<void> {
-    const problem = await this.options.file.write(counted);
+  async #saveOffsets(scraped: ScrapedEpoch): Promise<void> {
+    const problem = await this.options.file.write(scraped);
     if (problem !== undefined) this.options.problem(problem);
   }
 }
 
 /** Streams Envoy's Prometheus text with the counter offsets of earlier epochs added. */
-async function* readContinued(
-  { sums, connection }: Counted,
+async function* streamMetricsWithOffsets(
+  { sums, connection }: ScrapedEpoch,
   { usedOnly, filter }: ScrapeQuery,
 ): AsyncGenerator<Uint8Array<ArrayBuffer>> {
   const parameters = [...(usedOnly ? ["usedonly"] : []), ...(filter ? [`filter=${encodeURIComponent(filter)}`] : [])];
   const isPartial = parameters.length > 0;
   const scrape = new ContinuedScrape(sums, { isPartial });
-  const target = isPartial ? `${TARGET}?${parameters.join("&")}` : TARGET;
-  for await (const piece of getStream(connection, target, SILENCE_MS)) yield scrape.take(piece);
+  const target = isPartial ? `${PROMETHEUS_PATH}?${parameters.join("&")}` : PROMETHEUS_PATH;
+  for await (const piece of getStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.take(piece);
   if (!scrape.isWhole) throw new Error("Envoy's response ends in the middle of a line");
 }
 
-async function compress(text: AsyncIterable<Uint8Array<ArrayBuffer>>): Promise<readonly Uint8Array<ArrayBuffer>[]> {
+async function gzipWithLimit(
+  text: AsyncIterable<Uint8Array<ArrayBuffer>>,
+): Promise<readonly Uint8Array<ArrayBuffer>[]> {
   const chunks: Uint8Array<ArrayBuffer>[] = [];
   let bytes = 0;
   for await (const chunk of ReadableStream.from(text).pipeThrough(new CompressionStream("gzip"))) {
@@ -193,12 +201,12 @@ async function compress(text: AsyncIterable<Uint8Array<ArrayBuffer>>): Promise<r
   return chunks;
 }
 
-function close({ connection, forLast }: Counted): void {
+function closeConnections({ connection, finalScrapeConnection: forLast }: ScrapedEpoch): void {
   connection.close();
   forLast.close();
 }
 
-async function read(text: AsyncIterable<Uint8Array>, exposition: Exposition): Promise<void> {
+async function feedExposition(text: AsyncIterable<Uint8Array>, exposition: Exposition): Promise<void> {
   for await (const piece of text) exposition.take(piece);
   if (!exposition.isWhole) throw new Error("Envoy's response ends in the middle of a line");
 }

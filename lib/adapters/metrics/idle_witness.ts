@@ -1,20 +1,20 @@
 import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
-import { CONNECTIONS_TARGET, parseStats, sumConnections } from "../envoy/admin.ts";
+import { CONNECTION_STATS_URL, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { getText, openAdmin } from "./own_admin.ts";
+import { connectToAdmin, getText } from "./own_admin.ts";
 
-const SILENCE_MS = 1_000;
+const IDLE_TIMEOUT_MS = 1_000;
 
 /**
  * Detects that a predecessor has had no client since before its successor started, so that it has no stats left to pass
  * on. A draining Envoy closes an admin connection after one response, so it can be queried only once.
  */
-export class IdleWitness {
+export class IdlePredecessorDetector {
   #watched: { readonly pid: number; readonly connection: HttpConnection; readonly total: number } | undefined;
   /** The pid of the last predecessor that was found to be idle. */
-  #idle: number | undefined;
+  #idlePid: number | undefined;
 
   constructor(private readonly holder: AdminHolder) {}
 
@@ -22,8 +22,8 @@ export class IdleWitness {
   async watch({ plan, pid }: Epoch): Promise<void> {
     this.close();
     if (pid === undefined) return;
-    const connection = await openAdmin(this.holder, plan.admin, pid);
-    const { active, total } = await count(connection);
+    const connection = await connectToAdmin(this.holder, plan.admin, pid);
+    const { active, total } = await readConnectionCounts(connection);
     if (active === 0) this.#watched = { pid, connection, total };
     else connection.close();
   }
@@ -36,11 +36,11 @@ export class IdleWitness {
     const watched = this.#watched;
     if (watched?.pid === pid) {
       this.#watched = undefined;
-      const now = await count(watched.connection).catch(() => undefined);
+      const now = await readConnectionCounts(watched.connection).catch(() => undefined);
       watched.connection.close();
-      if (now?.active === 0 && now.total === watched.total) this.#idle = pid;
+      if (now?.active === 0 && now.total === watched.total) this.#idlePid = pid;
     }
-    return this.#idle === pid;
+    return this.#idlePid === pid;
   }
 
   close(): void {
@@ -49,8 +49,8 @@ export class IdleWitness {
   }
 }
 
-async function count(connection: HttpConnection): Promise<Connections> {
-  const stats = parseStats(await getText(connection, CONNECTIONS_TARGET, SILENCE_MS));
+async function readConnectionCounts(connection: HttpConnection): Promise<Connections> {
+  const stats = parseStats(await getText(connection, CONNECTION_STATS_URL, IDLE_TIMEOUT_MS));
   if (stats === undefined) throw new Error("invalid /stats response from Envoy");
   return sumConnections(stats);
 }

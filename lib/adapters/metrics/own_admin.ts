@@ -27,7 +27,7 @@ export class HttpStatusError extends Error {
  *
  * @throws {Error} If the connection fails or another process listens on the address.
  */
-export async function openAdmin(
+export async function connectToAdmin(
   holders: AdminHolder,
   admin: AdminAddress,
   pid: number | undefined,

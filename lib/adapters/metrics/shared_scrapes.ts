@@ -16,7 +16,7 @@ export type QueryEnvoy = (query: ScrapeQuery) => Promise<EnvoyScrape>;
  * at most a quarter of Envoy's main thread, and the two cheaper kinds an eighth each. Each kind has its own queue, so
  * it cannot delay the others.
  */
-const IDLE_FACTORS = { authenticated: 0, complete: 3, usedOnly: 7, filtered: 7 };
+const PAUSE_FACTORS = { authenticated: 0, complete: 3, usedOnly: 7, filtered: 7 };
 /**
  * If a scrape queue will stay paused for longer than this, a client with the same query gets the previous result
  * instead of waiting.
@@ -25,21 +25,21 @@ const MAX_WAIT_MS = 1_000;
 
 /** Merges identical concurrent scrapes of Envoy's metrics, and throttles unauthenticated ones. */
 export class SharedScrapes {
-  readonly #queues = new Map<keyof typeof IDLE_FACTORS, ScrapeQueue>();
+  readonly #queues = new Map<keyof typeof PAUSE_FACTORS, ScrapeQueue>();
 
   constructor(private readonly queryEnvoy: QueryEnvoy, private readonly clock: Clock) {}
 
   /** Resolves when the metrics have been read from Envoy, or when the client has disconnected. Never rejects. */
   scrape({ usedOnly, filter, isAuthenticated, gone }: ScrapeRequest): Promise<EnvoyScrape> {
     const kind = isAuthenticated ? "authenticated" : filter !== "" ? "filtered" : usedOnly ? "usedOnly" : "complete";
-    const queue = this.#queues.get(kind) ?? new ScrapeQueue(this.queryEnvoy, this.clock, IDLE_FACTORS[kind]);
+    const queue = this.#queues.get(kind) ?? new ScrapeQueue(this.queryEnvoy, this.clock, PAUSE_FACTORS[kind]);
     this.#queues.set(kind, queue);
     return queue.scrape({ usedOnly, filter }, gone);
   }
 
   /** Ends the pauses between scrapes, since the cached results and measured costs belong to the previous epoch. */
   onEpochLive(): void {
-    for (const queue of this.#queues.values()) queue.endIdleTime();
+    for (const queue of this.#queues.values()) queue.endPause();
   }
 }
 
@@ -55,22 +55,22 @@ class ScrapeQueue {
   /** The queued or running queries that still have a waiting client. */
   readonly #pending = new Map<string, PendingQuery>();
   #isWorking = false;
-  #idle:
+  #pause:
     | { readonly untilMs: number; readonly lastKey: string; readonly lastResult: EnvoyScrape; end(): void }
     | undefined;
 
   constructor(
     private readonly queryEnvoy: QueryEnvoy,
     private readonly clock: Clock,
-    private readonly idleFactor: number,
+    private readonly pauseFactor: number,
   ) {}
 
   scrape(query: ScrapeQuery, gone: AbortSignal): Promise<EnvoyScrape> {
     if (gone.aborted) return Promise.resolve(CLIENT_LEFT);
     const key = `${query.usedOnly} ${query.filter}`;
-    const idle = this.#idle;
-    if (idle?.lastKey === key && idle.untilMs - this.clock.nowMs() > MAX_WAIT_MS) {
-      return Promise.resolve(idle.lastResult);
+    const pause = this.#pause;
+    if (pause?.lastKey === key && pause.untilMs - this.clock.nowMs() > MAX_WAIT_MS) {
+      return Promise.resolve(pause.lastResult);
     }
     const pending = this.#pending.get(key) ?? { query, clients: new Set() };
     this.#pending.set(key, pending);
@@ -81,16 +81,16 @@ class ScrapeQueue {
         if (pending.clients.size === 0) this.#remove(key, pending);
         resolve(CLIENT_LEFT);
       }, { once: true });
-      if (!this.#isWorking) void this.#work();
+      if (!this.#isWorking) void this.#processQueue();
     });
   }
 
-  endIdleTime(): void {
-    this.#idle?.end();
-    this.#idle = undefined;
+  endPause(): void {
+    this.#pause?.end();
+    this.#pause = undefined;
   }
 
-  async #work(): Promise<void> {
+  async #processQueue(): Promise<void> {
     this.#isWorking = true;
     // A Map's iterator also visits the entries that are added meanwhile.
     for (const [key, pending] of this.#pending) {
@@ -98,12 +98,12 @@ class ScrapeQueue {
       const result = await this.queryEnvoy(pending.query);
       this.#remove(key, pending);
       for (const resolve of pending.clients) resolve(result);
-      const idleMs = this.idleFactor * (this.clock.nowMs() - startMs);
+      const pauseMs = this.pauseFactor * (this.clock.nowMs() - startMs);
       await new Promise<void>((end) => {
-        this.#idle = { untilMs: this.clock.nowMs() + idleMs, lastKey: key, lastResult: result, end };
-        this.clock.after(idleMs, end);
+        this.#pause = { untilMs: this.clock.nowMs() + pauseMs, lastKey: key, lastResult: result, end };
+        this.clock.after(pauseMs, end);
       });
-      this.#idle = undefined;
+      this.#pause = undefined;
     }
     this.#isWorking = false;
   }

@@ -7,26 +7,26 @@
  */
 
 import type { Epoch } from "../../core/model/epoch.ts";
-import { gaugesTarget, parseStats } from "../envoy/admin.ts";
+import { buildGaugesUrl, parseStats } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { getText, openAdmin } from "./own_admin.ts";
+import { connectToAdmin, getText } from "./own_admin.ts";
 
 /**
  * The timeout is generous because there is only one attempt: a draining Envoy closes the connection after one response.
  */
-const SILENCE_MS = 10_000;
+const IDLE_TIMEOUT_MS = 10_000;
 
-interface Followed {
+interface TrackedEpoch {
   readonly epoch: Epoch;
   readonly connection: Promise<HttpConnection | undefined>;
   count?: Promise<number>;
 }
 
 /** Reads how many connections of an exited grandparent a predecessor still reports. */
-export class StaleCount {
+export class StaleConnectionCounter {
   /** The serving epoch and its predecessor. */
-  #followed: readonly Followed[] = [];
+  #tracked: readonly TrackedEpoch[] = [];
 
   constructor(private readonly holder: AdminHolder) {}
 
@@ -34,37 +34,39 @@ export class StaleCount {
    * Connects to an epoch as soon as it is LIVE. Later may be too late, since a successor in another pod takes the admin
    * address without notice.
    */
-  follow(epoch: Epoch): void {
-    this.#keep(({ number }) => number === epoch.number - 1);
+  trackEpoch(epoch: Epoch): void {
+    this.#retainEpochs(({ number }) => number === epoch.number - 1);
     if (epoch.number === 0) return;
-    const connection = openAdmin(this.holder, epoch.plan.admin, epoch.pid).catch(() => undefined);
-    this.#followed = [...this.#followed, { epoch, connection }];
+    const connection = connectToAdmin(this.holder, epoch.plan.admin, epoch.pid).catch(() => undefined);
+    this.#tracked = [...this.#tracked, { epoch, connection }];
   }
 
   /**
    * Returns how many stale connections the predecessor adds to its successor's gauge. Returns 0 if unknown, which can
    * lengthen a drain but never ends it early.
    */
-  async of(isParent: (epoch: Epoch) => boolean): Promise<number> {
-    const parent = this.#followed.find(({ epoch }) => isParent(epoch));
-    return parent === undefined ? 0 : await (parent.count ??= parent.connection.then(ask).catch(() => 0));
+  async getStaleCount(isParent: (epoch: Epoch) => boolean): Promise<number> {
+    const parent = this.#tracked.find(({ epoch }) => isParent(epoch));
+    return parent === undefined
+      ? 0
+      : await (parent.count ??= parent.connection.then(readParentConnections).catch(() => 0));
   }
 
   close(): void {
-    this.#keep(() => false);
+    this.#retainEpochs(() => false);
   }
 
-  #keep(isKept: (epoch: Epoch) => boolean): void {
-    for (const { epoch, connection } of this.#followed) {
+  #retainEpochs(isKept: (epoch: Epoch) => boolean): void {
+    for (const { epoch, connection } of this.#tracked) {
       if (!isKept(epoch)) void connection.then((open) => open?.close());
     }
-    this.#followed = this.#followed.filter(({ epoch }) => isKept(epoch));
+    this.#tracked = this.#tracked.filter(({ epoch }) => isKept(epoch));
   }
 }
 
-async function ask(connection: HttpConnection | undefined): Promise<number> {
+async function readParentConnections(connection: HttpConnection | undefined): Promise<number> {
   if (connection === undefined) return 0;
-  const text = await getText(connection, gaugesTarget("^server\\.parent_connections$"), SILENCE_MS);
+  const text = await getText(connection, buildGaugesUrl("^server\\.parent_connections$"), IDLE_TIMEOUT_MS);
   connection.close();
   return parseStats(text)?.get("server.parent_connections") ?? 0;
 }

@@ -8,7 +8,7 @@ import { Sums } from "../../observe/metrics/sums.ts";
 import { addressSchema } from "../peers/owner_file.ts";
 
 /** The counter offsets of one epoch: the totals that earlier epochs have counted. */
-export interface KeptSums {
+export interface SavedCounterOffsets {
   /** The epoch to whose counters the offsets are added. */
   readonly epoch: number;
   readonly admin: AdminAddress;
@@ -22,7 +22,7 @@ const headSchema = z.lazy(() => z.looseObject({ epoch: z.int().check(z.nonnegati
  * The file `envoy_counters` in the state directory, which passes the counter offsets on to the next supervisor. It
  * exists only while Envoy's metrics are being scraped.
  */
-export class SumsFile {
+export class CounterOffsetsFile {
   readonly #path: string;
 
   constructor(stateDir: string) {
@@ -30,7 +30,7 @@ export class SumsFile {
   }
 
   /** Reads the counter offsets. Returns undefined if the file is missing or corrupt. */
-  async read(): Promise<KeptSums | undefined> {
+  async read(): Promise<SavedCounterOffsets | undefined> {
     try {
       const bytes = await readBytes(this.#path);
       const end = bytes.indexOf(10);
@@ -43,7 +43,7 @@ export class SumsFile {
   }
 
   /** Replaces the file atomically. Returns an error message, or undefined on success. */
-  async write({ epoch, admin, sums }: KeptSums): Promise<string | undefined> {
+  async write({ epoch, admin, sums }: SavedCounterOffsets): Promise<string | undefined> {
     const temporary = temporaryFor(this.#path);
     try {
       await Deno.writeTextFile(temporary, `${JSON.stringify({ epoch, admin })}\n`, { mode: 0o600 });

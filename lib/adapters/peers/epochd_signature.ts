@@ -4,7 +4,7 @@
 import { createHash } from "node:crypto";
 import { notReadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
-import { parseSignature, signatureProblem } from "../../base/minisign.ts";
+import { parseSignature, verifySignature } from "../../base/minisign.ts";
 import { signatureOf } from "../../install/succession.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { writableByOthers } from "../files/owner_writable_file.ts";
@@ -36,7 +36,7 @@ export async function unsigned(path: string, publicKeys: readonly string[]): Pro
     const signature = parseSignature(text);
     const why = signature === undefined
       ? "is no minisign signature"
-      : await signatureProblem(signature, known.keys, await contentOf(path));
+      : await verifySignature(signature, known.keys, await contentOf(path));
     return why === undefined ? undefined : refuseUpgrade("signature_invalid", `${beside} ${why}`);
   } catch (error) {
     return refuseUpgrade("signature_invalid", `${path} can't be verified: ${reason(error)}`);
@@ -48,10 +48,10 @@ async function whyWritableByOthers(path: string): Promise<string | undefined> {
   return notReadable(info, Infinity) ?? ownerProblem(info, thisTrust()) ?? writableByOthers(info);
 }
 
-async function contentOf(path: string): Promise<Parameters<typeof signatureProblem>[2]> {
+async function contentOf(path: string): Promise<Parameters<typeof verifySignature>[2]> {
   using file = await Deno.open(path);
   const { size } = await file.stat();
   const hash = createHash("blake2b512");
   for await (const piece of file.readable) hash.update(piece);
-  return { blake2b512: hash.digest(), sizeBytes: size, whole: () => Deno.readFile(path) };
+  return { blake2b512: hash.digest(), sizeBytes: size, readAll: () => Deno.readFile(path) };
 }

@@ -9,7 +9,7 @@ import type { ChildProcess, Processes, SocketKind, Spawned, SpawnRequest } from 
 import { ELF_HEADER_BYTES, elfSize, foreignHeader, notElf } from "../binary_store/elf.ts";
 import { endAsOthers, endFirst } from "./first_to_end.ts";
 import { OpenBinaries } from "./open_binaries.ts";
-import { epochArgs, epochEnv, type EpochFlags } from "../envoy/argv.ts";
+import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
 import { spawn, type Started } from "../system/spawn.ts";
 import { ownSession } from "../../base/start_directory.ts";
@@ -46,9 +46,9 @@ export class EnvoyProcesses implements Processes {
     if (foreign !== undefined) return { kind: "failed", refusal: foreign };
     this.options.restore?.(plan.bootstrapPath);
     const { sockets, starter = ownChildren } = this.options;
-    const socketPath = sockets?.pathFor(epoch);
-    const args = epochArgs(this.options.flagsOf(plan), epoch, plan.bootstrapPath, socketPath);
-    const env = { ...epochEnv(epoch), ...this.options.environment?.(epoch) };
+    const socketPath = sockets?.getSocketPath(epoch);
+    const args = buildEpochArgs(this.options.flagsOf(plan), epoch, plan.bootstrapPath, socketPath);
+    const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
     const start = () => starter.start(path, args, env, epoch);
     try {
       const outcome = sockets?.start(epoch, socketPath, start) ?? { started: start() };
@@ -61,9 +61,12 @@ export class EnvoyProcesses implements Processes {
         const said = await this.options.lastMessage?.(epoch, plan);
         // For a socket that it can't have (exit code 1) or reach (SIGABRT) Envoy's own words do not say who has it.
         const isOfSockets = exit.code === 1 || exit.signal === "SIGABRT";
-        return (isOfSockets ? await sockets?.whyEnded(epoch, socketPath) : undefined) ?? said;
+        return (isOfSockets ? await sockets?.explainExit(epoch, socketPath) : undefined) ?? said;
       };
-      return { kind: "spawned", process: new ExplainedProcess(started, whyEnded, sockets?.kept(socketPath)) };
+      return {
+        kind: "spawned",
+        process: new ExplainedProcess(started, whyEnded, sockets?.getKindIfNotConfigured(socketPath)),
+      };
     } catch (error) {
       return { kind: "failed", refusal: execRefusal(path, error) };
     }

@@ -2,13 +2,13 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
-import { maskerOf, statedReason } from "./stated_reason.ts";
+import { extractEnvoyError, loadSecretMasker } from "./stated_reason.ts";
 
 /**
  * Matches the log line that Envoy writes before it aborts. Before a normal error exit it writes a bare message instead;
  * any other log line does not explain the exit.
  */
-const ABORT = /^\[.*?\] ((?:panic|assert failure): .*)/s;
+const ABORT_LOG_LINE = /^\[.*?\] ((?:panic|assert failure): .*)/s;
 
 /**
  * Reads the files `last-message-0` to `last-message-2` in the state directory, where a library preloaded into Envoy
@@ -21,9 +21,9 @@ export class LastMessages {
    * Returns the path for a new epoch's last stderr message. Removes any old file, because the preload library does not
    * overwrite.
    */
-  begin(epoch: number): string {
-    const path = this.#pathOf(epoch);
-    remove(path);
+  prepareFile(epoch: number): string {
+    const path = this.#getPath(epoch);
+    removeIfExists(path);
     return path;
   }
 
@@ -31,21 +31,21 @@ export class LastMessages {
    * Reads and removes the error message of an exited epoch, with secrets masked. Returns undefined if it left none, as
    * after SIGKILL or a crash.
    */
-  async take(epoch: number, plan: Plan): Promise<string | undefined> {
-    const path = this.#pathOf(epoch);
+  async consumeExitReason(epoch: number, plan: Plan): Promise<string | undefined> {
+    const path = this.#getPath(epoch);
     const message = await readText(path).catch(() => "");
-    remove(path);
-    const reason = message.startsWith("[") ? ABORT.exec(message)?.[1] : message;
+    removeIfExists(path);
+    const reason = message.startsWith("[") ? ABORT_LOG_LINE.exec(message)?.[1] : message;
     if (reason === undefined || reason.trim() === "") return undefined;
-    return statedReason(reason, await maskerOf(plan, this.flagsOf(plan))) || undefined;
+    return extractEnvoyError(reason, await loadSecretMasker(plan, this.flagsOf(plan))) || undefined;
   }
 
-  #pathOf(epoch: number): string {
+  #getPath(epoch: number): string {
     return join(this.stateDir, `last-message-${epoch % 3}`);
   }
 }
 
-function remove(path: string): void {
+function removeIfExists(path: string): void {
   try {
     Deno.removeSync(path);
   } catch {

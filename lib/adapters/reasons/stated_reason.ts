@@ -8,22 +8,22 @@ import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
-import { masker } from "./mask.ts";
+import { createSecretMasker } from "./mask.ts";
 
 /**
  * Returns a function that masks the plan's bootstrap values in a message. If the snapshot cannot be read, the secrets
  * are unknown, so the function returns an empty string.
  */
-export async function maskerOf(plan: Plan, flags: EpochFlags): Promise<(said: string) => string> {
+export async function loadSecretMasker(plan: Plan, flags: EpochFlags): Promise<(message: string) => string> {
   const configYaml = findFlagValue(flags.userArgs, "--config-yaml");
   try {
-    return masker([await readText(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
+    return createSecretMasker([await readText(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
   } catch {
     return () => "";
   }
 }
 
-const LONGEST_REASON = 600;
+const MAX_REASON_LENGTH = 600;
 
 /**
  * Extracts the error from the stderr of an Envoy that has exited (1.38 to 1.40), as one line truncated to 600
@@ -31,20 +31,20 @@ const LONGEST_REASON = 600;
  *
  * @param mask Removes secrets from the message.
  */
-export function statedReason(stderr: string, mask = (said: string) => said): string {
+export function extractEnvoyError(stderr: string, mask = (message: string) => message): string {
   const text = stderr.split(/^(?:error initializing configuration '[^']*': |error: )/m).at(-1) ?? "";
   // For a constraint violation, Envoy prints the whole protobuf message, then `\n: ` and the actual error.
-  const said = oneLine(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
+  const message = collapseWhitespace(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
   // Truncate before masking: it searches for every bootstrap value, and Envoy may have printed 64 kB.
-  const short = mask(shortenChain(withoutContent(said)).slice(0, 2 * LONGEST_REASON));
-  return short.length > LONGEST_REASON ? `${short.slice(0, LONGEST_REASON)}...` : short;
+  const short = mask(collapseValidationChain(stripBootstrapDump(message)).slice(0, 2 * MAX_REASON_LENGTH));
+  return short.length > MAX_REASON_LENGTH ? `${short.slice(0, MAX_REASON_LENGTH)}...` : short;
 }
 
 /**
  * Cuts the bootstrap, which may contain secrets, off an error like `Unable to parse JSON as proto (REASON):
  * {bootstrap}`.
  */
-function withoutContent(text: string): string {
+function stripBootstrapDump(text: string): string {
   if (!text.includes("{")) return text;
   return text.replace(/\{.*$/s, "").replace(/(?<![\s:])[\s:]+$/, "") ||
     "Envoy's error message is omitted because it contains the bootstrap";
@@ -54,7 +54,7 @@ function withoutContent(text: string): string {
  * Collapses Envoy's chain of nested validation errors into a field path. For example, `(AError.B: embedded message
  * failed validation | caused by CError.D[0]: ... | caused by EError.F: too large)` becomes `(B.D[0].F: too large)`.
  */
-function shortenChain(text: string): string {
+function collapseValidationChain(text: string): string {
   const causes = text.split(" | caused by ");
   const path: string[] = [];
   for (const [i, cause] of causes.slice(0, -1).entries()) {
@@ -71,6 +71,6 @@ function shortenChain(text: string): string {
 }
 
 /** Collapses all whitespace, including line breaks, into single spaces. */
-export function oneLine(text: string): string {
+export function collapseWhitespace(text: string): string {
   return text.replace(/\s+/g, " ").trim();
 }

@@ -6,19 +6,19 @@
  */
 
 import type { Subscription } from "../../core/model/event.ts";
-import { LISTENERS } from "./subscriptions.ts";
+import { LDS_STAT_PREFIX } from "./subscriptions.ts";
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
 
 /** Envoy's default `initial_fetch_timeout` (1.38 to 1.40). */
-const DEFAULT_MS = 15_000;
+const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
 
 /** The admin URL that returns the config sources of LDS and CDS. */
-export const SOURCES_TARGET = "/config_dump?mask=bootstrap.dynamic_resources";
+export const CONFIG_SOURCES_URL = "/config_dump?mask=bootstrap.dynamic_resources";
 /** The admin URL that returns the dynamic listeners, which contain the config sources of RDS and SDS. */
-export const LISTENERS_TARGET = "/config_dump?resource=dynamic_listeners";
+export const DYNAMIC_LISTENERS_URL = "/config_dump?resource=dynamic_listeners";
 
 /** The xDS state of an Envoy that is still initializing. */
-export interface Waiting {
+export interface InitialFetchState {
   readonly subscriptions: readonly Subscription[];
   /** Returns a subscription's `update_time` gauge in Unix milliseconds, or 0 if it has received no update. */
   readonly updatedAt: (name: string) => number;
@@ -31,27 +31,28 @@ export interface Waiting {
 }
 
 /** Adds to each pending xDS subscription the time left until its `initial_fetch_timeout` expires. */
-export function withTimeouts(waiting: Waiting): readonly Subscription[] {
-  const { subscriptions, updatedAt, startedAt, now } = waiting;
-  const resources = configs(waiting.sources).map((one) => field(asTree(one.bootstrap), "dynamic_resources"));
-  const timeoutOf = (name: string) => Math.min(...resources.flatMap((tree) => timeouts(field(asTree(tree), name))));
+export function addFetchDeadlines(state: InitialFetchState): readonly Subscription[] {
+  const { subscriptions, updatedAt, startedAt, now } = state;
+  const resources = parseConfigDump(state.sources).map((one) => field(asTree(one.bootstrap), "dynamic_resources"));
+  const timeoutOf = (name: string) =>
+    Math.min(...resources.flatMap((tree) => collectFetchTimeoutsMs(field(asTree(tree), name))));
   const clusters = timeoutOf("cds_config");
   const listeners = timeoutOf("lds_config");
   // An RDS or SDS stat name does not identify its config source, so assume the shortest timeout in any listener. If the
   // listener dump is unavailable (too large, or Envoy cannot print it), assume the LDS timeout, which is usually the
   // same.
-  const others = waiting.listeners === undefined
+  const others = state.listeners === undefined
     ? listeners
-    : Math.min(...configs(waiting.listeners).flatMap((one) => timeouts(one)));
+    : Math.min(...parseConfigDump(state.listeners).flatMap((one) => collectFetchTimeoutsMs(one)));
   return subscriptions.map((one) => {
     if (one.isAnswered) return one;
     // Envoy requests clusters first, then listeners, then the routes and secrets that they refer to. Each timer starts
     // when the previous step completes.
     const [timeoutMs, since] = one.name === CLUSTERS
       ? [clusters, startedAt]
-      : one.name === LISTENERS
+      : one.name === LDS_STAT_PREFIX
       ? [listeners, updatedAt(CLUSTERS) || startedAt]
-      : [others, updatedAt(LISTENERS)];
+      : [others, updatedAt(LDS_STAT_PREFIX)];
     if (!Number.isFinite(timeoutMs) || since === 0) return one;
     return { ...one, givesUp: { inMs: since + timeoutMs - now, ofMs: timeoutMs } };
   });
@@ -59,7 +60,7 @@ export function withTimeouts(waiting: Waiting): readonly Subscription[] {
 
 const CLUSTERS = "cluster_manager.cds";
 
-function configs(body: string | undefined): readonly Tree[] {
+function parseConfigDump(body: string | undefined): readonly Tree[] {
   try {
     return list(asTree(JSON.parse(body ?? ""))?.configs);
   } catch {
@@ -71,13 +72,13 @@ function configs(body: string | undefined): readonly Tree[] {
  * Collects the `initial_fetch_timeout`, in milliseconds, of every config source that uses a control plane. Omits 0,
  * which means no timeout.
  */
-function timeouts(value: unknown): readonly number[] {
-  if (Array.isArray(value)) return value.flatMap(timeouts);
+function collectFetchTimeoutsMs(value: unknown): readonly number[] {
+  if (Array.isArray(value)) return value.flatMap(collectFetchTimeoutsMs);
   const tree = asTree(value);
   if (tree === undefined) return [];
-  const asks = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
-  if (!asks) return Object.values(tree).flatMap(timeouts);
+  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
+  if (!usesControlPlane) return Object.values(tree).flatMap(collectFetchTimeoutsMs);
   const given = /^(\d+(?:\.\d+)?)s$/.exec(String(field(tree, "initial_fetch_timeout")))?.[1];
-  const timeoutMs = given === undefined ? DEFAULT_MS : Number(given) * 1_000;
+  const timeoutMs = given === undefined ? DEFAULT_FETCH_TIMEOUT_MS : Number(given) * 1_000;
   return timeoutMs === 0 ? [] : [timeoutMs];
 }

@@ -5,17 +5,17 @@
  */
 
 import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
-import { masker } from "../reasons/mask.ts";
+import { createSecretMasker } from "../reasons/mask.ts";
 
 const TARGET = "/config_dump?resource=dynamic_listeners&mask=name,error_state";
 
 /** The admin URL that returns listener errors together with the rejected configuration. */
-export const WITH_LISTENERS = TARGET;
+export const LISTENER_ERRORS_URL = TARGET;
 /**
  * The admin URL that returns only the error messages. It is the fallback for a rejected listener with an unknown type,
  * which Envoy cannot print (1.38 to 1.40).
  */
-export const REASONS_ALONE = `${TARGET}.details`;
+export const LISTENER_ERROR_DETAILS_URL = `${TARGET}.details`;
 
 /** Matches an error that contains only type names, so it is safe to show without masking. */
 const UNKNOWN_TYPE = /^Didn't find a registered implementation for '[^']*' with type URL: '[^']*'/;
@@ -24,22 +24,22 @@ const UNKNOWN_TYPE = /^Didn't find a registered implementation for '[^']*' with 
  * Returns `name: error` for the first rejected listener in a /config_dump response, or undefined if there is no error
  * that is safe to show.
  */
-export function listenerError(body: string): string | undefined {
-  for (const listener of configs(body)) {
+export function findListenerError(body: string): string | undefined {
+  for (const listener of parseConfigDump(body)) {
     const state = asTree(field(listener, "error_state"));
     const details = field(state, "details");
     if (typeof details !== "string") continue;
     const rejected = field(state, "failed_configuration");
-    const said = rejected === undefined
+    const message = rejected === undefined
       ? UNKNOWN_TYPE.exec(details)?.[0]
-      : masker([JSON.stringify(rejected)])(details).replaceAll(/\s+/g, " ").trim().slice(0, 300);
-    if (said === undefined || said === "") continue;
-    return typeof listener.name === "string" ? `${listener.name}: ${said}` : said;
+      : createSecretMasker([JSON.stringify(rejected)])(details).replaceAll(/\s+/g, " ").trim().slice(0, 300);
+    if (message === undefined || message === "") continue;
+    return typeof listener.name === "string" ? `${listener.name}: ${message}` : message;
   }
   return undefined;
 }
 
-function configs(body: string): readonly Tree[] {
+function parseConfigDump(body: string): readonly Tree[] {
   try {
     return list(asTree(JSON.parse(body))?.configs);
   } catch {

@@ -6,32 +6,32 @@
 
 import type { Subscription } from "../../core/model/event.ts";
 
-const NAMES = "listener_manager\\.lds|cluster_manager\\.cds|http\\..+\\.(scoped_)?rds\\..+|sds\\..+";
+const SUBSCRIPTION_PREFIXES = "listener_manager\\.lds|cluster_manager\\.cds|http\\..+\\.(scoped_)?rds\\..+|sds\\..+";
 
 /**
  * Matches each subscription's `update_time` gauge, which is 0 until this epoch has accepted an update (Envoy 1.38 to
  * 1.40).
  */
-export const TIMES = `(${NAMES})\\.update_time`;
+export const UPDATE_TIME_FILTER = `(${SUBSCRIPTION_PREFIXES})\\.update_time`;
 /** Matches each subscription's counters of accepted and rejected updates. */
-export const COUNTERS = `^(${NAMES})\\.update_(success|rejected)$`;
+export const UPDATE_COUNTERS_FILTER = `^(${SUBSCRIPTION_PREFIXES})\\.update_(success|rejected)$`;
 
 /** The stat prefix of the LDS subscription. */
-export const LISTENERS = "listener_manager.lds";
-const TIME = ".update_time";
+export const LDS_STAT_PREFIX = "listener_manager.lds";
+const UPDATE_TIME_SUFFIX = ".update_time";
 
 /** Whether Envoy's gauges show at least one xDS subscription. */
 export function hasSubscriptions(gauges: ReadonlyMap<string, number>): boolean {
-  return gauges.keys().some((name) => name.endsWith(TIME));
+  return gauges.keys().some((name) => name.endsWith(UPDATE_TIME_SUFFIX));
 }
 
 /** Lists the xDS subscriptions found in Envoy's gauges, with their update counts. A missing counter counts as 0. */
-export function subscriptionsIn(
+export function parseSubscriptions(
   gauges: ReadonlyMap<string, number>,
   counters: ReadonlyMap<string, number>,
 ): readonly Subscription[] {
-  return [...gauges].filter(([name]) => name.endsWith(TIME)).map(([gauge, updatedAt]) => {
-    const name = gauge.slice(0, -TIME.length);
+  return [...gauges].filter(([name]) => name.endsWith(UPDATE_TIME_SUFFIX)).map(([gauge, updatedAt]) => {
+    const name = gauge.slice(0, -UPDATE_TIME_SUFFIX.length);
     return {
       name,
       isAnswered: updatedAt > 0,

@@ -19,13 +19,13 @@ import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
 import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
-import { eventReader } from "./event_reader.ts";
+import { createEventParser } from "./event_reader.ts";
 import type { Until } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
 import { messageOf } from "../../base/errors.ts";
 
 /** The result of an API call: the parsed response, an error response (`problem`), or a failure to get any response. */
-export type Answer<T> =
+export type ApiResult<T> =
   | { readonly kind: "ok"; readonly value: T }
   | { readonly kind: "problem"; readonly problem: ProblemDetails }
   /** The supervisor is unreachable or its response is unusable. `why` is a message for the user. */
@@ -40,7 +40,7 @@ export interface RestartPlan {
 }
 
 /** The query parameters of a restart request. */
-export interface RestartQuestion {
+export interface RestartParams {
   readonly wait: Until;
   readonly force: boolean;
   readonly drained?: boolean;
@@ -49,7 +49,7 @@ export interface RestartQuestion {
 }
 
 /** The response to a restart request. */
-export interface Restarted {
+export interface RestartResponse {
   readonly service: string;
   readonly request: string;
   readonly outcome: Until;
@@ -60,8 +60,8 @@ export interface Restarted {
 }
 
 /** An Envoy binary to upload, and the options for switching to it. */
-export interface PushQuestion {
-  readonly pieces: AsyncIterable<Uint8Array>;
+export interface PushParams {
+  readonly chunks: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
   readonly sha256?: string;
   readonly signature?: string;
@@ -70,7 +70,7 @@ export interface PushQuestion {
 }
 
 /** The response to a push or a rollback of the Envoy binary. */
-export interface SwitchAnswer {
+export interface BinarySwitchResponse {
   readonly service: string;
   readonly outcome: "unchanged" | Until;
   /** The digest of the stored binary now in use. Absent for the installed Envoy binary. */
@@ -92,10 +92,10 @@ export interface EventStream {
  * The result of a configuration change. With `wait`, it includes the outcome of the hot restarts that the change
  * caused.
  */
-export type Changed = Omit<ChangeDone, "kind">;
+export type ConfigChangeResponse = Omit<ChangeDone, "kind">;
 
 /** The query parameters of a configuration change. */
-export interface ChangeQuestion {
+export interface ConfigChangeParams {
   readonly wait: Until;
   readonly dryRun: boolean;
   readonly force: boolean;
@@ -135,7 +135,7 @@ export interface History {
 }
 
 /** The response to a request to upgrade epochd itself. */
-export interface Upgraded {
+export interface UpgradeResponse {
   readonly executable: string;
   readonly version: string;
   /** The pid of the new supervisor. Absent for a dry run. */
@@ -144,147 +144,147 @@ export interface Upgraded {
 
 /** The operations of a supervisor's API. Failures are returned as results, not thrown. */
 export interface Client {
-  status(options?: { readonly connections: boolean }): Promise<Answer<SupervisorStatus>>;
-  restart(service: string, question: RestartQuestion): Promise<Answer<Restarted>>;
+  status(options?: { readonly connections: boolean }): Promise<ApiResult<SupervisorStatus>>;
+  restart(service: string, params: RestartParams): Promise<ApiResult<RestartResponse>>;
   /** Releases the fleet lock that this node holds for the service. */
-  releasePlace(service: string): Promise<Answer<{ readonly service: string }>>;
+  releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
   /** Reports how many connections a drained restart would close, without restarting. */
-  planRestart(service: string): Promise<Answer<RestartPlan>>;
+  planRestart(service: string): Promise<ApiResult<RestartPlan>>;
   /** Ends the drain early by terminating the draining predecessor. */
-  finishDrain(service: string): Promise<Answer<{ readonly service: string; readonly epoch: number }>>;
+  finishDrain(service: string): Promise<ApiResult<{ readonly service: string; readonly epoch: number }>>;
   /** Uploads an Envoy binary and switches to it. Resolves after the checks, without waiting for the new epoch. */
-  push(service: string, upload: PushQuestion): Promise<Answer<SwitchAnswer>>;
+  push(service: string, upload: PushParams): Promise<ApiResult<BinarySwitchResponse>>;
   rollBackBinary(
     service: string,
     options: { readonly to?: string; readonly force: boolean; readonly drained: boolean },
-  ): Promise<Answer<SwitchAnswer>>;
-  binaries(service: string): Promise<Answer<BinaryList>>;
-  config(): Promise<Answer<SerializedConfig>>;
-  reload(question: ChangeQuestion): Promise<Answer<Changed>>;
-  putConfig(config: unknown, question: ChangeQuestion): Promise<Answer<Changed>>;
-  patchConfig(patch: unknown, question: ChangeQuestion): Promise<Answer<Changed>>;
-  rollback(to: string | undefined, question: ChangeQuestion): Promise<Answer<Changed>>;
-  history(): Promise<Answer<History>>;
-  upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<Answer<Upgraded>>;
+  ): Promise<ApiResult<BinarySwitchResponse>>;
+  listBinaries(service: string): Promise<ApiResult<BinaryList>>;
+  config(): Promise<ApiResult<SerializedConfig>>;
+  reload(params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  putConfig(config: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  patchConfig(patch: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  rollback(to: string | undefined, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  history(): Promise<ApiResult<History>>;
+  upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<ApiResult<UpgradeResponse>>;
   /**
    * Subscribes to the supervisor's events. No event is missed once this has resolved. With `follow: false`, the stream
    * ends after the buffered events.
    */
-  events(options?: { readonly afterSeq?: number; readonly follow?: boolean }): Promise<Answer<EventStream>>;
+  events(options?: { readonly afterSeq?: number; readonly follow?: boolean }): Promise<ApiResult<EventStream>>;
 }
 
 /**
  * The default response timeout. A healthy supervisor responds in milliseconds; this keeps a hung one from hanging the
  * command.
  */
-const DEFAULT_ANSWER_MS = 10_000;
+const DEFAULT_TIMEOUT_MS = 10_000;
 
 /**
  * Creates a client for the supervisor's unix socket. Each call opens its own connection.
  *
  * @param options.reason The user's reason for the audit log, sent with every request except GET.
  */
-export function connectTo(
+export function createApiClient(
   socketPath: string,
-  { answerMs = DEFAULT_ANSWER_MS, reason }: { readonly answerMs?: number; readonly reason?: string | undefined } = {},
+  { answerMs = DEFAULT_TIMEOUT_MS, reason }: { readonly answerMs?: number; readonly reason?: string | undefined } = {},
 ): Client {
-  const socket: Target = { path: socketPath, reason };
+  const socket: ApiEndpoint = { path: socketPath, reason };
   return {
     status: ({ connections } = { connections: false }) => {
       const target = `/v1/status${connections ? "?connections=true" : ""}`;
-      return exchange(socket, { method: "GET", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "GET", target, timeoutMs: answerMs });
     },
     restart: (service, { wait, force, drained = false, takeover = false, gated = false }) => {
       const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}${gated ? "&gated=true" : ""}`;
       const query = `wait=${wait}&force=${force}${how}`;
       const target = `/v1/services/${encodeURIComponent(service)}/restart?${query}`;
-      return exchange(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? answerMs : undefined });
+      return callApi(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? answerMs : undefined });
     },
-    releasePlace: (service) => {
+    releaseFleetLock: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
-      return exchange(socket, { method: "POST", target, timeoutMs: 2 * answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs: 2 * answerMs });
     },
     planRestart: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
-      return exchange(socket, { method: "POST", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs: answerMs });
     },
     finishDrain: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/drain/finish`;
-      return exchange(socket, { method: "POST", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs: answerMs });
     },
-    push: (service, { pieces, sizeBytes, sha256, signature, force, drained }) => {
+    push: (service, { chunks: pieces, sizeBytes, sha256, signature, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
-      return exchange(socket, {
+      return callApi(socket, {
         method: "PUT",
         target: `/v1/services/${encodeURIComponent(service)}/binary${query}`,
         headers: {
           "content-type": "application/octet-stream",
-          ...(signature === undefined ? {} : { "epochd-signature": base64(signature) }),
+          ...(signature === undefined ? {} : { "epochd-signature": encodeBase64(signature) }),
         },
         body: { chunks: pieces, sizeBytes },
-        timeoutMs: CHANGE_ANSWER_MS,
+        timeoutMs: CHANGE_TIMEOUT_MS,
       });
     },
     rollBackBinary: (service, { to, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${to === undefined ? "" : `&to=${encodeURIComponent(to)}`}`;
       const target = `/v1/services/${encodeURIComponent(service)}/binary/rollback${query}`;
-      return exchange(socket, { method: "POST", target, timeoutMs: CHANGE_ANSWER_MS });
+      return callApi(socket, { method: "POST", target, timeoutMs: CHANGE_TIMEOUT_MS });
     },
-    binaries: (service) => {
+    listBinaries: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/binaries`;
-      return exchange(socket, { method: "GET", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "GET", target, timeoutMs: answerMs });
     },
-    config: () => exchange(socket, { method: "GET", target: "/v1/config", timeoutMs: answerMs }),
-    reload: (question) => change(socket, "POST", "/v1/config/reload", question),
-    putConfig: (config, question) => change(socket, "PUT", "/v1/config", question, config),
-    patchConfig: (patch, question) => change(socket, "PATCH", "/v1/config", question, patch),
-    rollback: (to, question) =>
-      change(socket, "POST", "/v1/config/rollback", question, to === undefined ? undefined : { to }),
-    history: () => exchange(socket, { method: "GET", target: "/v1/history", timeoutMs: answerMs }),
+    config: () => callApi(socket, { method: "GET", target: "/v1/config", timeoutMs: answerMs }),
+    reload: (params) => requestConfigChange(socket, "POST", "/v1/config/reload", params),
+    putConfig: (config, params) => requestConfigChange(socket, "PUT", "/v1/config", params, config),
+    patchConfig: (patch, params) => requestConfigChange(socket, "PATCH", "/v1/config", params, patch),
+    rollback: (to, params) =>
+      requestConfigChange(socket, "POST", "/v1/config/rollback", params, to === undefined ? undefined : { to }),
+    history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs: answerMs }),
     upgrade: (executable, { dryRun }) => {
       const target = `/v1/upgrade?dry_run=${dryRun}`;
-      return exchange(socket, {
+      return callApi(socket, {
         method: "POST",
         target,
         body: JSON.stringify({ executable }),
-        timeoutMs: CHANGE_ANSWER_MS,
+        timeoutMs: CHANGE_TIMEOUT_MS,
       });
     },
-    events: (options = {}) => openEvents(socketPath, options, answerMs),
+    events: (options = {}) => openEventStream(socketPath, options, answerMs),
   };
 }
 
 /** The response timeout for changes. It is long because a change runs a preflight, which executes Envoy. */
-const CHANGE_ANSWER_MS = 120_000;
+const CHANGE_TIMEOUT_MS = 120_000;
 
-function change(
-  socket: Target,
+function requestConfigChange(
+  socket: ApiEndpoint,
   method: "POST" | "PUT" | "PATCH",
   path: string,
-  { wait, dryRun, force, persist }: ChangeQuestion,
+  { wait, dryRun, force, persist }: ConfigChangeParams,
   body?: unknown,
-): Promise<Answer<Changed>> {
+): Promise<ApiResult<ConfigChangeResponse>> {
   const query = `wait=${wait}&dry_run=${dryRun}&force=${force}${persist === undefined ? "" : `&persist=${persist}`}`;
-  return exchange(socket, {
+  return callApi(socket, {
     method,
     target: `${path}?${query}`,
     body: body === undefined ? undefined : JSON.stringify(body),
-    timeoutMs: wait === "accepted" ? CHANGE_ANSWER_MS : undefined,
+    timeoutMs: wait === "accepted" ? CHANGE_TIMEOUT_MS : undefined,
   });
 }
 
-interface Target {
+interface ApiEndpoint {
   readonly path: string;
   readonly reason: string | undefined;
 }
 
-async function exchange<T>({ path: socket, reason }: Target, request: ApiRequest): Promise<Answer<T>> {
+async function callApi<T>({ path: socket, reason }: ApiEndpoint, request: ApiRequest): Promise<ApiResult<T>> {
   const { method, target } = request;
   const more = reason === undefined || method === "GET"
     ? {}
     : { target: `${target}${target.includes("?") ? "&" : "?"}reason=${encodeURIComponent(reason)}` };
   const response = await sendRequest(socket, { ...request, ...more });
-  return "why" in response ? response : await readAnswer(socket, response);
+  return "why" in response ? response : await readJsonResponse(socket, response);
 }
 
 interface ApiRequest extends HttpRequest {
@@ -296,7 +296,7 @@ interface OpenResponse extends HttpResponse {
   readonly connection: HttpConnection;
 }
 
-type Unreachable = Extract<Answer<never>, { kind: "absent" }>;
+type Unreachable = Extract<ApiResult<never>, { kind: "absent" }>;
 
 /** Sends one request to the supervisor's unix socket on a new connection. A string body is sent as JSON. */
 async function sendRequest(socketPath: string, request: ApiRequest): Promise<OpenResponse | Unreachable> {
@@ -344,7 +344,7 @@ const BODY_TIMEOUT_MS = 30_000;
 /** The response size limit. The largest response is the history, with up to 512 kB per service. */
 const MAX_BODY_BYTES = 33_554_432;
 
-async function readAnswer<T>(socket: string, response: OpenResponse): Promise<Answer<T>> {
+async function readJsonResponse<T>(socket: string, response: OpenResponse): Promise<ApiResult<T>> {
   const timer = setTimeout(() => response.connection.close(), BODY_TIMEOUT_MS);
   try {
     const value: unknown = JSON.parse(await readLimited(response.body, MAX_BODY_BYTES));
@@ -357,11 +357,11 @@ async function readAnswer<T>(socket: string, response: OpenResponse): Promise<An
   }
 }
 
-async function openEvents(
+async function openEventStream(
   socket: string,
   { afterSeq, follow = true }: { readonly afterSeq?: number; readonly follow?: boolean },
   timeoutMs: number,
-): Promise<Answer<EventStream>> {
+): Promise<ApiResult<EventStream>> {
   const headers: Record<string, string> = afterSeq === undefined ? {} : { "last-event-id": String(afterSeq) };
   const response = await sendRequest(socket, {
     method: "GET",
@@ -370,19 +370,19 @@ async function openEvents(
     timeoutMs,
   });
   if ("why" in response) return response;
-  if (response.status !== 200) return await readAnswer(socket, response);
-  return { kind: "ok", value: { records: recordsOf(response), close: () => response.connection.close() } };
+  if (response.status !== 200) return await readJsonResponse(socket, response);
+  return { kind: "ok", value: { records: readEvents(response), close: () => response.connection.close() } };
 }
 
-async function* recordsOf(response: OpenResponse): AsyncGenerator<RecordedFact> {
-  const [read, decoder] = [eventReader(), new TextDecoder()];
+async function* readEvents(response: OpenResponse): AsyncGenerator<RecordedFact> {
+  const [read, decoder] = [createEventParser(), new TextDecoder()];
   try {
-    for await (const piece of response.body) yield* read(decoder.decode(piece, { stream: true }));
+    for await (const chunk of response.body) yield* read(decoder.decode(chunk, { stream: true }));
   } catch {
     // The supervisor has exited or `close` was called. Either way, the stream simply ends.
   }
 }
 
-function base64(text: string): string {
+function encodeBase64(text: string): string {
   return btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 }

@@ -6,10 +6,10 @@ const MAX_EVENT_LENGTH = 1_048_576;
  * Creates a parser for server-sent events. Each call takes the next piece of text and returns the events that it
  * completes. The parser throws if an event is too long or is not JSON.
  */
-export function eventReader(): (piece: string) => readonly RecordedFact[] {
+export function createEventParser(): (text: string) => readonly RecordedFact[] {
   let rest = "";
-  return (piece) => {
-    const blocks = (rest + piece).split("\n\n");
+  return (text) => {
+    const blocks = (rest + text).split("\n\n");
     rest = blocks.pop()!;
     if (rest.length > MAX_EVENT_LENGTH) throw new Error(`an event is longer than ${MAX_EVENT_LENGTH} characters`);
     return blocks.flatMap((block) => {

@@ -23,7 +23,7 @@ export interface RemoteAddress {
 }
 
 /** The parsed JSON response of a remote supervisor, or a message that explains why the request failed. */
-export type RemoteAnswer =
+export type RemoteResult =
   | { readonly kind: "ok"; readonly value: unknown }
   | { readonly kind: "absent"; readonly why: string };
 
@@ -38,12 +38,19 @@ const MAX_BODY_BYTES = 1_048_576;
  *
  * @param timeoutMs Covers the whole exchange including the body, since a node that loses power closes no connection.
  */
-export async function readRemote(address: RemoteAddress, target: string, timeoutMs: number): Promise<RemoteAnswer> {
+export async function getFromRemoteSupervisor(
+  address: RemoteAddress,
+  target: string,
+  timeoutMs: number,
+): Promise<RemoteResult> {
   const name = `${address.host}:${address.port}`;
-  const { promise: result, resolve } = Promise.withResolvers<RemoteAnswer>();
-  const timer = setTimeout(() => resolve(failure(`${name} did not respond within ${timeoutMs / 1_000} s`)), timeoutMs);
+  const { promise: result, resolve } = Promise.withResolvers<RemoteResult>();
+  const timer = setTimeout(
+    () => resolve(toFailure(`${name} did not respond within ${timeoutMs / 1_000} s`)),
+    timeoutMs,
+  );
   getJson(address, name, target, result)
-    .then(resolve, (error) => resolve(failure(`request to ${name} failed: ${messageOf(error)}`)));
+    .then(resolve, (error) => resolve(toFailure(`request to ${name} failed: ${messageOf(error)}`)));
   return await result.finally(() => clearTimeout(timer));
 }
 
@@ -53,7 +60,7 @@ async function getJson(
   name: string,
   target: string,
   finished: Promise<unknown>,
-): Promise<RemoteAnswer> {
+): Promise<RemoteResult> {
   const socket = await connectTls(address);
   const connection = new HttpConnection(socket, "epochd");
   void finished.then(() => connection.close());
@@ -61,11 +68,11 @@ async function getJson(
   const headers = address.key === undefined ? undefined : { authorization: `Bearer ${address.key}` };
   const { status, body } = await connection.send({ method: "GET", target, headers });
   const text = await readLimited(body, MAX_BODY_BYTES);
-  if (status !== 200) return failure(`${name} returned status ${status}: ${extractErrorDetail(text)}`);
+  if (status !== 200) return toFailure(`${name} returned status ${status}: ${extractErrorDetail(text)}`);
   return { kind: "ok", value: JSON.parse(text) };
 }
 
-function failure(why: string): RemoteAnswer {
+function toFailure(why: string): RemoteResult {
   return { kind: "absent", why };
 }
 

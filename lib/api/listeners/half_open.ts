@@ -1,7 +1,7 @@
 // Owns: connections that have not shaken hands yet: how many there are, in all and by address, and their end. Must not: shake hands.
 
 import type { Socket } from "node:net";
-import { crowdOf, networkOf } from "../../http/crowd.ts";
+import { findLargestClientGroup, getClientNetwork } from "../../http/crowd.ts";
 
 interface HalfOpen {
   readonly socket: Socket;
@@ -19,7 +19,7 @@ export class HalfOpenConnections {
   /** One too many ends the oldest of the address that has most. `generation`: of the authority by now. */
   add(socket: Socket, generation: number): void {
     if (this.#open.size >= this.most) {
-      const oldest = crowdOf(this.#open.values())[0];
+      const oldest = findLargestClientGroup(this.#open.values())[0];
       // Its `close` comes later, and it would be the oldest for the next ones too.
       if (oldest !== undefined) this.done(oldest.socket);
       oldest?.socket.destroy();
@@ -30,7 +30,7 @@ export class HalfOpenConnections {
       if (this.#open.get(key)?.socket === socket) this.#open.delete(key);
     };
     const timer = setTimeout(() => socket.destroy(), this.boundMs);
-    this.#open.set(key, { socket, from: networkOf(socket.remoteAddress ?? ""), timer, generation });
+    this.#open.set(key, { socket, from: getClientNetwork(socket.remoteAddress ?? ""), timer, generation });
     socket.once("close", end);
     if (socket.destroyed) end();
   }

@@ -3,8 +3,8 @@
 
 import { isLoopback, type ListenAddress } from "../../settings/address.ts";
 import type { Connection, Handler } from "../../http/connection.ts";
-import { Gate, type GateLimits } from "../../http/connection_limit.ts";
-import { portBounds } from "../../http/descriptors.ts";
+import { ConnectionLimiter, type ListenerLimits } from "../../http/connection_limit.ts";
+import { computePortLimits } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Observed } from "../../observe/observed.ts";
@@ -22,12 +22,12 @@ type ScrapeEnvoy = (service: string, request: Request, gone: AbortSignal) => Pro
 export function listenForMetrics(
   address: ListenAddress,
   observed: Observed,
-  limits: GateLimits,
+  limits: ListenerLimits,
   tell: (fact: SupervisorFact) => void,
 ): { close(): Promise<void> } {
   // A gate of its own, and no body: a scraper sends none.
   const { isStreamed: _, ...bounds } = limits;
-  const gate = new Gate({ ...bounds, bodyBytes: 0 });
+  const gate = new ConnectionLimiter({ ...bounds, bodyBytes: 0 });
   const scraping = new Set<Connection>();
   const serve = (connection: Connection, from: string) => {
     // A scrape of Envoy can take seconds. A quarter of the connections stays free for epochd's own metrics.
@@ -53,7 +53,7 @@ export function listenForMetrics(
   };
   const listening = listenOnTcp(address, tell, {
     events: { listening: "metrics_listening", waits: "metrics_waits" },
-    bounds: portBounds(limits.connections),
+    bounds: computePortLimits(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
     take: serve,
   });

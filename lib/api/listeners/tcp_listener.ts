@@ -5,7 +5,7 @@ import { hostPort } from "../../base/address.ts";
 import { reason } from "../../base/errors.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import type { Connection } from "../../http/connection.ts";
-import type { PortBounds } from "../../http/descriptors.ts";
+import type { PortLimits } from "../../http/descriptors.ts";
 import { TcpConnections } from "../../http/tcp_connections.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
@@ -16,7 +16,7 @@ const RETRY_MS = 1_000;
 export interface Take {
   /** What the log calls this listener's events; absent: the API's. */
   readonly events?: { readonly listening: "metrics_listening"; readonly waits: "metrics_waits" };
-  readonly bounds: PortBounds;
+  readonly bounds: PortLimits;
   /** Full: what comes is closed before it costs anything. */
   readonly isFull: () => boolean;
   readonly take: (connection: Connection, remoteAddress: string) => void;
@@ -27,7 +27,7 @@ export function listenOnTcp(address: ListenAddress, tell: (fact: SupervisorFact)
   const take = (client: Deno.TcpConn) => {
     const from = client.remoteAddr.hostname;
     if (to.isFull() || !connections.hasRoomFor(from)) client.close();
-    else to.take(connections.open(client), from);
+    else to.take(connections.wrapSocket(client), from);
   };
   const open = () => acceptAll(Deno.listen({ hostname: address.host, port: address.port }), take);
   return keepListening(address, tell, open, to.events);

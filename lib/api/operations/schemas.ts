@@ -13,7 +13,7 @@ import type { BinaryList, SlotInfo } from "../../runtime/binaries/binaries.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { UpgradeStatus } from "../../runtime/upgrade/upgrade_status.ts";
-import type { History, PastConfig, PastHandoff, PastRefusal, Upgraded } from "../client/client.ts";
+import type { History, PastConfig, PastHandoff, PastRefusal, UpgradeResponse } from "../client/client.ts";
 import type { Until } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
 
@@ -340,6 +340,6 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       executable: z.string(),
       version: z.string(),
       pid: count.optional().describe("of the new supervisor"),
-    } satisfies Shape<Upgraded>,
+    } satisfies Shape<UpgradeResponse>,
   ),
 };

@@ -12,7 +12,7 @@ import type { Identity } from "../auth/client_identity.ts";
 import { observedHandlers } from "./observed_routes.ts";
 import { methodsAt, type Operation, operations, routeOf } from "../operations/operations.ts";
 import { readBody, readQuery } from "../operations/parameters.ts";
-import { type HttpProblem, problemName, problemResponse } from "../../http/problem_json.ts";
+import { getProblemName, type HttpProblem, problemResponse } from "../../http/problem_json.ts";
 import { gateHandlers } from "./gate_route.ts";
 import { serviceHandlers } from "./service_routes.ts";
 import { upgradeHandlers } from "./upgrade_routes.ts";
@@ -150,7 +150,7 @@ async function audit(
 ): Promise<void> {
   const { status } = response;
   const text = await response.clone().json().catch(() => ({})) as Readonly<Record<string, unknown>>;
-  const outcome = status < 400 ? text.verdict ?? text.outcome ?? "ok" : problemName({ type: String(text.type) });
+  const outcome = status < 400 ? text.verdict ?? text.outcome ?? "ok" : getProblemName({ type: String(text.type) });
   const dryRun = new URL(c.req.url).searchParams.get("dry_run") === "true";
   tell({
     kind: "api_audit",

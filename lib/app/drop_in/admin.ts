@@ -1,5 +1,5 @@
 import { parseBootstrap } from "../../adapters/envoy/bootstrap.ts";
-import { readBootstrapYaml } from "../../adapters/envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../../adapters/envoy/bootstrap_yaml.ts";
 import { asTree } from "../../base/proto_json.ts";
 
 export interface BootstrapTexts {
@@ -22,7 +22,7 @@ export function addAdminAddress({ file, configYaml }: BootstrapTexts, socketPath
   const address = anyPortOf === undefined
     ? { pipe: { path: socketPath, mode: 0o600 } }
     : { socket_address: { address: anyPortOf, port_value: findFreePort(anyPortOf) } };
-  const extra = readBootstrapYaml(configYaml ?? "");
+  const extra = parseBootstrapYaml(configYaml ?? "");
   const tree = extra.kind === "read" ? asTree(extra.value) : undefined;
   // JSON is valid YAML, and its quoted strings cannot be misread as other types.
   return JSON.stringify({ ...tree, admin: { ...asTree(tree?.admin), address } });

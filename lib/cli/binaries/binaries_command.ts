@@ -1,4 +1,4 @@
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import type { SlotInfo } from "../../runtime/binaries/binaries.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -14,10 +14,10 @@ export interface BinariesOptions {
 
 /** Runs `epochd binaries`, which lists a service's stored binaries. Resolves to the exit code. */
 export async function binariesCommand(options: BinariesOptions, terminal: Terminal): Promise<number> {
-  const client = connectTo(options.socket);
+  const client = createApiClient(options.socket);
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
-  const answer = await client.binaries(chosen.service);
+  const answer = await client.listBinaries(chosen.service);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json);
   if (options.json) {
     terminal.out(`${JSON.stringify(answer.value)}\n`);

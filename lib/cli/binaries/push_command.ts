@@ -5,7 +5,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { type Client, connectTo, type EventStream, type SwitchAnswer } from "../../api/client/client.ts";
+import { type BinarySwitchResponse, type Client, createApiClient, type EventStream } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
@@ -60,7 +60,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
     return await requestBinarySwitch(options, terminal, async (client, service) => {
       const progress = createUploadProgress(terminal, options.json, source.sizeBytes);
       const answer = await client.push(service, {
-        pieces: progress.count(source.pieces),
+        chunks: progress.count(source.pieces),
         force: options.force,
         drained: options.drained,
         sizeBytes: source.sizeBytes,
@@ -102,7 +102,7 @@ async function requestBinarySwitch(
   act: (client: Client, service: string) => ReturnType<Client["push"]>,
   about?: string,
 ): Promise<number> {
-  const client = connectTo(options.socket, { reason: options.reason });
+  const client = createApiClient(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
   const failureCode = options.drained
@@ -122,7 +122,7 @@ async function requestBinarySwitch(
 }
 
 async function reportBinarySwitch(
-  answer: SwitchAnswer,
+  answer: BinarySwitchResponse,
   { socket, json, wait, drained }: SwitchCommandOptions,
   events: EventStream | undefined,
   terminal: Terminal,

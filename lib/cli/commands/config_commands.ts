@@ -5,10 +5,10 @@
  */
 
 import type { Command } from "commander";
-import { type ChangeQuestion, connectTo } from "../../api/client/client.ts";
+import { type ConfigChangeParams, createApiClient } from "../../api/client/client.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
 import { absolutePath } from "../../base/start_directory.ts";
-import { nearest } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/nearest.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import { oneLine } from "../../observe/words.ts";
@@ -60,7 +60,7 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
 }
 
 async function getConfig(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(getApiSocket(flags)).config();
+  const answer = await createApiClient(getApiSocket(flags)).config();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
   const value = field === undefined ? answer.value : getValueAtPath(answer.value, field.split("."));
   if (value === undefined) return reportUnknownField(field!, answer.value, terminal);
@@ -73,7 +73,7 @@ async function getConfig(field: string | undefined, flags: ChangeFlags, terminal
 function reportUnknownField(field: string, config: SerializedConfig, terminal: Terminal): number {
   const parts = field.split(".");
   const known = listFieldPaths(config, parts.length);
-  const meant = nearest(field, known);
+  const meant = findClosestMatch(field, known);
   const hint = meant === undefined ? "epochd config get shows all fields" : `did you mean ${meant}?`;
   terminal.err(`error: ${oneLine(field)}: no such field, or it has no value; ${hint}\n`);
   return exitCode.usage;
@@ -127,10 +127,10 @@ function parseFieldValue(text: string): unknown {
   }
 }
 
-const DRY_RUN: ChangeQuestion = { wait: "accepted", dryRun: true, force: false };
+const DRY_RUN: ConfigChangeParams = { wait: "accepted", dryRun: true, force: false };
 
 async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const client = connectTo(getApiSocket(flags));
+  const client = createApiClient(getApiSocket(flags));
   const json = flags.json === true;
   let answer;
   if (file === undefined) {

@@ -7,15 +7,15 @@
 import type { Command } from "commander";
 import { dropPrivilegesTo, findSocketOwner } from "../../adapters/system/socket_owner.ts";
 import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import { parseAdminAddress } from "../../settings/address.ts";
 import { checkSections, type Sections } from "../../config/load.ts";
 import { formatProblem, type Problem } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
-import { examine } from "../../doctor/examine.ts";
+import { runDoctorChecks } from "../../doctor/examine.ts";
 import type { Finding } from "../../doctor/finding.ts";
-import type { CheckedService, Serving } from "../../doctor/checked_service.ts";
+import type { CheckedService, ServingEnvoy } from "../../doctor/checked_service.ts";
 import { oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { getApiSocket } from "../options.ts";
@@ -58,7 +58,7 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
   const examined: ServiceFindings[] = [];
   for (const name of names) {
     if (flags.service !== undefined && name !== flags.service) continue;
-    examined.push({ service: name, findings: await examine(await toCheckedService(name, config!, status)) });
+    examined.push({ service: name, findings: await runDoctorChecks(await toCheckedService(name, config!, status)) });
   }
   const configFindings: readonly Finding[] = problems.map((problem) => ({
     check: "configuration",
@@ -95,7 +95,7 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
   const socketOwner = findSocketOwner(getApiSocket(flags));
-  const client = connectTo(getApiSocket(flags));
+  const client = createApiClient(getApiSocket(flags));
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
     const code = reportFailure(status, terminal, flags.json === true);
@@ -135,7 +135,7 @@ async function toCheckedService(
   };
 }
 
-async function queryServingEpoch({ epochs }: ServiceStatus): Promise<Serving | undefined> {
+async function queryServingEpoch({ epochs }: ServiceStatus): Promise<ServingEnvoy | undefined> {
   const newest = epochs.find(({ role }) => role === "newest");
   const admin = newest === undefined ? undefined : parseAdminAddress(newest.admin);
   if (newest?.pid === undefined || admin === undefined) return undefined;

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
@@ -32,7 +32,7 @@ export function addDrainOptions(command: Command, terminal: Terminal, setExitCod
 
 async function finishDrain(flags: DrainFlags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
-  const client = connectTo(getApiSocket(flags), { reason: flags.reason });
+  const client = createApiClient(getApiSocket(flags), { reason: flags.reason });
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
   const answer = await client.finishDrain(chosen.service);

@@ -1,4 +1,4 @@
-import { type Client, connectTo } from "../../api/client/client.ts";
+import { type Client, createApiClient } from "../../api/client/client.ts";
 import { describe } from "../../observe/log/describe.ts";
 import { formatLine } from "../../observe/log/line.ts";
 import type { RecordedFact } from "../../observe/record.ts";
@@ -21,7 +21,7 @@ export interface EventsOptions {
 
 /** Runs `epochd events`, which prints past events and with --follow new ones. Resolves to the exit code. */
 export async function eventsCommand(options: EventsOptions, terminal: Terminal): Promise<number> {
-  const client = connectTo(options.socket);
+  const client = createApiClient(options.socket);
   const status = await client.status();
   if (status.kind !== "ok") return reportFailure(status, terminal, options.json);
   const services = Object.keys(status.value.services);

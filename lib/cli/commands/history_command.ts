@@ -6,7 +6,7 @@
 
 import { reason } from "../../base/errors.ts";
 import {
-  connectTo,
+  createApiClient,
   type History,
   type PastConfig,
   type PastHandoff,
@@ -48,7 +48,7 @@ export async function historyCommand(options: HistoryOptions, terminal: Terminal
 async function readHistory(options: HistoryOptions, terminal: Terminal): Promise<History | number> {
   const { stateDir } = options;
   if (stateDir === undefined) {
-    const answer = await connectTo(options.socket).history();
+    const answer = await createApiClient(options.socket).history();
     return answer.kind === "ok" ? answer.value : reportFailure(answer, terminal, options.json);
   }
   try {

@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { createKey, formatEntry, isKeyId, type KeyEntry, parseKeys } from "../../api/auth/keys.ts";
 import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../settings/client_role.ts";
-import { nearest } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/nearest.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
 import { oneLine } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
@@ -52,7 +52,7 @@ export function addKeyCommands(parent: Command, terminal: Terminal, setExitCode:
 async function createKeyCommand(id: string, flags: KeyFlags, terminal: Terminal): Promise<number> {
   const role = roles.find((known) => known === flags.role);
   if (role === undefined) {
-    const meant = nearest(flags.role ?? "", roles);
+    const meant = findClosestMatch(flags.role ?? "", roles);
     const hint = meant === undefined ? "" : `, did you mean ${meant}?`;
     return reportUsageError(`--role ${flags.role}: expected ${roles.join(", ")}${hint}`, terminal);
   }

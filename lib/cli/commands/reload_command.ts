@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
 import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
@@ -79,7 +79,7 @@ function checkRollbackFlags(to: string | undefined, flags: ChangeFlags & Rollbac
 }
 
 async function listConfigurations(flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(getApiSocket(flags)).history();
+  const answer = await createApiClient(getApiSocket(flags)).history();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
   if (flags.json === true) {
     terminal.out(`${JSON.stringify(answer.value)}\n`);

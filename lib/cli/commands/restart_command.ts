@@ -1,4 +1,4 @@
-import { type Client, connectTo, type EventStream, type Restarted } from "../../api/client/client.ts";
+import { type Client, createApiClient, type EventStream, type RestartResponse } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
 import { plural, showMs } from "../../observe/words.ts";
 import { chooseService } from "../choose_service.ts";
@@ -33,7 +33,7 @@ export async function restartCommand(options: RestartOptions, terminal: Terminal
     terminal.err("error: --dry-run requires --drained, because a hot restart closes no connections\n");
     return exitCode.usage;
   }
-  const client = connectTo(options.socket, { reason: options.reason });
+  const client = createApiClient(options.socket, { reason: options.reason });
   const services = await selectServices(client, options, terminal);
   if (typeof services === "number") return services;
   if (options.drained) {
@@ -110,7 +110,7 @@ function toRestartRequest({ force, drained, gated = false }: RestartOptions) {
   return { wait: "accepted", force, drained, gated } as const;
 }
 
-function formatAccepted({ service, request, waiting }: Restarted): string {
+function formatAccepted({ service, request, waiting }: RestartResponse): string {
   const what = `service ${service}, request ${request}`;
   return waiting === undefined ? `accepted: ${what}\n` : `queued: ${what}: ${formatQueueStatus(waiting)}\n`;
 }

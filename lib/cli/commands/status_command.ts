@@ -1,4 +1,4 @@
-import { type Answer, connectTo } from "../../api/client/client.ts";
+import { type ApiResult, createApiClient } from "../../api/client/client.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -18,7 +18,7 @@ export interface StatusOptions {
 /** Runs `epochd status` and resolves to the exit code. */
 export async function statusCommand(options: StatusOptions, terminal: Terminal): Promise<number> {
   if (options.watch === true) return await (await import("../output/status_watch.ts")).watchStatus(options, terminal);
-  const answer = await connectTo(options.socket).status();
+  const answer = await createApiClient(options.socket).status();
   if (options.check === true) return printMonitoringCheck(answer, options, terminal);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json);
   terminal.out(
@@ -33,7 +33,7 @@ export async function statusCommand(options: StatusOptions, terminal: Terminal):
  * Prints the result of `status --check` and returns its exit code. Errors also go to stdout, where monitoring reads
  * them.
  */
-function printMonitoringCheck(answer: Answer<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
+function printMonitoringCheck(answer: ApiResult<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
   const { code, text } = answer.kind === "ok" ? toMonitoringCheck(answer.value) : {
     code: CHECK_FAILED,
     text: `CRITICAL: ${oneLine(answer.kind === "absent" ? answer.why : answer.problem.detail)}`,

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import type { Waited } from "../../api/routes/outcome.ts";
 import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
@@ -44,7 +44,7 @@ export function addTakeoverOptions(command: Command, terminal: Terminal, setExit
 async function takeoverCommand(flags: TakeoverFlags, terminal: Terminal): Promise<number> {
   const socket = getApiSocket(flags);
   const json = flags.json === true;
-  const client = connectTo(socket, { reason: flags.reason });
+  const client = createApiClient(socket, { reason: flags.reason });
   const service = await chooseService(client, { ...flags, json }, terminal);
   if (typeof service === "number") return service;
   // Subscribe before sending the request, so that no event is missed.

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { showMs } from "../../observe/words.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
@@ -40,7 +40,7 @@ export function addGateCommands(parent: Command, terminal: Terminal, setExitCode
 }
 
 async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<number> {
-  const answer = await connectTo(getApiSocket(flags)).status();
+  const answer = await createApiClient(getApiSocket(flags)).status();
   if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
   const services = Object.entries(answer.value.services);
   if (flags.json) {
@@ -72,7 +72,7 @@ async function releaseFleetLock(flags: GateFlags, terminal: Terminal): Promise<n
   const client = connectWithReason(flags);
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
-  const answer = await client.releasePlace(chosen.service);
+  const answer = await client.releaseFleetLock(chosen.service);
   if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
   terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${chosen.service} holds no fleet lock\n`);
   return exitCode.ok;

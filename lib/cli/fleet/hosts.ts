@@ -1,4 +1,4 @@
-import { readRemote, type RemoteAddress } from "../../api/client/remote.ts";
+import { getFromRemoteSupervisor, type RemoteAddress } from "../../api/client/remote.ts";
 import { readTextNow } from "../../base/content.ts";
 import { messageOf, reason } from "../../base/errors.ts";
 import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
@@ -50,7 +50,11 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   const next = hosts.entries();
   await Promise.all(Array.from({ length: MAX_CONCURRENT_REQUESTS }, async () => {
     for (const [at, { name, host, port }] of next) {
-      const answer = await readRemote({ ...login, host, port, serverName: host }, "/v1/status", REQUEST_TIMEOUT_MS);
+      const answer = await getFromRemoteSupervisor(
+        { ...login, host, port, serverName: host },
+        "/v1/status",
+        REQUEST_TIMEOUT_MS,
+      );
       members[at] = answer.kind === "ok"
         ? toFleetMembers(name, answer.value)
         : [{ node: name, state: "silent", problem: answer.why }];

@@ -1,4 +1,4 @@
-import type { Changed } from "../../api/client/client.ts";
+import type { ConfigChangeResponse } from "../../api/client/client.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import { plural, showMs } from "../../observe/words.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
@@ -22,7 +22,7 @@ const actions = {
 } as const;
 
 /** Formats the result of a configuration change: the changed settings and the effect on each service. */
-export function formatConfigChange(changed: Changed, terminal: Terminal): string {
+export function formatConfigChange(changed: ConfigChangeResponse, terminal: Terminal): string {
   const paint = createPainter(terminal.colour);
   const { dryRun, verdict, changes, services, persisted } = changed;
   const fields = changes.map(({ field, running, asked, lifecycle }) =>

@@ -1,10 +1,10 @@
-import type { Answer } from "../../api/client/client.ts";
-import { problemName } from "../../http/problem_json.ts";
+import type { ApiResult } from "../../api/client/client.ts";
+import { getProblemName } from "../../http/problem_json.ts";
 import { oneLine } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "./terminal.ts";
 
-type Failed = Exclude<Answer<never>, { kind: "ok" }>;
+type Failed = Exclude<ApiResult<never>, { kind: "ok" }>;
 
 /**
  * Prints that the supervisor refused a request or is unreachable, and returns the exit code.
@@ -19,7 +19,7 @@ export function reportFailure(failed: Failed, terminal: Terminal, json: boolean,
   if (json) terminal.out(`${JSON.stringify(problem)}\n`);
   const text = failed.kind === "absent"
     ? `${failed.why}; is \`epochd run\` running, with the same --api-socket or EPOCHD_API_SOCKET?`
-    : `refused (${problemName(failed.problem)}): ${failed.problem.detail}`;
+    : `refused (${getProblemName(failed.problem)}): ${failed.problem.detail}`;
   terminal.err(`error: ${about === undefined ? "" : `${oneLine(about)}: `}${oneLine(text)}\n`);
   return exitCode.refused;
 }

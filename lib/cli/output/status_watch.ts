@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Client, connectTo, type History, type PastHandoff } from "../../api/client/client.ts";
+import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { oneLine, showMs } from "../../observe/words.ts";
@@ -30,7 +30,7 @@ export interface WatchOptions {
 }
 
 export async function watchStatus(options: WatchOptions, terminal: Terminal): Promise<number> {
-  const client = connectTo(options.socket);
+  const client = createApiClient(options.socket);
   const first = await client.status({ connections: true });
   if (first.kind !== "ok") return reportFailure(first, terminal, options.json);
   const renderer = options.json

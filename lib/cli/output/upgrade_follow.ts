@@ -1,4 +1,4 @@
-import { connectTo } from "../../api/client/client.ts";
+import { createApiClient } from "../../api/client/client.ts";
 import { parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { Progress } from "./progress.ts";
@@ -65,7 +65,7 @@ export async function followUpgrade(
 /** Returns the status of the supervisor with this pid, trying each socket in turn. Undefined if it responds on none. */
 async function querySupervisorStatus(sockets: readonly string[], pid: number): Promise<SupervisorStatus | undefined> {
   for (const socket of sockets) {
-    const answer = await connectTo(socket).status();
+    const answer = await createApiClient(socket).status();
     if (answer.kind === "ok" && answer.value.pid === pid) return answer.value;
   }
   return undefined;

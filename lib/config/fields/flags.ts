@@ -5,7 +5,7 @@
  * @module
  */
 
-import { nearest } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/nearest.ts";
 import type { FieldDescription } from "../../settings/field.ts";
 import { sectionFields, type SectionName, sectionNames } from "./schema.ts";
 import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
@@ -93,7 +93,7 @@ export function findMistypedVariables(variables: Variables): readonly MistypedVa
   const known = [...runFlags.map(({ field }) => toVariableName(field.flag)), CONFIG_VARIABLE];
   return Object.keys(variables).flatMap((name) => {
     if (!name.startsWith(PREFIX) || known.includes(name) || SERVICE_LINK.test(name)) return [];
-    const meant = nearest(name.slice(PREFIX.length), known.map((one) => one.slice(PREFIX.length)));
+    const meant = findClosestMatch(name.slice(PREFIX.length), known.map((one) => one.slice(PREFIX.length)));
     return meant === undefined ? [] : [{ name, suggestion: PREFIX + meant }];
   });
 }

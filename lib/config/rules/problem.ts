@@ -5,7 +5,7 @@
  */
 
 import type * as z from "zod";
-import { nearest } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/nearest.ts";
 
 /** A configuration error: the setting, its value, and what was expected instead. */
 export interface Problem {
@@ -67,7 +67,7 @@ export function truncateProblems(
 function convertIssue(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
   if (issue.code === "unrecognized_keys") {
     return issue.keys.slice(0, MAX_PROBLEMS).map((key) => {
-      const meant = nearest(key, context.keysAt(issue.path));
+      const meant = findClosestMatch(key, context.keysAt(issue.path));
       return {
         where: context.nameOf([...issue.path, key]),
         expected: `unknown field${meant === undefined ? "" : `, did you mean ${meant}?`}`,

@@ -104,7 +104,7 @@ Deno.test("preflight: all supported Envoy versions have the same hot restart ver
       binaryPath: envoyPath(version),
       admin: { kind: "tcp", host: "", port: 1 },
     } as const;
-    deepStrictEqual(await checks.hotRestartVersion(plan, never), { kind: "printed", version: "11.104" });
+    deepStrictEqual(await checks.readHotRestartVersion(plan, never), { kind: "printed", version: "11.104" });
   }
 });
 

@@ -31,7 +31,7 @@ export class RealEnvoy implements AsyncDisposable {
   readonly baseId = freeBaseId();
   readonly listenPort = freePort();
   readonly admin = new EnvoyAdmin();
-  readonly segment = new SharedMemory(this.baseId, { endingMs: 0 });
+  readonly segment = new SharedMemory(this.baseId, { exitWaitMs: 0 });
   readonly plan: Plan;
   readonly flags: EpochFlags;
   private readonly processes: EnvoyProcesses;

@@ -14,7 +14,7 @@ for (const version of ENVOY_VERSIONS) {
     const dead = envoy.start(1, { plan: { bootstrapPath: broken } });
     strictEqual((await dead.exit).code !== 0, true);
     strictEqual(segmentFlags(envoy.baseId) & 1n, 1n);
-    const look = await envoy.segment.look();
+    const look = await envoy.segment.inspect();
     strictEqual(look.kind === "present" && look.initializing, true);
     strictEqual((await envoy.start(1).exit).code !== 0, true, "Envoy started although INITIALIZING was still set");
     deepStrictEqual(await envoy.segment.repair(), { kind: "cleared" });
@@ -50,12 +50,12 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: a running Envoy blocks its base id, but its leftover segment does not`, async () => {
     await using envoy = new RealEnvoy(version);
     const child = await envoy.startLive(0);
-    const obstacle = await envoy.segment.startObstacle();
+    const obstacle = await envoy.segment.checkFirstStart();
     strictEqual(obstacle?.name, "base_id_held");
     match(obstacle.detail, new RegExp(`sockets ${envoy.baseId * 10}\\), held by process ${child.pid}; `));
     child.signal("SIGKILL");
     await child.exit;
-    strictEqual(await envoy.segment.startObstacle(), undefined);
+    strictEqual(await envoy.segment.checkFirstStart(), undefined);
     await envoy.startLive(0);
   });
 }

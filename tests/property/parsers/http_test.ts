@@ -5,7 +5,7 @@ import fc from "fast-check";
 import { HttpConnection } from "../../../lib/adapters/http/http_client.ts";
 import { readLimited } from "../../../lib/base/limited_read.ts";
 import { readBody } from "../../../lib/adapters/http/http_body.ts";
-import { headEnd, normalTarget, parseHead } from "../../../lib/http/request_head.ts";
+import { findEndOfHeaders, normalizeTarget, parseRequestHead } from "../../../lib/http/request_head.ts";
 import { certificateNames } from "../../../lib/api/auth/certificate.ts";
 import { parseKeys } from "../../../lib/api/auth/keys.ts";
 import { parameters, property } from "../check.ts";
@@ -49,10 +49,10 @@ const anyHead = fc.oneof(
 );
 
 property("the head of a request + any bytes, one answer, in bounds", anyHead, { runs: 3_000 }, (bytes) => {
-  const end = headEnd(bytes);
+  const end = findEndOfHeaders(bytes);
   assert.ok(end >= -1 && end <= bytes.length);
   const asked: string[] = [];
-  const head = parseHead(bytes.subarray(0, Math.max(end, 0)), 10, (_, target) => {
+  const head = parseRequestHead(bytes.subarray(0, Math.max(end, 0)), 10, (_, target) => {
     asked.push(target);
     return target.startsWith("/v1/services/");
   });
@@ -67,9 +67,9 @@ property("the head of a request + any bytes, one answer, in bounds", anyHead, { 
 });
 
 property("the target of a request + any text, normal forms stay as they are", anyText, { runs: 3_000 }, (text) => {
-  const once = normalTarget(`/${text}`);
+  const once = normalizeTarget(`/${text}`);
   if (once === undefined) return;
-  assert.equal(normalTarget(once), once);
+  assert.equal(normalizeTarget(once), once);
   const [path] = once.split("?");
   assert.ok(!/\/\.{1,2}(\/|$)/.test(path!) && !/%(2e|41|61|7e)/i.test(path!), once);
   assert.equal(new URL(`http://epochd${once}`).pathname, path, "Request must not see another path");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { masked, masker } from "../../../lib/adapters/reasons/mask.ts";
+import { createSecretMasker, maskValues } from "../../../lib/adapters/reasons/mask.ts";
 import { property } from "../check.ts";
 
 const secret = fc.string({
@@ -31,7 +31,7 @@ property(
   (given) => {
     const line = given.secret.replace(/\s+/g, " ").trim();
     const part = line.slice(given.from % Math.max(1, line.length - 6)).slice(0, given.length);
-    const shown = masked(`${given.before} '${part}' ${given.after}`, [given.secret]);
+    const shown = maskValues(`${given.before} '${part}' ${given.after}`, [given.secret]);
     for (let at = 0; at + 6 <= part.length; at++) {
       assert.ok(!shown.includes(part.slice(at, at + 6)), `${JSON.stringify(part)} shows in ${shown}`);
     }
@@ -44,7 +44,7 @@ property(
   fc.tuple(words, secret),
   { runs: 200 },
   ([text, value]) => {
-    assert.equal(masked(text, [value]), text);
+    assert.equal(maskValues(text, [value]), text);
   },
 );
 
@@ -55,7 +55,7 @@ const bootstrap = fc.record({
 });
 
 property("mask + of a bootstrap each value is hidden and each name stays", bootstrap, { runs: 100 }, (tree) => {
-  const mask = masker([JSON.stringify(tree)]);
+  const mask = createSecretMasker([JSON.stringify(tree)]);
   for (const value of [tree.key, ...tree.deep.map((one) => one.value)]) {
     const line = value.replace(/\s+/g, " ").trim();
     assert.equal(mask(`edge: '${line}'`).includes(line), false);

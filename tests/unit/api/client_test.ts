@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { type Answer, connectTo } from "../../../lib/api/client/client.ts";
+import { type ApiResult, createApiClient } from "../../../lib/api/client/client.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { within } from "../../support/until.ts";
 import { FakeControl, handoffFacts } from "./support/fake_control.ts";
 import { serve } from "./support/serving.ts";
 
-function why(answer: Answer<unknown>): string {
+function why(answer: ApiResult<unknown>): string {
   return answer.kind === "absent" ? answer.why : assert.fail(JSON.stringify(answer));
 }
 
@@ -45,7 +45,7 @@ Deno.test("client asks for status and restart", async () => {
     control.happen(handoffFacts(request).live, "a b/c");
   };
   await using api = await serve({}, control);
-  const client = connectTo(api.path);
+  const client = createApiClient(api.path);
   const config = api.scene.configuration.summary();
   assert.deepEqual(await client.status(), { kind: "ok", value: { ...control.status(), config } });
   const accepted = await client.restart("a b/c", { wait: "accepted", force: true });
@@ -57,27 +57,30 @@ Deno.test("client asks for status and restart", async () => {
 
 Deno.test("client gives problems as they came", async () => {
   await using api = await serve();
-  const answer = await connectTo(api.path).restart("nobody", { wait: "accepted", force: false });
+  const answer = await createApiClient(api.path).restart("nobody", { wait: "accepted", force: false });
   assert.equal(answer.kind === "problem" && answer.problem.status, 404);
 });
 
 Deno.test("client says that there is no supervisor, by what is at the path", async () => {
   await using dir = tempDir();
-  assert.equal(why(await connectTo(dir.at("a.sock")).status()), `no supervisor: ${dir.at("a.sock")} does not exist`);
+  assert.equal(
+    why(await createApiClient(dir.at("a.sock")).status()),
+    `no supervisor: ${dir.at("a.sock")} does not exist`,
+  );
   Deno.symlinkSync("api-1.sock", dir.at("api.sock"));
   const ended = (path: string) => `no supervisor: no process listens on ${path}; the supervisor has exited`;
-  assert.equal(why(await connectTo(dir.at("api.sock")).status()), ended(dir.at("api.sock")));
+  assert.equal(why(await createApiClient(dir.at("api.sock")).status()), ended(dir.at("api.sock")));
   const listener = Deno.listen({ transport: "unix", path: dir.at("bound") });
   Deno.renameSync(dir.at("bound"), dir.at("dead.sock"));
   listener.close();
-  assert.equal(why(await connectTo(dir.at("dead.sock")).status()), ended(dir.at("dead.sock")));
-  assert.match(why(await connectTo(dir.at("a.sock")).events()), /does not exist/);
+  assert.equal(why(await createApiClient(dir.at("dead.sock")).status()), ended(dir.at("dead.sock")));
+  assert.match(why(await createApiClient(dir.at("a.sock")).events()), /does not exist/);
 });
 
 Deno.test("client does not wait for ever for a supervisor that hangs", async () => {
   await using dir = tempDir();
   await using silent = stub(dir, undefined);
-  const client = connectTo(silent.path, { answerMs: 30 });
+  const client = createApiClient(silent.path, { answerMs: 30 });
   assert.match(why(await within("an answer", client.status())), /did not respond within 0.03 s/);
   assert.match(why(await within("an answer", client.events())), /did not respond within 0.03 s/);
   const restart = client.restart("edge", { wait: "accepted", force: false });
@@ -90,6 +93,10 @@ Deno.test("client takes no answer that is no HTTP, no JSON or broken off", async
   ) {
     await using dir = tempDir();
     await using broken = stub(dir, text);
-    assert.match(why(await connectTo(broken.path).status()), /the supervisor at \S+ failed: /, JSON.stringify(text));
+    assert.match(
+      why(await createApiClient(broken.path).status()),
+      /the supervisor at \S+ failed: /,
+      JSON.stringify(text),
+    );
   }
 });

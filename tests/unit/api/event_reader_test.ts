@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { eventReader } from "../../../lib/api/client/event_reader.ts";
+import { createEventParser } from "../../../lib/api/client/event_reader.ts";
 import { formatEvent } from "../../../lib/api/routes/event_stream.ts";
 import type { RecordedFact } from "../../../lib/observe/record.ts";
 
@@ -16,7 +16,7 @@ const records: readonly RecordedFact[] = [
 Deno.test("event reader gives back what the stream wrote, however it is cut", () => {
   const text = `: hello\n\n${formatEvent(records[0]!)}: alive\n\n${formatEvent(records[1]!)}`;
   for (let size = 1; size < text.length; size += 7) {
-    const read = eventReader();
+    const read = createEventParser();
     const found: RecordedFact[] = [];
     for (let at = 0; at < text.length; at += size) found.push(...read(text.slice(at, at + size)));
     assert.deepEqual(

@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { listenWithKeys } from "../../../lib/api/listeners/keys_tls_listener.ts";
 import type { Connection } from "../../../lib/http/connection.ts";
-import { portBounds } from "../../../lib/http/descriptors.ts";
+import { computePortLimits } from "../../../lib/http/descriptors.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { freePort } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
-async function listener(take: (connection: Connection) => void, bounds = portBounds(64)) {
+async function listener(take: (connection: Connection) => void, bounds = computePortLimits(64)) {
   const dir = tempDir();
   const caCerts = [Deno.readTextFileSync(makeAuthority(dir).certPath)];
   const { certPath, keyPath } = makeCertificate(dir, "server", { alternatives: "IP:127.0.0.1" });
@@ -52,7 +52,7 @@ Deno.test(
   async () => {
     const hold = (connection: Connection) =>
       connection.read(new Uint8Array(1)).catch(() => {}).then(() => connection.close());
-    await using server = await listener(hold, { ...portBounds(64), relays: 1 });
+    await using server = await listener(hold, { ...computePortLimits(64), relays: 1 });
     const shakeHands = async () => {
       using client = await server.connect();
       await client.handshake();

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { readRemote } from "../../../lib/api/client/remote.ts";
+import { getFromRemoteSupervisor } from "../../../lib/api/client/remote.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
@@ -17,7 +17,7 @@ for (const moment of ["before the handshake", "in the middle of the body"] as co
       ? Deno.listenTls({ ...at, cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) })
       : Deno.listen(at);
     const address = { host: at.hostname, port: listener.addr.port, serverName: "node.test", authority };
-    const asked = readRemote(address, "/v1/status", 1_000);
+    const asked = getFromRemoteSupervisor(address, "/v1/status", 1_000);
     using connection = await within<Deno.Conn>("it connects", listener.accept());
     if (speaks) await connection.write(new TextEncoder().encode('HTTP/1.1 200 OK\r\n\r\n{"serv')).catch(() => {});
     assert.match(JSON.stringify(await within("it gives up", asked)), /did not respond within/);

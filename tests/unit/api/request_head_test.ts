@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { headEnd, parseHead, type RequestHead } from "../../../lib/http/request_head.ts";
+import { findEndOfHeaders, parseRequestHead, type RequestHead } from "../../../lib/http/request_head.ts";
 
 function parse(text: string, mostBodyBytes = 100) {
-  return parseHead(new TextEncoder().encode(text), mostBodyBytes);
+  return parseRequestHead(new TextEncoder().encode(text), mostBodyBytes);
 }
 
 function taken(text: string): RequestHead {
@@ -17,9 +17,9 @@ function status(text: string): number | undefined {
 
 Deno.test("request head ends after the first empty line", () => {
   const bytes = new TextEncoder().encode("GET / HTTP/1.1\r\n\r\nrest\r\n\r\n");
-  assert.equal(headEnd(bytes), 18);
-  assert.equal(headEnd(bytes.subarray(0, 17)), -1);
-  assert.equal(headEnd(new Uint8Array(0)), -1);
+  assert.equal(findEndOfHeaders(bytes), 18);
+  assert.equal(findEndOfHeaders(bytes.subarray(0, 17)), -1);
+  assert.equal(findEndOfHeaders(new Uint8Array(0)), -1);
 });
 
 Deno.test("request head gives method, target, headers and the length of the body", () => {

@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { KubeConfig } from "@kubernetes/client-node";
 import { FleetLock } from "../../../lib/adapters/gate/fleet_lock.ts";
-import { connectTo } from "../../../lib/api/client/client.ts";
-import { readRemote } from "../../../lib/api/client/remote.ts";
+import { createApiClient } from "../../../lib/api/client/client.ts";
+import { getFromRemoteSupervisor } from "../../../lib/api/client/remote.ts";
 import { isApiServerError, Kubernetes } from "../../../lib/operator/kubernetes.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -37,7 +37,7 @@ Deno.test("the FleetLock client goes by the status of a response that is too lar
 Deno.test("commands stop reading an endless response or event from the API socket", async () => {
   await using dir = tempDir();
   await using _server = Deno.serve({ path: dir.at("api.sock"), onListen() {} }, () => endless());
-  const client = connectTo(dir.at("api.sock"));
+  const client = createApiClient(dir.at("api.sock"));
   assert.match(JSON.stringify(await client.status()), /"absent".*the response is larger than/);
   const events = await client.events();
   assert.ok(events.kind === "ok");
@@ -51,7 +51,10 @@ Deno.test("the operator stops reading an endless status of a pod", { ignore: !ha
   const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
   await using server = Deno.serve({ ...LOCAL, ...tls }, () => endless());
   const address = { host: "127.0.0.1", port: server.addr.port, serverName: "pod", authority };
-  assert.match(JSON.stringify(await readRemote(address, "/v1/status", 60_000)), /"absent".*is larger than 1048576/);
+  assert.match(
+    JSON.stringify(await getFromRemoteSupervisor(address, "/v1/status", 60_000)),
+    /"absent".*is larger than 1048576/,
+  );
 });
 
 Deno.test(

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { acceptAll } from "../../../lib/api/listeners/accept_loop.ts";
 import { listenOnTcp } from "../../../lib/api/listeners/tcp_listener.ts";
-import { connectionsWithin, portBounds } from "../../../lib/http/descriptors.ts";
+import { computePortLimits, fitConnectionLimit } from "../../../lib/http/descriptors.ts";
 import { TcpConnections } from "../../../lib/http/tcp_connections.ts";
 import { freePort } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
@@ -27,10 +27,10 @@ Deno.test("accept loop: it does not pause for clients that have reset, but for a
 });
 
 Deno.test("TCP connections: of a hundred clients that stay after their answer only the last 16 linger", async () => {
-  const connections = new TcpConnections(portBounds(64));
+  const connections = new TcpConnections(computePortLimits(64));
   const closed: number[] = [];
   for (let at = 0; at < 100; at++) {
-    const connection = connections.open(socket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)));
+    const connection = connections.wrapSocket(socket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)));
     await connection.write(byte);
     connection.close();
   }
@@ -39,12 +39,12 @@ Deno.test("TCP connections: of a hundred clients that stay after their answer on
 });
 
 Deno.test("TCP connections: writes that outlive their close keep their address out, then all, until they end", async () => {
-  const connections = new TcpConnections(portBounds(64));
+  const connections = new TcpConnections(computePortLimits(64));
   const written = Promise.withResolvers<number>();
   const stick = (address: string) => {
     for (let count = 0; count < 8; count++) {
       assert.ok(connections.hasRoomFor(address));
-      const connection = connections.open(socket(address, written.promise));
+      const connection = connections.wrapSocket(socket(address, written.promise));
       void connection.write(byte);
       connection.close();
     }
@@ -59,7 +59,7 @@ Deno.test("TCP connections: writes that outlive their close keep their address o
 Deno.test("TCP listener: it closes a client for whose address there is no room", async () => {
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const listening = listenOnTcp(address, () => {}, {
-    bounds: { ...portBounds(64), stuckOfAddress: 0 },
+    bounds: { ...computePortLimits(64), stuckOfAddress: 0 },
     isFull: () => false,
     take: (connection) => void connection.write(byte),
   });
@@ -73,8 +73,8 @@ Deno.test("TCP listener: it closes a client for whose address there is no room",
 
 Deno.test("descriptors: full listeners leave 128 under each limit from 180 on, and 960 allow all connections", () => {
   for (let limit = 180; limit <= 1_024; limit++) {
-    const connections = connectionsWithin(64, `Max open files ${limit} 4096 files`);
-    const { relays, lingering, stuck } = portBounds(connections);
+    const connections = fitConnectionLimit(64, `Max open files ${limit} 4096 files`);
+    const { relays, lingering, stuck } = computePortLimits(connections);
     const [socket, metrics, tls] = [
       2 * connections,
       2 * connections + lingering + stuck,

@@ -1,6 +1,6 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { parsePublicKey, parseSignature, signatureProblem } from "../../../lib/base/minisign.ts";
+import { parsePublicKey, parseSignature, verifySignature } from "../../../lib/base/minisign.ts";
 import { signer } from "../../support/minisign.ts";
 
 // Made by minisign 0.11 (Debian): `minisign -G -W`, `minisign -S` and `minisign -S -l` over this content.
@@ -27,10 +27,10 @@ async function problemOf(
 ): Promise<string | undefined> {
   const parsed = parseSignature(signature);
   if (parsed === undefined) return "no signature";
-  return await signatureProblem(parsed, keys.map((key) => parsePublicKey(key)!), {
+  return await verifySignature(parsed, keys.map((key) => parsePublicKey(key)!), {
     blake2b512: createHash("blake2b512").update(bytes).digest(),
     sizeBytes,
-    whole: () => Promise.resolve(bytes),
+    readAll: () => Promise.resolve(bytes),
   });
 }
 

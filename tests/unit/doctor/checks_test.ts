@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
-import { checkDescriptors, checkMarker, checkStateDir, checkWatch } from "../../../lib/doctor/files.ts";
-import type { Found } from "../../../lib/doctor/finding.ts";
+import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "../../../lib/doctor/files.ts";
+import type { CheckResult } from "../../../lib/doctor/finding.ts";
 import { checkMemory } from "../../../lib/doctor/memory.ts";
-import { checkNamedFiles } from "../../../lib/doctor/named_files.ts";
+import { checkReferencedFiles } from "../../../lib/doctor/named_files.ts";
 import { checkSegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
 import { checkStandIn } from "../../../lib/doctor/stand_in.ts";
 import { checkSupervisorDeath } from "../../../lib/doctor/supervisor_death.ts";
 import { checkTiming } from "../../../lib/doctor/timing.ts";
-import { checkUpdates } from "../../../lib/doctor/admin.ts";
+import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
 import { checkThreads, checkWorkers } from "../../../lib/doctor/workers.ts";
 import { ENVOY, epoch, EPOCHD, machine, segment, socketLine } from "./machine.ts";
 
 /** The verdict, what was found, and something to do wherever it is not fine. */
-function says(found: Found, verdict: Found["verdict"], text: RegExp): void {
+function says(found: CheckResult, verdict: CheckResult["verdict"], text: RegExp): void {
   assert.equal(found.verdict, verdict, JSON.stringify(found));
   assert.match(found.found, text);
   assert.equal(
@@ -37,11 +37,11 @@ Deno.test("doctor + /dev/shm is missing, is a file, is writable", async () => {
 
 Deno.test("doctor + an update that the serving epoch rejected is a reason why the next handoff fails", async () => {
   await using here = machine();
-  says(checkUpdates(here.service()), "unknown", /no supervisor is running/);
+  says(checkRejectedXdsUpdates(here.service()), "unknown", /no supervisor is running/);
   const by = (rejected: string[]) =>
     here.running({ supervisor: { pid: EPOCHD, epochs: [], loaded: { listeners: 1, clusters: 1, rejected } } });
-  says(checkUpdates(by([])), "ok", /has no outstanding rejected xDS update/);
-  says(checkUpdates(by(["http.a.rds.b"])), "fail", /rejected the last update of http\.a\.rds\.b: /);
+  says(checkRejectedXdsUpdates(by([])), "ok", /has no outstanding rejected xDS update/);
+  says(checkRejectedXdsUpdates(by(["http.a.rds.b"])), "fail", /rejected the last update of http\.a\.rds\.b: /);
 });
 
 Deno.test("doctor + the segment is absent, healthy, poisoned, of another layout, or no segment", async () => {
@@ -185,32 +185,32 @@ Deno.test("doctor + memory of two generations against the cgroup's limit, of ver
 
 Deno.test("doctor + open files: few for a proxy, nearly used up, more than the machine has", async () => {
   await using here = machine();
-  says(checkDescriptors(here.service()), "ok", /20000 files/);
+  says(checkOpenFileLimits(here.service()), "ok", /20000 files/);
   const limit = (soft: number) =>
     here.write(`/proc/${EPOCHD}/limits`, `Max open files            ${soft}   1048576  files\n`);
   limit(1024);
-  says(checkDescriptors(here.running()), "warn", /1024 files/);
+  says(checkOpenFileLimits(here.running()), "warn", /1024 files/);
   for (let fd = 0; fd < 90; fd++) here.write(`/proc/${ENVOY}/fd/${fd}`, "");
   limit(100);
-  says(checkDescriptors(here.running()), "fail", /epoch 4 has 90: its successor would reach the limit/);
+  says(checkOpenFileLimits(here.running()), "fail", /epoch 4 has 90: its successor would reach the limit/);
   limit(20_000);
   here.write("/proc/sys/fs/file-nr", "950\t0\t1000\n");
-  says(checkDescriptors(here.running()), "fail", /950 of 1000 open/);
+  says(checkOpenFileLimits(here.running()), "fail", /950 of 1000 open/);
 });
 
 Deno.test("doctor + watched paths: a subPath mount never changes, a directory that is not there can't be watched", async () => {
   await using here = machine();
   const bootstrap = here.dir.write("envoy.yaml", "{}");
-  says(checkWatch(here.service({}, { envoy_config: bootstrap }))[0]!, "ok", /can be watched/);
-  says(checkWatch(here.service({}, { watch_config: false }))[0]!, "ok", /no files are watched/);
+  says(checkFileWatches(here.service({}, { envoy_config: bootstrap }))[0]!, "ok", /can be watched/);
+  says(checkFileWatches(here.service({}, { watch_config: false }))[0]!, "ok", /no files are watched/);
   here.write("/proc/self/mountinfo", `50 23 0:28 / ${bootstrap} ro - ext4 disk rw\n`);
   says(
-    checkWatch(here.service({}, { envoy_config: bootstrap }))[0]!,
+    checkFileWatches(here.service({}, { envoy_config: bootstrap }))[0]!,
     "warn",
     /never sees it being replaced \(as with a ConfigMap mounted by subPath\)/,
   );
   says(
-    checkWatch(here.service({}, { envoy_config: here.dir.at("absent/envoy.yaml") }))[0]!,
+    checkFileWatches(here.service({}, { envoy_config: here.dir.at("absent/envoy.yaml") }))[0]!,
     "warn",
     /cannot watch/,
   );
@@ -220,7 +220,7 @@ Deno.test("doctor + named files: which Envoy reads once, which never again, whic
   await using here = machine();
   const { dir } = here;
   const found = (text: string, more = {}) =>
-    checkNamedFiles(here.service({}, { envoy_config: dir.write("envoy.yaml", text), ...more }));
+    checkReferencedFiles(here.service({}, { envoy_config: dir.write("envoy.yaml", text), ...more }));
   says(found("{}")[0]!, "ok", /refers to no files/);
   const lds = (path: string) => `lds_config: {path_config_source: {path: ${path}}}\n`;
   says(found("a: {filename: /etc/tls.crt}")[0]!, "ok", /reads \/etc\/tls\.crt only at startup/);
@@ -235,16 +235,16 @@ Deno.test("doctor + state directory and marker: missing, wrong, writable; and no
   await using here = machine();
   const at = (path: string) => ({ state_dir: here.dir.at(path), ready_marker: here.dir.at(`${path}/ready`) });
   says(checkStateDir(here.service({}, at("new/state"))), "ok", /does not exist; epochd will create it/);
-  says(checkMarker(here.service({}, at("new/state"))), "fail", /does not exist/);
+  says(checkReadyMarker(here.service({}, at("new/state"))), "fail", /does not exist/);
   here.write("/file", "");
   says(checkStateDir(here.service({}, at("file"))), "fail", /not a directory/);
   Deno.mkdirSync(here.dir.at("state"));
   says(checkStateDir(here.service({}, at("state"))), "ok", /is writable/);
-  says(checkMarker(here.service({}, at("state"))), "ok", /is writable/);
+  says(checkReadyMarker(here.service({}, at("state"))), "ok", /is writable/);
   assert.deepEqual([...Deno.readDirSync(here.dir.at("state"))], []);
   here.link("/state/ready", "/etc/passwd");
-  says(checkMarker(here.service({}, at("state"))), "fail", /symbolic link/);
-  says(checkMarker(here.service({ inPod: true })), "warn", /no ready marker is configured in this pod/);
+  says(checkReadyMarker(here.service({}, at("state"))), "fail", /symbolic link/);
+  says(checkReadyMarker(here.service({ inPod: true })), "warn", /no ready marker is configured in this pod/);
   // A read-only file system.
   says(checkStateDir(here.service({}, { state_dir: "/proc/1/epochd" })), "fail", /cannot be created/);
 });

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { inlineFiles } from "../../../../lib/adapters/bootstrap/file_resources.ts";
+import { inlineFileResources } from "../../../../lib/adapters/bootstrap/file_resources.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const at = (path: string) => ({ path_config_source: { path } });
@@ -7,7 +7,7 @@ const at = (path: string) => ({ path_config_source: { path } });
 type Json = any;
 
 function inlined(bootstrap: Json): Json {
-  const found = inlineFiles(JSON.stringify(bootstrap));
+  const found = inlineFileResources(JSON.stringify(bootstrap));
   strictEqual(found.kind, "inlined");
   return found.kind === "inlined" && found.bootstrap;
 }
@@ -35,15 +35,18 @@ Deno.test("file resources: clusters that a control plane gives are not asked of 
   const lds = dir.write("lds.yaml", JSON.stringify({ resources: [{ name: "a", route_config: { name: "r" } }] }));
   const { static_resources } = inlined({ dynamic_resources: { lds_config: at(lds), cds_config: { ads: {} } } });
   deepStrictEqual(static_resources.listeners, [{ name: "a", route_config: { name: "r", validate_clusters: false } }]);
-  strictEqual(inlineFiles(JSON.stringify({ dynamic_resources: { lds_config: { ads: {} } } })).kind, "none");
-  strictEqual(inlineFiles(JSON.stringify({ dynamic_resources: { lds_config: at(dir.at("gone.yaml")) } })).kind, "none");
-  strictEqual(inlineFiles("- path_config_source").kind, "none");
+  strictEqual(inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: { ads: {} } } })).kind, "none");
+  strictEqual(
+    inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: at(dir.at("gone.yaml")) } })).kind,
+    "none",
+  );
+  strictEqual(inlineFileResources("- path_config_source").kind, "none");
 });
 
 Deno.test("file resources: a file that is no YAML is named with what is wrong", async () => {
   await using dir = tempDir();
   const path = dir.write("lds.yaml", "a: [");
-  const found = inlineFiles(JSON.stringify({ dynamic_resources: { lds_config: at(path) } }));
+  const found = inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: at(path) } }));
   strictEqual(found.kind, "unreadable");
   if (found.kind !== "unreadable") return;
   strictEqual(found.path, path);

@@ -1,11 +1,11 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { staticAddresses } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
+import { findStaticAddresses } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
 
 const inet = { kind: "inet", protocol: "tcp", reusePort: true, takesIpv4: false, isAnywhere: false } as const;
 const socket = (address: string, port: unknown, more = {}) => ({
   address: { socket_address: { address, port_value: port, ...more } },
 });
-const found = (...listeners: unknown[]) => staticAddresses([{ static_resources: { listeners } }]);
+const found = (...listeners: unknown[]) => findStaticAddresses([{ static_resources: { listeners } }]);
 
 Deno.test("static addresses: every address of a listener, and admin's last word, each with what it asks of the kernel", () => {
   const file = {
@@ -19,7 +19,7 @@ Deno.test("static addresses: every address of a listener, and admin's last word,
     },
   };
   const merged = { admin: { address: { pipe: { path: "@admin" } } } };
-  deepStrictEqual(staticAddresses([file, merged]), [
+  deepStrictEqual(findStaticAddresses([file, merged]), [
     { of: "listener edge", socket: { ...inet, host: "::", port: 443, takesIpv4: true } },
     { of: "listener edge", socket: { ...inet, host: "10.0.0.1", port: 80 } },
     {

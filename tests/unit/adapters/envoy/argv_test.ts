@@ -1,10 +1,10 @@
 import { deepStrictEqual, match, notStrictEqual, strictEqual } from "node:assert/strict";
 import {
-  argsIdentity,
-  epochArgs,
-  epochEnv,
+  buildEpochArgs,
+  buildEpochEnv,
+  buildValidateArgs,
   type EpochFlags,
-  validateArgs,
+  serializeEnvoyFlags,
 } from "../../../../lib/adapters/envoy/argv.ts";
 import { checkEnvoyArgs, findFlagValue } from "../../../../lib/config/rules/envoy_args.ts";
 import { ENVOY_FLAGS } from "../../../../lib/config/rules/envoy_flags.ts";
@@ -22,7 +22,7 @@ function valueAfter(args: readonly string[], flag: string): string | undefined {
 }
 
 Deno.test("epochArgs: the argv of epoch 0, flag and value as two items", () => {
-  deepStrictEqual(epochArgs(flags, 0, "/state/a.yaml"), [
+  deepStrictEqual(buildEpochArgs(flags, 0, "/state/a.yaml"), [
     ...["-c", "/state/a.yaml", "--restart-epoch", "0", "--base-id", "7", "--concurrency", "2"],
     ...["--drain-time-s", "30", "--parent-shutdown-time-s", "45"],
     ...["--log-format", "[%Y-%m-%d %T.%e][epoch 0][%t][%l][%n] [%g:%#] %v"],
@@ -30,38 +30,38 @@ Deno.test("epochArgs: the argv of epoch 0, flag and value as two items", () => {
 });
 
 Deno.test("epochArgs: sockets that are files are closed to others, unless the user says another mode", () => {
-  const args = epochArgs(flags, 1, "a.yaml", "/state/envoy");
+  const args = buildEpochArgs(flags, 1, "a.yaml", "/state/envoy");
   deepStrictEqual([valueAfter(args, "--socket-path"), valueAfter(args, "--socket-mode")], ["/state/envoy", "600"]);
-  const given = epochArgs({ ...flags, userArgs: ["--socket-mode", "660"] }, 1, "a.yaml", "/state/envoy");
+  const given = buildEpochArgs({ ...flags, userArgs: ["--socket-mode", "660"] }, 1, "a.yaml", "/state/envoy");
   deepStrictEqual(given.filter((item) => item === "--socket-mode").length, 1);
 });
 
 Deno.test("epochArgs: a later epoch survives a parent that is gone", () => {
-  strictEqual(epochArgs(flags, 0, "a.yaml").includes("--skip-hot-restart-on-no-parent"), false);
-  strictEqual(epochArgs(flags, 1, "a.yaml").includes("--skip-hot-restart-on-no-parent"), true);
-  strictEqual(valueAfter(epochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
+  strictEqual(buildEpochArgs(flags, 0, "a.yaml").includes("--skip-hot-restart-on-no-parent"), false);
+  strictEqual(buildEpochArgs(flags, 1, "a.yaml").includes("--skip-hot-restart-on-no-parent"), true);
+  strictEqual(valueAfter(buildEpochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
 });
 
 Deno.test("epochArgs: the user's arguments come last and his log format alone", () => {
   const userArgs = ["--log-format", "%v", "-l", "debug"];
-  const args = epochArgs({ ...flags, userArgs }, 3, "a.yaml");
+  const args = buildEpochArgs({ ...flags, userArgs }, 3, "a.yaml");
   deepStrictEqual(args.slice(-4), userArgs);
   strictEqual(args.filter((item) => item === "--log-format").length, 1);
 });
 
 Deno.test("epochArgs: a flag or value that only looks like --log-format keeps the default", () => {
   for (const userArgs of [["--log-format-escaped"], ["--service-node", "--log-format"]]) {
-    match(valueAfter(epochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
+    match(valueAfter(buildEpochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
   }
 });
 
 Deno.test("epochEnv: names the epoch as Envoy's own restarter does", () => {
-  deepStrictEqual(epochEnv(4), { RESTART_EPOCH: "4" });
+  deepStrictEqual(buildEpochEnv(4), { RESTART_EPOCH: "4" });
 });
 
 Deno.test("validateArgs: same flags, but the log where it can be read", () => {
   const userArgs = ["--log-path", "/var/log/envoy.log", "-l", "off", "--service-node", "n", "--allow-unknown-fields"];
-  const args = validateArgs({ ...flags, userArgs }, "/state/a.yaml");
+  const args = buildValidateArgs({ ...flags, userArgs }, "/state/a.yaml");
   deepStrictEqual(args.slice(0, 4), ["--mode", "validate", "-c", "/state/a.yaml"]);
   strictEqual(valueAfter(args, "--base-id"), "7");
   strictEqual(args.includes("--log-path"), false);
@@ -70,8 +70,8 @@ Deno.test("validateArgs: same flags, but the log where it can be read", () => {
 });
 
 Deno.test("argsIdentity: differs for everything that makes another Envoy, and not between epochs", () => {
-  const same = argsIdentity(flags);
-  strictEqual(argsIdentity({ ...flags }), same);
+  const same = serializeEnvoyFlags(flags);
+  strictEqual(serializeEnvoyFlags({ ...flags }), same);
   const changes: Partial<EpochFlags>[] = [
     { baseId: 8 },
     { concurrency: 3 },
@@ -79,8 +79,13 @@ Deno.test("argsIdentity: differs for everything that makes another Envoy, and no
     { parentShutdownTimeMs: 46_000 },
     { userArgs: ["--service-node", "a"] },
   ];
-  for (const change of changes) notStrictEqual(argsIdentity({ ...flags, ...change }), same, JSON.stringify(change));
-  notStrictEqual(argsIdentity({ ...flags, userArgs: ["a", "b"] }), argsIdentity({ ...flags, userArgs: ["a b"] }));
+  for (const change of changes) {
+    notStrictEqual(serializeEnvoyFlags({ ...flags, ...change }), same, JSON.stringify(change));
+  }
+  notStrictEqual(
+    serializeEnvoyFlags({ ...flags, userArgs: ["a", "b"] }),
+    serializeEnvoyFlags({ ...flags, userArgs: ["a b"] }),
+  );
 });
 
 Deno.test("flagValue: finds the user's value and not a value that looks like the flag", () => {
@@ -166,6 +171,6 @@ Deno.test("checkEnvoyArgs: refuses repeated flags, by either name, and forgotten
 });
 
 Deno.test("ENVOY_FLAGS: what epochd itself passes is reserved, the log format aside", () => {
-  const own = epochArgs(flags, 1, "a.yaml").filter((item) => item.startsWith("-"));
+  const own = buildEpochArgs(flags, 1, "a.yaml").filter((item) => item.startsWith("-"));
   for (const flag of own) strictEqual(ENVOY_FLAGS[flag]?.reserved !== undefined, flag !== "--log-format", flag);
 });

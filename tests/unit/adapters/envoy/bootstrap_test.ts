@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { type AdminFound, type Bootstrap, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
+import { type AdminLookup, type Bootstrap, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
 
-function adminOf(bootstrap: Bootstrap): AdminFound {
+function adminOf(bootstrap: Bootstrap): AdminLookup {
   if (bootstrap.kind !== "parsed") throw new Error(JSON.stringify(bootstrap));
   return bootstrap.admin;
 }

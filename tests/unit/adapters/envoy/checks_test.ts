@@ -38,27 +38,30 @@ Deno.test("hotRestartVersion: asks a binary once, also when asked twice at a tim
   const plan = planOf(dir, "echo 11.104");
   const checks = new EnvoyChecks(patient);
   const printed = { kind: "printed", version: "11.104" };
-  deepStrictEqual(await Promise.all([checks.hotRestartVersion(plan, never), checks.hotRestartVersion(plan, never)]), [
-    printed,
-    printed,
-  ]);
-  deepStrictEqual(await checks.hotRestartVersion(plan, never), printed);
+  deepStrictEqual(
+    await Promise.all([checks.readHotRestartVersion(plan, never), checks.readHotRestartVersion(plan, never)]),
+    [
+      printed,
+      printed,
+    ],
+  );
+  deepStrictEqual(await checks.readHotRestartVersion(plan, never), printed);
   strictEqual(Deno.readTextFileSync(dir.at("runs")), "--hot-restart-version\n");
-  await checks.hotRestartVersion({ ...plan, binaryDigest: "other" }, never);
+  await checks.readHotRestartVersion({ ...plan, binaryDigest: "other" }, never);
   strictEqual(runs(dir), 2);
 });
 
 Deno.test("hotRestartVersion: a warning before it is no part of it (Envoy 1.40.0 where cgroup v1 is not whole)", async () => {
   await using dir = tempDir();
   const warning = "echo '[2026-01-01 00:00:00.000][67][warning][misc] files not accessible' >&2; echo 11.104 >&2";
-  const printed = await new EnvoyChecks(patient).hotRestartVersion(planOf(dir, warning), never);
+  const printed = await new EnvoyChecks(patient).readHotRestartVersion(planOf(dir, warning), never);
   deepStrictEqual(printed, { kind: "printed", version: "11.104" });
 });
 
 Deno.test("hotRestartVersion: what is not Envoy, what fails, what hangs", async () => {
   await using dir = tempDir();
   const ask = async (text: string, digest: string, versionTimeoutMs = 30_000) => {
-    const printed = await new EnvoyChecks({ versionTimeoutMs }).hotRestartVersion(
+    const printed = await new EnvoyChecks({ versionTimeoutMs }).readHotRestartVersion(
       planOf(dir, text, digest),
       never,
     );
@@ -80,7 +83,7 @@ Deno.test("hotRestartVersion: waits for a binary that is still open for writing"
   Deno.chmodSync(plan.binaryPath, 0o755);
   const writer = Deno.openSync(plan.binaryPath, { append: true });
   let ended = false;
-  const asked = new EnvoyChecks(patient).hotRestartVersion(plan, never).finally(() => ended = true);
+  const asked = new EnvoyChecks(patient).readHotRestartVersion(plan, never).finally(() => ended = true);
   await new Promise((resolve) => setTimeout(resolve, 120));
   strictEqual(ended, false);
   writer.close();

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
 import {
-  holders,
+  findSocketOwnerPids,
   parseHotRestartSockets,
   readHotRestartSockets,
 } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
@@ -79,8 +79,8 @@ Deno.test("holders: finds the process that holds a socket", async () => {
   const local = `:${listener.addr.port.toString(16).toUpperCase().padStart(4, "0")}`;
   const rows = Deno.readTextFileSync("/proc/net/tcp").split("\n").map((row) => row.trim().split(/\s+/));
   const inode = Number(rows.find((fields) => fields[1]?.endsWith(local))?.[9]);
-  deepStrictEqual(await holders([{ inode }]), [Deno.pid]);
-  deepStrictEqual(await holders([{ inode: 1 }]), []);
+  deepStrictEqual(await findSocketOwnerPids([{ inode }]), [Deno.pid]);
+  deepStrictEqual(await findSocketOwnerPids([{ inode: 1 }]), []);
 });
 
 Deno.test("readHotRestartSockets: reads this machine's list", async () => {
@@ -94,7 +94,7 @@ Deno.test("holders: where those that are likely hold them all, no other process 
     Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/${pid}/fd/${fd}`));
   }
   const of = (inodes: number[], likely?: number[]) =>
-    holders(inodes.map((inode) => ({ inode })), dir.at("proc"), likely);
+    findSocketOwnerPids(inodes.map((inode) => ({ inode })), dir.at("proc"), likely);
   deepStrictEqual(await of([100, 101]), [7, 8]);
   deepStrictEqual(await of([100, 101], [7]), [7]);
   deepStrictEqual(await of([100, 102], [7, 4_711]), [7, 8, 9]);

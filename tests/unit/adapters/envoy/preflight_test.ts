@@ -271,7 +271,7 @@ Deno.test("preflight: an obstacle to epoch 0 counts at depth first only", async 
     deepStrictEqual(outcome, { kind: "refused", refusal: { name: "base_id_held", detail: "held" } });
     strictEqual(layout, "11.104");
   }, {
-    obstacle: async (printedLayout) => {
+    checkFirstStart: async (printedLayout) => {
       layout = await printedLayout();
       return refusal("base_id_held", "held");
     },

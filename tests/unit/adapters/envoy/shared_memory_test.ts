@@ -13,7 +13,7 @@ interface Fake {
 async function withFake(act: (fake: Fake) => Promise<void>): Promise<void> {
   await using dir = tempDir();
   dir.write("proc/net/unix", "");
-  await act({ dir, segment: new SharedMemory(BASE_ID, { shmDir: dir.path, procDir: dir.at("proc"), endingMs: 0 }) });
+  await act({ dir, segment: new SharedMemory(BASE_ID, { shmDir: dir.path, procDir: dir.at("proc"), exitWaitMs: 0 }) });
 }
 
 function write(
@@ -69,11 +69,11 @@ Deno.test("repair: a segment that is gone can't be repaired", () =>
 
 Deno.test("look: absent, clean, initialising, foreign", () =>
   withFake(async (fake) => {
-    deepStrictEqual(await fake.segment.look(), { kind: "absent" });
+    deepStrictEqual(await fake.segment.inspect(), { kind: "absent" });
     write(fake, { flags: 1 });
     const uid = Deno.uid() ?? -1;
     const header = { sizeBytes: 104, layout: 11 };
-    deepStrictEqual(await fake.segment.look(), {
+    deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
       ours: true,
@@ -82,7 +82,7 @@ Deno.test("look: absent, clean, initialising, foreign", () =>
       initializing: true,
     });
     write(fake, { flags: 2 });
-    deepStrictEqual(await fake.segment.look(), {
+    deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
       ours: true,
@@ -91,7 +91,7 @@ Deno.test("look: absent, clean, initialising, foreign", () =>
       initializing: false,
     });
     write(fake, { layout: 10 });
-    deepStrictEqual(await fake.segment.look(), {
+    deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
       ours: true,
@@ -100,7 +100,7 @@ Deno.test("look: absent, clean, initialising, foreign", () =>
     });
     Deno.removeSync(fake.segment.path);
     Deno.mkdirSync(fake.segment.path);
-    deepStrictEqual(await fake.segment.look(), { kind: "unreadable", why: "not a regular file" });
+    deepStrictEqual(await fake.segment.inspect(), { kind: "unreadable", why: "not a regular file" });
   }));
 
 Deno.test("vitals: alive needs a running process and its own generation's parent socket", () =>
@@ -160,18 +160,18 @@ Deno.test("vitals: a process that was well is known by its sockets, until one of
 
 Deno.test("startObstacle: nothing there, a clean segment and a poisoned one are none", () =>
   withFake(async (fake) => {
-    strictEqual(await fake.segment.startObstacle(), undefined);
+    strictEqual(await fake.segment.checkFirstStart(), undefined);
     write(fake);
-    strictEqual(await fake.segment.startObstacle(), undefined);
+    strictEqual(await fake.segment.checkFirstStart(), undefined);
     write(fake, { flags: 1 });
-    strictEqual(await fake.segment.startObstacle(), undefined);
+    strictEqual(await fake.segment.checkFirstStart(), undefined);
   }));
 
 Deno.test("startObstacle: what an Envoy left that died before it wrote to its segment is none", () =>
   withFake(async (fake) => {
     for (const bytes of [new Uint8Array(104), new Uint8Array(0)]) {
       Deno.writeFileSync(fake.segment.path, bytes, { mode: 0o600 });
-      strictEqual(await fake.segment.startObstacle(), undefined);
+      strictEqual(await fake.segment.checkFirstStart(), undefined);
     }
     deepStrictEqual([...Deno.readDirSync(fake.dir.path)].map(({ name }) => name).sort(), [
       "envoy_shared_memory_70",
@@ -182,14 +182,14 @@ Deno.test("startObstacle: what an Envoy left that died before it wrote to its se
 Deno.test("startObstacle: a living generation of this base id holds it, another base id's doesn't", () =>
   withFake(async (fake) => {
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_80"));
-    strictEqual(await fake.segment.startObstacle(), undefined);
+    strictEqual(await fake.segment.checkFirstStart(), undefined);
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_72"));
-    const obstacle = await fake.segment.startObstacle();
+    const obstacle = await fake.segment.checkFirstStart();
     strictEqual(obstacle?.name, "base_id_held");
     match(obstacle.detail, /base id 7: .*sockets 72.*a process that is not visible to epochd.*another --base-id$/);
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/9"));
-    match((await fake.segment.startObstacle())?.detail ?? "", /held by process 4711;/);
+    match((await fake.segment.checkFirstStart())?.detail ?? "", /held by process 4711;/);
   }));
 
 Deno.test("startObstacle: waits for the end of a generation whose supervisor was killed", () =>
@@ -198,9 +198,9 @@ Deno.test("startObstacle: waits for the end of a generation whose supervisor was
     const service = new SharedMemory(BASE_ID, {
       shmDir: fake.dir.path,
       procDir: fake.dir.at("proc"),
-      endingMs: 20_000,
+      exitWaitMs: 20_000,
     });
-    const asked = service.startObstacle();
+    const asked = service.checkFirstStart();
     fake.dir.write("proc/net/unix", "");
     strictEqual(await asked, undefined);
   }));
@@ -209,7 +209,7 @@ Deno.test("startObstacle: what no Envoy made is named, with what to do", () =>
   withFake(async (fake) => {
     for (const options of [{ header: 4096 }, { size: 200, header: 104 }, { size: 8 + 8, header: 15 }]) {
       write(fake, options);
-      const obstacle = await fake.segment.startObstacle();
+      const obstacle = await fake.segment.checkFirstStart();
       strictEqual(obstacle?.name, "segment_foreign", JSON.stringify(options));
       match(obstacle.detail, /was not created by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
     }
@@ -218,26 +218,26 @@ Deno.test("startObstacle: what no Envoy made is named, with what to do", () =>
 Deno.test("startObstacle: another layout is foreign unless the binary has it too", () =>
   withFake(async (fake) => {
     write(fake, { size: 120, layout: 12 });
-    strictEqual(await fake.segment.startObstacle(() => Promise.resolve("12.120")), undefined);
-    const other = await fake.segment.startObstacle(() => Promise.resolve("11.104"));
+    strictEqual(await fake.segment.checkFirstStart(() => Promise.resolve("12.120")), undefined);
+    const other = await fake.segment.checkFirstStart(() => Promise.resolve("11.104"));
     strictEqual(other?.name, "segment_foreign");
     match(other.detail, /has layout 12\.120, expected 11\.104/);
-    match((await fake.segment.startObstacle(() => Promise.resolve(undefined)))?.detail ?? "", /has layout 12\.120/);
+    match((await fake.segment.checkFirstStart(() => Promise.resolve(undefined)))?.detail ?? "", /has layout 12\.120/);
   }));
 
 Deno.test("handoffObstacle: a segment that was removed under a living Envoy, told with its pid, and none that only this process lacks", () =>
   withFake(async (fake) => {
-    strictEqual(await fake.segment.handoffObstacle(), undefined, "no Envoy lives");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy lives");
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_70"));
-    strictEqual(await fake.segment.handoffObstacle(), undefined, "whose it is can't be seen");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "whose it is can't be seen");
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/3"));
-    const refused = await fake.segment.handoffObstacle();
+    const refused = await fake.segment.checkHandoff();
     strictEqual(refused?.name, "segment_missing");
     match(refused.detail, /envoy_shared_memory_70 was removed.*take over from Envoy 4711 without it/);
     fake.dir.write(`proc/4711/root${fake.segment.path}`, "");
-    strictEqual(await fake.segment.handoffObstacle(), undefined, "it has another /dev/shm");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "it has another /dev/shm");
     Deno.removeSync(fake.dir.at("proc/4711/root"), { recursive: true });
     write(fake);
-    strictEqual(await fake.segment.handoffObstacle(), undefined, "it is there");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "it is there");
   }));

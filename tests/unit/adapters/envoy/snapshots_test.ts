@@ -7,7 +7,7 @@ const bytesOf = (text: string) => new TextEncoder().encode(text);
 const files = (dir: TempDir) => [...Deno.readDirSync(dir.at("bootstrap"))].map(({ name }) => name).sort();
 
 async function take(snapshots: Snapshots, text: string, original = "/etc/envoy/envoy.yaml"): Promise<string> {
-  const taken = await snapshots.take(sha256(text), original, bytesOf(text));
+  const taken = await snapshots.save(sha256(text), original, bytesOf(text));
   if (taken.kind === "failed") throw new Error(taken.problem);
   return taken.path;
 }
@@ -82,7 +82,7 @@ Deno.test("Snapshots: a copy that is taken while others are pruned stays", async
 Deno.test("Snapshots: says why it can't write, and leaves nothing behind", async () => {
   await using dir = tempDir();
   dir.write("bootstrap", "a file in the way");
-  const taken = await new Snapshots(dir.path).take(sha256("a"), "a.yaml", bytesOf("a"));
+  const taken = await new Snapshots(dir.path).save(sha256("a"), "a.yaml", bytesOf("a"));
   strictEqual(taken.kind, "failed");
   if (taken.kind === "failed") {
     match(taken.problem, /^write the bootstrap snapshot .*\.yaml: (file exists|not a directory)$/);

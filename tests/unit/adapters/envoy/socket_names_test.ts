@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { readHotRestartSockets, socketPathIn } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
+import { getSocketPathPrefix, readHotRestartSockets } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { SocketNames } from "../../../../lib/adapters/envoy/socket_names.ts";
 import { domainSockets, freeBaseId } from "../../../support/envoy/base_ids.ts";
 import { DatagramSocket } from "../../../support/system/datagrams.ts";
@@ -39,11 +39,12 @@ Deno.test("SocketNames: a later epoch starts although another process has taken 
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
   await using _squatter = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 1}`, "x").bound();
-  const next = own.start(1, socketPathIn(dir.path), sleeper);
+  const next = own.start(1, getSocketPathPrefix(dir.path), sleeper);
   ok("started" in next);
   await end(next.started);
-  await using _older = await new DatagramSocket(`${socketPathIn(dir.path)}_child_${baseId * 10 + 1}`, "/x").bound();
-  const refused = own.start(4, socketPathIn(dir.path), sleeper);
+  await using _older = await new DatagramSocket(`${getSocketPathPrefix(dir.path)}_child_${baseId * 10 + 1}`, "/x")
+    .bound();
+  const refused = own.start(4, getSocketPathPrefix(dir.path), sleeper);
   ok("refusal" in refused);
   strictEqual(refused.refusal.name, "spawn_failed");
 });
@@ -51,26 +52,34 @@ Deno.test("SocketNames: a later epoch starts although another process has taken 
 Deno.test("SocketNames: a chain that is joined keeps its names, whatever is asked for; epoch 0 begins another one", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
-  const path = socketPathIn(dir.path);
+  const path = getSocketPathPrefix(dir.path);
   const [files, abstract] = [names(baseId, dir.path), names(baseId, dir.path, { kind: "abstract" })];
-  deepStrictEqual([files, abstract].map((one) => [one.pathFor(0), one.pathFor(1)]), [[path, path], [
+  deepStrictEqual([files, abstract].map((one) => [one.getSocketPath(0), one.getSocketPath(1)]), [[path, path], [
     undefined,
     undefined,
   ]]);
   {
     await using _parent = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10}`, "x").bound();
-    deepStrictEqual([files.pathFor(1), files.pathFor(0), files.kept(undefined)], [undefined, path, "abstract"]);
+    deepStrictEqual([files.getSocketPath(1), files.getSocketPath(0), files.getKindIfNotConfigured(undefined)], [
+      undefined,
+      path,
+      "abstract",
+    ]);
     // In place no other supervisor can have begun it: the name is of any process.
-    strictEqual(names(baseId, dir.path, { isShared: false }).pathFor(1), path);
+    strictEqual(names(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
   await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").bound();
-  deepStrictEqual([abstract.pathFor(1), abstract.pathFor(0), abstract.kept(path)], [path, undefined, "files"]);
+  deepStrictEqual([abstract.getSocketPath(1), abstract.getSocketPath(0), abstract.getKindIfNotConfigured(path)], [
+    path,
+    undefined,
+    "files",
+  ]);
 });
 
 Deno.test("readHotRestartSockets: files count while a process has them, and in place of the abstract name beside them", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
-  const path = socketPathIn(dir.path);
+  const path = getSocketPathPrefix(dir.path);
   const read = async () =>
     (await readHotRestartSockets(baseId, { path })).map(({ role, slot, inode }) => [role, slot, inode > 0]);
   {
@@ -87,15 +96,15 @@ Deno.test("SocketNames: says what its names had to do with an end", async () => 
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
-  const path = socketPathIn(dir.path);
-  strictEqual(await own.whyEnded(0, path), undefined);
-  match(await own.whyEnded(3, path) ?? "", new RegExp(`envoy_parent_${baseId * 10 + 2}, .* was removed$`));
+  const path = getSocketPathPrefix(dir.path);
+  strictEqual(await own.explainExit(0, path), undefined);
+  match(await own.explainExit(3, path) ?? "", new RegExp(`envoy_parent_${baseId * 10 + 2}, .* was removed$`));
   dir.write(`envoy_parent_${baseId * 10 + 2}`, "");
-  strictEqual(await own.whyEnded(3, path), undefined);
-  strictEqual(await own.whyEnded(1, undefined), undefined);
+  strictEqual(await own.explainExit(3, path), undefined);
+  strictEqual(await own.explainExit(1, undefined), undefined);
   await using _other = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10 + 1}`, "x").bound();
   match(
-    await own.whyEnded(1, undefined) ?? "",
+    await own.explainExit(1, undefined) ?? "",
     /^process \d+ has bound its hot restart socket envoy_domain_socket_parent_\d+1$/,
   );
 });

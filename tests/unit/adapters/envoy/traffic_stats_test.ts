@@ -1,5 +1,9 @@
 import assert from "node:assert/strict";
-import { slowRequestsIn, trafficIn, trafficTarget } from "../../../../lib/adapters/envoy/traffic_stats.ts";
+import {
+  buildTrafficStatsUrl,
+  countSlowRequests,
+  summarizeTraffic,
+} from "../../../../lib/adapters/envoy/traffic_stats.ts";
 
 /** As Envoy 1.40.0 names them. */
 const COUNTERS = {
@@ -25,7 +29,7 @@ const COUNTERS = {
 };
 
 Deno.test("trafficIn adds up what all listeners and clusters count, without admin's and without what is counted twice", () => {
-  assert.deepEqual(trafficIn(new Map(Object.entries(COUNTERS))), {
+  assert.deepEqual(summarizeTraffic(new Map(Object.entries(COUNTERS))), {
     flush: 30,
     requests: { all: 110, bad: 9 },
     upstreamRequests: { all: 90, bad: 7 },
@@ -36,7 +40,9 @@ Deno.test("trafficIn adds up what all listeners and clusters count, without admi
 });
 
 Deno.test("Envoy is asked for these statistics and no others", () => {
-  const filter = new RegExp(new URL(trafficTarget({ withFlush: true }), "http://admin").searchParams.get("filter")!);
+  const filter = new RegExp(
+    new URL(buildTrafficStatsUrl({ withFlush: true }), "http://admin").searchParams.get("filter")!,
+  );
   assert.deepEqual(Object.keys(COUNTERS).filter((name) => !filter.test(name)), []);
   for (const name of ["http.ingress.downstream_cx_total", "listener.0.0.0.0_80.downstream_cx_total", "server.live"]) {
     assert.ok(!filter.test(name), name);
@@ -55,16 +61,16 @@ Deno.test("slowRequestsIn counts bins from the bound on, rounded to two digits, 
     { name: "http.b.downstream_rq_time", totals: bins([250, 10, 16], [260, 10, 32], [1_200, 100, 64]) },
   ];
   const rows = [{ name: "http.a.no_route", value: 1 }, { histograms: { supported_percentiles: [50], details } }];
-  const slowBy = [1, 33, 34, 110, 120, 240, 250, 254, 255, 1_200, 1_300].map((ms) => slowRequestsIn(rows, ms).bad);
+  const slowBy = [1, 33, 34, 110, 120, 240, 250, 254, 255, 1_200, 1_300].map((ms) => countSlowRequests(rows, ms).bad);
   assert.deepEqual(slowBy, [126, 126, 124, 124, 120, 120, 112, 112, 96, 64, 0]);
-  assert.deepEqual(slowRequestsIn(rows, 250), { boundMs: 250, all: 127, bad: 112 });
-  assert.deepEqual(slowRequestsIn([], 250), { boundMs: 250, all: 0, bad: 0 });
+  assert.deepEqual(countSlowRequests(rows, 250), { boundMs: 250, all: 127, bad: 112 });
+  assert.deepEqual(countSlowRequests([], 250), { boundMs: 250, all: 0, bad: 0 });
 });
 
 Deno.test("Envoy is asked for its histograms only where slow requests count", () => {
   const asks = (slowRequestMs?: number) => {
     const { searchParams } = new URL(
-      trafficTarget(slowRequestMs === undefined ? {} : { slowRequestMs }),
+      buildTrafficStatsUrl(slowRequestMs === undefined ? {} : { slowRequestMs }),
       "http://admin",
     );
     return [

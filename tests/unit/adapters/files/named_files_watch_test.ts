@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { NamedFilesWatch } from "../../../../lib/adapters/files/named_files_watch.ts";
-import { namedFiles } from "../../../../lib/adapters/bootstrap/named_files.ts";
+import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/named_files.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -47,7 +47,7 @@ static_resources:
 Deno.test("namedFiles + when Envoy reads each again, through the files with resources", async () => {
   await using dir = tempDir();
   dir.write("sds.yaml", sds(dir));
-  const found = namedFiles(dir.write("envoy.yaml", bootstrap(dir)), `{x: {filename: ${dir.at("more")}}}`);
+  const found = findReferencedFiles(dir.write("envoy.yaml", bootstrap(dir)), `{x: {filename: ${dir.at("more")}}}`);
   assert.deepEqual(found.map(({ path, readAgain }) => [path.slice(dir.path.length + 1), readAgain]), [
     ["map/lds.yaml", "moved_over"],
     ["map/cds.yaml", "moved_near"],
@@ -57,8 +57,8 @@ Deno.test("namedFiles + when Envoy reads each again, through the files with reso
     ["more", "never"],
     ["sds.crt", "moved_near"],
   ]);
-  assert.deepEqual(namedFiles(dir.at("absent.yaml")), []);
-  assert.deepEqual(namedFiles(dir.write("broken.yaml", "{filename: [")), []);
+  assert.deepEqual(findReferencedFiles(dir.at("absent.yaml")), []);
+  assert.deepEqual(findReferencedFiles(dir.write("broken.yaml", "{filename: [")), []);
 });
 
 Deno.test("NamedFilesWatch + tells what Envoy would not notice, and nothing else", async () => {

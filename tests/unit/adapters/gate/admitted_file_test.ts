@@ -1,7 +1,7 @@
 // Which bootstraps a file lets through: the one that runs always, another one by its digest.
 
 import assert from "node:assert/strict";
-import { AdmittedFile } from "../../../../lib/adapters/gate/admitted_file.ts";
+import { ApprovalFile } from "../../../../lib/adapters/gate/admitted_file.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -13,7 +13,7 @@ Deno.test("a bootstrap + let through as the file says", async () => {
   const [bootstrapPath, path] = [directory.at("envoy.yaml"), directory.at("admitted")];
   Deno.writeTextFileSync(bootstrapPath, "admin: {}\n");
   const digest = sha256("admin: {}\n");
-  const file = new AdmittedFile(path, () => bootstrapPath);
+  const file = new ApprovalFile(path, () => bootstrapPath);
   const ask = async (text: string) => {
     Deno.writeTextFileSync(path, text);
     return await file.ask(OTHER);

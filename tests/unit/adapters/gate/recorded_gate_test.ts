@@ -8,7 +8,7 @@ import { sha256 } from "../../../../lib/base/content.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 class Backend implements GateBackend {
-  readonly hasPlaces = true;
+  readonly usesLock = true;
   answer: GateResponse = { kind: "open" };
   left = 0;
 
@@ -25,9 +25,9 @@ class Backend implements GateBackend {
 Deno.test("a place + known to the next supervisor until it is given back, or was not to be had", async () => {
   await using directory = tempDir();
   const backend = new Backend();
-  const found = async () => (await new RecordedGate(directory.path, backend).begin()).record.place;
+  const found = async () => (await new RecordedGate(directory.path, backend).load()).record.place;
   const gate = new RecordedGate(directory.path, backend);
-  assert.deepEqual((await gate.begin()).record, { place: undefined });
+  assert.deepEqual((await gate.load()).record, { place: undefined });
   backend.answer = { kind: "closed", why: "taken" };
   await gate.ask(undefined);
   assert.equal(await found(), undefined);
@@ -66,7 +66,7 @@ Deno.test("a place that can't be written down + not asked for", async () => {
 
 Deno.test("the bootstrap that was let through last + started from twice in vain, then what there is", async () => {
   await using directory = tempDir();
-  const start = () => new RecordedGate(directory.path, new Backend()).begin();
+  const start = () => new RecordedGate(directory.path, new Backend()).load();
   const admitted = async () => (await start()).record.admitted;
   const gate = new RecordedGate(directory.path, new Backend());
   await gate.keepAdmitted("b0.yaml");
@@ -76,7 +76,7 @@ Deno.test("the bootstrap that was let through last + started from twice in vain,
   assert.deepEqual([await admitted(), await admitted()], ["b0.yaml", "b0.yaml"]);
   assert.deepEqual(await start(), { record: { place: undefined }, first: { from: "configured", givenUp: "b0.yaml" } });
   assert.equal(await admitted(), "b0.yaml");
-  const slot = await new RecordedGate(directory.path, new Backend()).begin(true);
+  const slot = await new RecordedGate(directory.path, new Backend()).load(true);
   assert.deepEqual(slot, { record: { place: undefined } });
 });
 
@@ -85,7 +85,7 @@ Deno.test("a node without a record + starts with what the fleet had last, as eac
   const copy = directory.at("fleet/envoy.yaml");
   const start = (isSlot: boolean) => {
     const snapshots = new Snapshots(directory.path);
-    return new RecordedGate(directory.path, new Backend(), () => snapshots.takeFile(copy)).begin(isSlot);
+    return new RecordedGate(directory.path, new Backend(), () => snapshots.saveFromFile(copy)).load(isSlot);
   };
   const without = await start(false);
   assert.equal(without.first?.from, "configured");
@@ -104,7 +104,7 @@ Deno.test("a record that is none + nothing is known", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"place":7,"admitted":[]}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);
-    const { record } = await new RecordedGate(directory.path, new Backend()).begin();
+    const { record } = await new RecordedGate(directory.path, new Backend()).load();
     assert.deepEqual(record, { place: undefined }, text);
   }
 });

@@ -10,15 +10,15 @@ Deno.test("LastMessages + a bare reason and a panic are taken once; another log 
   const plan = { bootstrapPath: dir.write("b.yaml", "node: {id: hunter2hunter2}") } as unknown as Plan;
   const messages = new LastMessages(dir.path, () => FLAGS);
   const said = async (text: string) => {
-    Deno.writeTextFileSync(messages.begin(4), text);
-    return await messages.take(4, plan);
+    Deno.writeTextFileSync(messages.prepareFile(4), text);
+    return await messages.consumeExitReason(4, plan);
   };
   strictEqual(await said("cannot bind '[::1]:80': Permission denied"), "cannot bind '[::1]:80': Permission denied");
   const prefix = "[2026-12-17 09:16:51.502][epoch 4][1395]";
   strictEqual(await said(`${prefix}[critical][assert] [a/b.cc:44] panic: cannot open [it]`), "panic: cannot open [it]");
   strictEqual(await said(`${prefix}[info][main] [source/server/server.cc:1] exiting`), undefined);
   strictEqual(await said("\n"), undefined);
-  strictEqual(await messages.take(4, plan), undefined);
+  strictEqual(await messages.consumeExitReason(4, plan), undefined);
   match((await said("no node hunter2hunter2"))!, /^no node \*\*\*$/);
   deepStrictEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name), ["b.yaml"]);
 });

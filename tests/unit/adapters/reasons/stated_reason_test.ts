@@ -1,39 +1,39 @@
 import { strictEqual } from "node:assert/strict";
-import { statedReason } from "../../../../lib/adapters/reasons/stated_reason.ts";
+import { extractEnvoyError } from "../../../../lib/adapters/reasons/stated_reason.ts";
 
 Deno.test("statedReason: the one line that helps", () => {
   const start = "error initializing configuration '/state/x.yaml': ";
   strictEqual(
-    statedReason(`${start}yaml-cpp: error at line 2, column 1: end of map flow not found\n`),
+    extractEnvoyError(`${start}yaml-cpp: error at line 2, column 1: end of map flow not found\n`),
     "yaml-cpp: error at line 2, column 1: end of map flow not found",
   );
-  strictEqual(statedReason(`noise before\n${start}no such\n  field:   'foo'\n`), "no such field: 'foo'");
-  strictEqual(statedReason("error: invalid log level specified 'x'\n"), "invalid log level specified 'x'");
-  strictEqual(statedReason(`${start}TLS error: Secret is wrong`), "TLS error: Secret is wrong");
-  strictEqual(statedReason("just words"), "just words");
-  strictEqual(statedReason(""), "");
+  strictEqual(extractEnvoyError(`noise before\n${start}no such\n  field:   'foo'\n`), "no such field: 'foo'");
+  strictEqual(extractEnvoyError("error: invalid log level specified 'x'\n"), "invalid log level specified 'x'");
+  strictEqual(extractEnvoyError(`${start}TLS error: Secret is wrong`), "TLS error: Secret is wrong");
+  strictEqual(extractEnvoyError("just words"), "just words");
+  strictEqual(extractEnvoyError(""), "");
   const dump = 'goo.gle/debugonly\nstatic_resources {\n  name: "main"\n}\n: Proto constraint validation failed ';
   const deep = "AValidationError.StaticResources: embedded message failed validation | " +
     "caused by BValidationError.Listeners[0]: embedded message failed validation | ";
   const failed = "Proto constraint validation failed (StaticResources.Listeners[0]";
   const innermost = "caused by CValidationError.PortValue: value must be less than or equal to 65535";
   strictEqual(
-    statedReason(`${start}${dump}(${deep}${innermost})\n`),
+    extractEnvoyError(`${start}${dump}(${deep}${innermost})\n`),
     `${failed}.PortValue: value must be less than or equal to 65535)`,
   );
   strictEqual(
-    statedReason(`${start}${dump}(${deep}caused by field: "path_specifier", reason: is required)\n`),
+    extractEnvoyError(`${start}${dump}(${deep}caused by field: "path_specifier", reason: is required)\n`),
     `${failed}: field: "path_specifier", reason: is required)`,
   );
   const strange = "one (thing | caused by another | caused by a third)";
-  strictEqual(statedReason(start + strange), strange);
-  strictEqual(statedReason(start + "x".repeat(5000)).length, 603);
+  strictEqual(extractEnvoyError(start + strange), strange);
+  strictEqual(extractEnvoyError(start + "x".repeat(5000)).length, 603);
 });
 
 Deno.test("statedReason: the bootstrap's content, which may hold secrets, is never in it", () => {
   const said =
     "error initializing configuration 'x.yaml': Unable to parse JSON as proto (INVALID_ARGUMENT: could not find " +
     'type "nope")): {"static_resources":{"secrets":[{"generic_secret":{"secret":{"inline_string":"hunter2"}}}]}}\n';
-  strictEqual(statedReason(said), 'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))');
-  strictEqual(statedReason('error: {"inline_string":"hunter2"}').includes("hunter2"), false);
+  strictEqual(extractEnvoyError(said), 'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))');
+  strictEqual(extractEnvoyError('error: {"inline_string":"hunter2"}').includes("hunter2"), false);
 });

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
-import { withTimeouts } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
+import { addFetchDeadlines } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
 
 const names = ["cluster_manager.cds", "listener_manager.lds", "http.a.rds.b"] as const;
 const ads = (timeout?: string) => ({ ads: {}, ...(timeout === undefined ? {} : { initial_fetch_timeout: timeout }) });
 
 function left(updated: Partial<Record<string, number>>, listener: unknown, lds = ads("30s")) {
   const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: ads() };
-  return withTimeouts({
+  return addFetchDeadlines({
     subscriptions: names.map((name) => ({ name, isAnswered: name in updated, accepted: 0, rejected: 0 })),
     updatedAt: (name) => updated[name] ?? 0,
     startedAt: 1_000,

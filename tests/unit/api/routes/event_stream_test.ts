@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { connectTo, type EventStream } from "../../../../lib/api/client/client.ts";
+import { createApiClient, type EventStream } from "../../../../lib/api/client/client.ts";
 import { eventStream, resumeAfter } from "../../../../lib/api/routes/event_stream.ts";
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { until, within } from "../../../support/until.ts";
@@ -9,7 +9,7 @@ import { request, sendRaw, serve } from "../support/serving.ts";
 const back: Fact = { kind: "marker_back" };
 
 async function subscribe(path: string, afterSeq?: number): Promise<EventStream> {
-  const answer = await connectTo(path).events(afterSeq === undefined ? {} : { afterSeq });
+  const answer = await createApiClient(path).events(afterSeq === undefined ? {} : { afterSeq });
   return answer.kind === "ok" ? answer.value : assert.fail(JSON.stringify(answer));
 }
 
@@ -96,7 +96,7 @@ Deno.test("event stream refuses more readers than its limit, and takes new ones 
   const { status, body } = await request(api.path, "GET", "/v1/events");
   assert.equal(status, 503);
   assert.match(body, /too_many_streams/);
-  const refused = await connectTo(api.path).events();
+  const refused = await createApiClient(api.path).events();
   assert.equal(refused.kind, "problem");
   first.close();
   await until("there is room", () => api.control.observers === 0);
