@@ -1,11 +1,12 @@
-# The image that brings epochd into Envoy's own: an initContainer runs `epochd install --to DIR` from it. It holds the executables,
-# their library, and of a system only glibc: no shell, no package manager, nothing to update but by a rebuild.
+# The epochd image. An init container runs `epochd install --to DIR` from it to copy epochd into a volume that Envoy's
+# container mounts. It contains only epochd's executables, libgcc and glibc. It has no shell or package manager, so
+# rebuild it to update it.
 #
 #   docker build -t epochd .
 #
-# BUILD_IMAGE   Debian or Ubuntu. One that has the toolchain in /opt/epochd-tools already (tools/setup.py --compile makes it, with
-#               TOOLS_DIR=/opt/epochd-tools) is used without a package manager and without a network.
-# BASE_IMAGE    `system`, the glibc of BUILD_IMAGE and nothing else, or an image with a glibc of its own, such as distroless/cc.
+# BUILD_IMAGE   A Debian or Ubuntu image. If it already has the toolchain in /opt/epochd-tools (installed with
+#               `TOOLS_DIR=/opt/epochd-tools tools/setup.py --compile`), the build needs no network.
+# BASE_IMAGE    `system` for only the glibc of BUILD_IMAGE, or an image that has glibc, such as distroless/cc.
 # ALLOW_SUBSTITUTE_RUNTIME
 #               `true` accepts a third party's copy of Deno's runtime if Deno's own is unavailable (docs/releasing.md).
 ARG BUILD_IMAGE=debian:12-slim
@@ -15,7 +16,7 @@ FROM ${BUILD_IMAGE} AS build
 ENV TOOLS_DIR=/opt/epochd-tools DENO_DIR=/opt/epochd-tools/cache/deno DENO_TLS_CA_STORE=system,mozilla
 WORKDIR /src
 
-# What changes least comes first: packages, toolchain, then the code.
+# Steps are ordered for layer caching: packages, then the toolchain, then the source code.
 RUN if [ ! -x "$TOOLS_DIR/bin/deno" ]; then \
       apt-get update && \
       apt-get install --yes --no-install-recommends ca-certificates libgcc-s1 python3 python3-pip && \
@@ -36,7 +37,7 @@ RUN "$TOOLS_DIR/bin/deno" run --allow-all --quiet tools/image_root.ts /image \
 FROM scratch AS system
 COPY --from=build /image/system/ /
 
-# The operator of a fleet is an image of its own: docker build --target operator -t epochd-operator .
+# The fleet operator has a separate image: docker build --target operator -t epochd-operator .
 FROM ${BASE_IMAGE} AS operator
 COPY --from=build /image/operator/ /
 USER 65532:65532

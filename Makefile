@@ -2,7 +2,7 @@ PYTHON ?= python3
 TOOLS_DIR ?= $(CURDIR)/.tools
 DENO := $(TOOLS_DIR)/bin/deno
 
-# A network may put its own authority in front of the package registry: trust what the machine trusts, too.
+# Also trust the system's CAs, in case a TLS-intercepting proxy is in front of the package registry.
 DENO_TLS_CA_STORE ?= system,mozilla
 DENO_DIR := $(TOOLS_DIR)/cache/deno
 export PYTHON TOOLS_DIR DENO_DIR DENO_TLS_CA_STORE
@@ -11,25 +11,25 @@ export PYTHON TOOLS_DIR DENO_DIR DENO_TLS_CA_STORE
 .PHONY: help setup demo test test-system check compile bench epochd-bench soak faults release record-denort fmt test-cluster test-arm64 test-fleet test-packages cluster-up cluster-down clean
 
 help:
-	@echo 'make demo          hot restarts of a real Envoy under live traffic'
-	@echo 'make test          static checks and tests on real Envoys, as any user, in about ten minutes'
-	@echo 'make test-system   the long tests; needs root, Go and Debian packages (ARGS=--install-packages installs those)'
-	@echo 'make check         one minute: format, lint, types, and tests that start no process'
-	@echo 'make compile       dist/epochd and what belongs beside it; ARCH=arm64: for that processor, in dist/arm64/'
-	@echo 'make release       dist/release: archives, packages, images and the chart, for both processors'
+	@echo 'make demo          hot restart a real Envoy under live traffic'
+	@echo 'make test          run static checks and tests with real Envoys; needs no root, takes about ten minutes'
+	@echo 'make test-system   run the long tests; needs root, Go and Debian packages (ARGS=--install-packages installs those)'
+	@echo 'make check         check format, lint and types, and run the tests that start no process; takes a minute'
+	@echo 'make compile       build dist/epochd and its helper programs; ARCH=arm64 cross-compiles into dist/arm64/'
+	@echo 'make release       build archives, packages, images and the chart for amd64 and arm64 in dist/release'
 	@echo 'make record-denort record the checksums of the Deno runtime after a change of the Deno version'
-	@echo 'make bench         the figures that the README gives'
-	@echo 'make soak          a thousand handoffs under load, about 40 minutes; writes bench/soak.md'
-	@echo 'make epochd-bench  the drop meter alone, of epochd and of another supervisor beside it (ARGS=--help)'
-	@echo 'make faults        everything that can go wrong, done to a real Envoy under traffic'
+	@echo 'make bench         measure the figures in the README'
+	@echo 'make soak          run a thousand handoffs under load, about 40 minutes; writes bench/soak.md'
+	@echo 'make epochd-bench  count requests dropped across hot restarts, for epochd or another supervisor (ARGS=--help)'
+	@echo 'make faults        inject every fault scenario into a real Envoy under traffic'
 	@echo 'make fmt           format the code'
-	@echo 'make setup         the toolchain alone, into .tools/ (each of the above does it by itself)'
-	@echo 'make test-cluster  the chart on a real Kubernetes of one node (root, Go, gcc, Debian); a part of make test-system'
-	@echo 'make test-arm64    the arm64 build, under qemu where need be, and'
-	@echo 'make test-fleet    the operator on a Kubernetes of three nodes, and'
-	@echo 'make test-packages the release and its packages; CI runs none of these three'
-	@echo "make cluster-up    that Kubernetes to try things on, ARGS='--nodes 3' for more nodes; make cluster-down ends it"
-	@echo 'make clean         remove what was built; the toolchain stays'
+	@echo 'make setup         install the toolchain into .tools/ (the other targets do this automatically)'
+	@echo 'make test-cluster  test the chart on a one-node cluster (needs root, Go, gcc, Debian); part of test-system'
+	@echo 'make test-arm64    test the arm64 build, under qemu if necessary; not run by CI'
+	@echo 'make test-fleet    test the operator on a three-node cluster; not run by CI'
+	@echo 'make test-packages test the release and its packages; not run by CI'
+	@echo "make cluster-up    start a local test cluster (ARGS='--nodes 3' for more nodes); make cluster-down stops it"
+	@echo 'make clean         remove dist/, but keep the toolchain'
 	@echo
 	@echo "ARGS='...' is passed on, for example: make test ARGS='integration --filter SIGHUP'"
 

@@ -1,5 +1,9 @@
 // deno-lint-ignore-file no-console
-// Owns: `make demo`: a real Envoy under live traffic, handed over three times. Must not: hide a failure; the exit code tells.
+/**
+ * `make demo`: hot restarts a real Envoy three times under live traffic. Exits with 1 if anything failed.
+ *
+ * @module
+ */
 
 import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
@@ -12,7 +16,7 @@ import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 
 const DRAIN_TIME_MS = 3_000;
 const PARENT_SHUTDOWN_TIME_MS = 6_000;
-/** Held from before a handoff until after the drain: 50 chunks in 5 s. */
+/** A 5 s streaming response that opens before a handoff and outlasts the drain time. */
 const STREAM = { chunks: 50, everyMs: 100 };
 
 const startedAtMs = performance.now();
@@ -22,10 +26,10 @@ function tell(text: string): void {
   console.log(`${seconds} s  ${text}`);
 }
 
-/** What an operator does on a node: the file goes to the supervisor, which checks it and switches. */
+/** Runs `epochd push`, which uploads an Envoy binary for the supervisor to validate and hot restart into. */
 async function push(epochd: Epochd, file: string): Promise<void> {
   const { code, stdout, stderr } = await epochd.command("push", file);
-  if (code !== 0) throw new Error(`epochd push ${file} ended with ${code}: ${stderr}`);
+  if (code !== 0) throw new Error(`epochd push ${file} exited with code ${code}: ${stderr}`);
   tell(`  epochd push: ${stdout.trim()}`);
 }
 
@@ -34,7 +38,7 @@ interface Shown {
   readonly handoffsMs: number[];
 }
 
-/** The few events that tell the story, in people's words. */
+/** Records epochs and handoff durations, and prints handoff events, warnings and errors from epochd's log. */
 function show(event: LogEvent, shown: Shown): void {
   const { event: kind, msg } = event;
   if (kind === "epoch_live") shown.epochs.push(Number(event.epoch));
@@ -53,7 +57,7 @@ async function handOver(what: string, epochd: Epochd, traffic: Traffic, handoff:
   await act();
   await epochd.waitForEvent("handoff_live", (event) => event.handoff === handoff);
   const outcome = await held.outcome;
-  tell(`  the stream that was open before: ${outcome.kind}, ${STREAM.chunks} chunks in order`);
+  tell(`  stream opened before the handoff: ${outcome.kind}, ${STREAM.chunks} chunks in order`);
   await epochd.waitForEvent("handoff_done", (event) => event.handoff === handoff);
   const { requests, failed } = traffic.snapshot();
   tell(`  so far ${requests} requests, ${failed} failed`);
@@ -79,19 +83,19 @@ async function demo(): Promise<boolean> {
   epochd.log.onEvent((event) => show(event, shown));
   await epochd.waitForEvent("epoch_live");
 
-  tell("traffic begins: a connection for each request, keep-alive sessions, and one long stream over each handoff");
+  tell("starting traffic: a new connection per request, keep-alive sessions, and one long stream across each handoff");
   await using traffic = startTraffic({ port: listenPort, admin: { port: adminPort }, requestsPerSecond: 600 });
-  await handOver("an edit of the bootstrap", epochd, traffic, 1, () => {
+  await handOver("editing the bootstrap", epochd, traffic, 1, () => {
     writeBootstrap(bootstrapPath, bootstrapOf("second"));
   });
-  await handOver("a SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
-  await handOver("a push: Envoy 1.40.0", epochd, traffic, 3, () => push(epochd, envoyPath("1.40.0")));
+  await handOver("sending SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
+  await handOver("pushing the Envoy 1.40.0 binary", epochd, traffic, 3, () => push(epochd, envoyPath("1.40.0")));
 
   const report = await traffic.stop();
-  tell("SIGTERM: drain, then the end");
+  tell("sending SIGTERM to drain and shut down");
   epochd.signal("SIGTERM");
   const { code } = await epochd.exit;
-  tell(`epochd ended with exit code ${code}`);
+  tell(`epochd exited with code ${code}`);
   for (const failure of report.failures) tell(`failed: ${JSON.stringify(failure)}`);
   console.log(JSON.stringify({
     requests: report.requests,

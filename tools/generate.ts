@@ -1,24 +1,26 @@
 /**
- * Writes what is derived from the code: `generate.ts`; `generate.ts --check` writes nothing and fails where something is old.
- * Owns the list of generated files; what is in them is each generator's.
+ * Regenerates the files that are derived from the code. With `--check` it writes nothing and fails if any is out of
+ * date.
+ *
+ * @module
  */
 import { join } from "node:path";
 import { apiDocument } from "./generate/api.ts";
 import { settingsInFile } from "./generate/chart_settings.ts";
-import { configSchemaDocument } from "./generate/config_schema.ts";
 import { configurationDocument } from "./generate/configuration.ts";
 import { crdYaml } from "./generate/crd.ts";
 import { dashboardDocument } from "./generate/dashboard.ts";
 import { figuresTable } from "./generate/figures.ts";
 import { metricsDocument } from "./generate/metrics.ts";
 import { valuesSchema } from "./generate/values_schema.ts";
-import { chartVersion, imageTags, versionModule } from "./generate/version.ts";
+import config from "../deno.json" with { type: "json" };
+import { configJsonSchema } from "../lib/config/fields/json_schema.ts";
 import { projectDir } from "./toolchain.ts";
 
 interface Generated {
-  /** From the project's root. */
+  /** Relative to the project root. */
   readonly path: string;
-  /** Takes the file as it is, where only a part of it is generated. */
+  /** Returns the new content. It receives the current content, for files that are only partly generated. */
   readonly make: (present: string) => string;
 }
 
@@ -27,35 +29,48 @@ const generated: readonly Generated[] = [
     path: "README.md",
     make: (present) => replaceBetween(present, "figures", figuresTable()),
   },
-  { path: "lib/base/version.ts", make: versionModule },
-  { path: "charts/epochd/Chart.yaml", make: chartVersion },
-  { path: "deploy/kustomize/epochd/workload.yaml", make: imageTags },
-  { path: "deploy/kustomize/epochd/ready.yaml", make: imageTags },
-  { path: "deploy/kustomize/cross-pod/workload.yaml", make: imageTags },
-  { path: "deploy/compose/compose.yaml", make: imageTags },
-  { path: "deploy/gateways/contour.yaml", make: imageTags },
-  { path: "deploy/gateways/contour_slots.yaml", make: imageTags },
-  { path: "deploy/gateways/envoy_gateway.yaml", make: imageTags },
-  { path: "docs/kubernetes.md", make: imageTags },
-  { path: "docs/integrations.md", make: imageTags },
+  { path: "lib/base/version.ts", make: updateVersionModule },
+  { path: "charts/epochd/Chart.yaml", make: updateChartVersion },
+  { path: "deploy/kustomize/epochd/workload.yaml", make: updateImageTags },
+  { path: "deploy/kustomize/epochd/ready.yaml", make: updateImageTags },
+  { path: "deploy/kustomize/cross-pod/workload.yaml", make: updateImageTags },
+  { path: "deploy/compose/compose.yaml", make: updateImageTags },
+  { path: "deploy/gateways/contour.yaml", make: updateImageTags },
+  { path: "deploy/gateways/contour_slots.yaml", make: updateImageTags },
+  { path: "deploy/gateways/envoy_gateway.yaml", make: updateImageTags },
+  { path: "docs/kubernetes.md", make: updateImageTags },
+  { path: "docs/integrations.md", make: updateImageTags },
   { path: "docs/configuration.md", make: configurationDocument },
   { path: "docs/metrics.md", make: metricsDocument },
   { path: "docs/api.md", make: apiDocument },
-  { path: "docs/epochd.schema.json", make: configSchemaDocument },
+  { path: "docs/epochd.schema.json", make: () => `${JSON.stringify(configJsonSchema(), undefined, 2)}\n` },
   { path: "charts/epochd/values.schema.json", make: valuesSchema },
   { path: "charts/epochd/files/settings.json", make: settingsInFile },
   { path: "charts/epochd/files/envoyfleet.yaml", make: crdYaml },
   { path: "charts/epochd/files/dashboard.json", make: dashboardDocument },
 ];
 
+function updateVersionModule(present: string): string {
+  return present.replace(/^export const version = .*$/m, `export const version = "${config.version}";`);
+}
+
+function updateChartVersion(present: string): string {
+  return present.replace(/^(version|appVersion): .*$/gm, `$1: ${config.version}`);
+}
+
+/** Updates the tag in every `epochd:1.2.3` image reference. */
+function updateImageTags(present: string): string {
+  return present.replace(/\bepochd:\d+\.\d+\.\d+\b/g, `epochd:${config.version}`);
+}
+
 function replaceBetween(text: string, name: string, content: string): string {
   const [start, end] = [text.indexOf(`<!-- ${name}:`), text.indexOf(`<!-- /${name} -->`)];
   const from = text.indexOf("\n", start) + 1;
-  if (start < 0 || end < from) throw new Error(`no markers <!-- ${name}: ... --> and <!-- /${name} -->`);
+  if (start < 0 || end < from) throw new Error(`missing markers <!-- ${name}: ... --> and <!-- /${name} -->`);
   return `${text.slice(0, from)}\n${content}\n${text.slice(end)}`;
 }
 
-/** As `deno fmt` leaves it, so that formatting and generating never disagree. */
+/** Formats generated text with `deno fmt`, so that the formatter never changes a generated file. */
 async function formatted(text: string, path: string): Promise<string> {
   const args = ["fmt", "--quiet", `--ext=${path.slice(path.lastIndexOf(".") + 1)}`, "-"];
   const child = new Deno.Command(Deno.execPath(), { args, cwd: projectDir, stdin: "piped", stdout: "piped" }).spawn();
@@ -63,7 +78,7 @@ async function formatted(text: string, path: string): Promise<string> {
   await writer.write(new TextEncoder().encode(text));
   await writer.close();
   const { success, stdout } = await child.output();
-  if (!success) throw new Error(`deno fmt refused what was made for ${path}`);
+  if (!success) throw new Error(`deno fmt failed on the generated content of ${path}`);
   return new TextDecoder().decode(stdout);
 }
 
@@ -86,7 +101,7 @@ for (const { path, make } of generated) {
   old++;
   if (!isCheck) await Deno.writeTextFile(join(projectDir, path), fresh);
   Deno.stdout.writeSync(
-    encoder.encode(`${path} ${isCheck ? "is old: run `deno run -A tools/generate.ts`" : "written"}\n`),
+    encoder.encode(`${path} ${isCheck ? "is out of date: run `deno run -A tools/generate.ts`" : "written"}\n`),
   );
 }
 Deno.exit(isCheck && old > 0 ? 1 : 0);

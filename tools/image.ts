@@ -1,32 +1,33 @@
 /**
- * What a container image is made of, from single files: its one layer and its configuration; the same files give the same bytes.
- * Owns both. Must not: know what is in them, or how an image is packed.
+ * Builds the layer and the configuration of a reproducible single-layer container image from a list of files.
+ *
+ * @module
  */
 import { createHash } from "node:crypto";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
 import { writeTar } from "./tar.ts";
 
 export interface ImageFile {
-  /** In the image: `/usr/local/bin/envoy`. Directories above it are made. */
+  /** Absolute path in the image, such as `/usr/local/bin/envoy`. Parent directories are created. */
   readonly path: string;
   readonly from: string | Uint8Array;
   readonly mode: number;
 }
 
 export interface ImageSpec {
-  /** With its tag. */
+  /** The image name including its tag. */
   readonly name: string;
   readonly files: readonly ImageFile[];
-  /** Directories that are there though empty, with their modes. */
+  /** Extra directories to create, mapped to their modes. */
   readonly directories?: Readonly<Record<string, number>>;
   readonly entrypoint?: readonly string[];
-  /** `65532:65532`; absent: root. */
+  /** `UID:GID` to run as. Defaults to root. */
   readonly user?: string;
-  /** Default: this machine's. */
+  /** CPU architecture of the image. Defaults to this machine's. */
   readonly processor?: Processor;
 }
 
-/** The configuration as JSON. */
+/** Returns the OCI image configuration as JSON. `diffId` is the hex SHA-256 of the uncompressed layer. */
 export function imageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBuffer> {
   const text = JSON.stringify({
     architecture: PROCESSORS[spec.processor ?? OWN_PROCESSOR].image,
@@ -34,8 +35,8 @@ export function imageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBu
     created: "1970-01-01T00:00:00Z",
     config: {
       Env: ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
-      ...(spec.entrypoint === undefined ? {} : { Entrypoint: spec.entrypoint }),
-      ...(spec.user === undefined ? {} : { User: spec.user }),
+      Entrypoint: spec.entrypoint,
+      User: spec.user,
     },
     rootfs: { type: "layers", diff_ids: [`sha256:${diffId}`] },
     history: [{ created: "1970-01-01T00:00:00Z" }],
@@ -43,7 +44,7 @@ export function imageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBu
   return new TextEncoder().encode(text);
 }
 
-/** An uncompressed layer; its digest is the image's diff id. */
+/** Writes the image's uncompressed layer to `path` and returns its hex SHA-256, the diff ID. */
 export async function writeLayer(spec: ImageSpec, path: string): Promise<string> {
   const directories = new Map(Object.entries(spec.directories ?? {}));
   for (const parent of [...directories.keys(), ...spec.files.map((file) => file.path)].flatMap(parentsOf)) {

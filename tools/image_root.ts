@@ -1,7 +1,11 @@
 /**
- * `image_root.ts DIR [--allow-substitute-runtime]`: the contents of the images: DIR/program is epochd's, DIR/operator the operator's, and DIR/system is for a base without
- * a C library of its own.
- * Owns what is in each image, and where. Called by the Dockerfile; expects the toolchain of `setup.py --compile`.
+ * Lays out the file systems of the container images for the Dockerfile. Run `setup.py --compile` first.
+ *
+ *     image_root.ts DIR [--allow-substitute-runtime]
+ *
+ * DIR/program gets epochd, DIR/operator the operator, and DIR/system the glibc for a base image that has none.
+ *
+ * @module
  */
 import { dirname, join } from "node:path";
 import { manifestName, modeOf, programFiles } from "../lib/install/manifest.ts";
@@ -12,7 +16,7 @@ import { OWN_PROCESSOR } from "./processor.ts";
 
 export const imageHome = "/usr/local/lib/epochd";
 
-/** Of dist/, by the program that the image runs; a library is found beside its executable. */
+/** The files from dist/ that go into each image, by entry point. libgcc must be in the executable's directory. */
 export const IMAGE_FILES = {
   "epochd": [...programFiles, manifestName],
   "epochd-operator": ["libgcc_s.so.1", "epochd-operator"],
@@ -34,7 +38,7 @@ export async function makeImageRoot(directory: string): Promise<void> {
   await forgetTimes(directory);
 }
 
-/** The same files give the same layer, whenever it is built. */
+/** Recursively sets file times to 0, so that the image layer is reproducible. */
 async function forgetTimes(path: string): Promise<void> {
   if ((await Deno.lstat(path)).isDirectory) {
     for (const { name } of await Array.fromAsync(Deno.readDir(path))) await forgetTimes(join(path, name));

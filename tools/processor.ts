@@ -1,12 +1,16 @@
-/** The processors that epochd is built for. Owns their names, which each world gives its own. */
+/**
+ * The CPU architectures that epochd is built for, and their names in different tools.
+ *
+ * @module
+ */
 
-/** As Deno, the kernel and rpm have them. */
+/** A CPU architecture, named as in Deno, the kernel and rpm. */
 export type Processor = typeof Deno.build.arch;
 
 interface Names {
-  /** As container images, Go and Debian have them. */
+  /** The architecture's name in container images, Go and Debian. */
   readonly image: "amd64" | "arm64";
-  /** The folder of its libraries on Debian, and the first part of a compiler's target. */
+  /** The GNU triplet, used as Debian's library directory and as the prefix of a compiler target. */
   readonly triplet: string;
 }
 
@@ -17,7 +21,7 @@ export const PROCESSORS: Readonly<Record<Processor, Names>> = {
 
 export const OWN_PROCESSOR: Processor = Deno.build.arch;
 
-/** By any of its names; undefined for another word. */
+/** Parses an architecture name such as `x86_64` or `amd64`. Returns undefined for an unknown name. */
 export function processorNamed(name: string): Processor | undefined {
   const all = Object.keys(PROCESSORS) as Processor[];
   return all.find((processor) => processor === name || PROCESSORS[processor].image === name);

@@ -1,8 +1,11 @@
 /**
- * Builds dist/release/: for each processor a tar.gz, a deb and an rpm, for both the container images and the chart, an SBOM, SHA256SUMS,
- * and signatures where MINISIGN_SECRET_KEY holds a key. The same commit gives the same bytes (docs/releasing.md).
+ * Builds dist/release/: a tar.gz, a deb and an rpm for each CPU architecture, the multi-arch container images, the
+ * chart, an SBOM and SHA256SUMS. It signs them if MINISIGN_SECRET_KEY is set. The build is reproducible (see
+ * docs/releasing.md).
  *
  *     release.ts [--allow-substitute-runtime]
+ *
+ * @module
  */
 import { join } from "node:path";
 import config from "../deno.json" with { type: "json" };
@@ -24,7 +27,11 @@ export const releaseDir: string = join(distDir, "release");
 const SUMS = "SHA256SUMS";
 const NAME = `epochd-${config.version}`;
 
-/** @throws If Deno's own runtime is unavailable and `allowsSubstitute` is false. */
+/**
+ * Builds all release artifacts.
+ *
+ * @throws If Deno's own runtime is unavailable and `allowsSubstitute` is false.
+ */
 export async function release(allowsSubstitute: boolean): Promise<void> {
   await runPython("tools/setup.py", "--compile", "--no-envoy", ...(allowsSubstitute ? [ALLOW_SUBSTITUTE_FLAG] : []));
   const processors = Object.keys(PROCESSORS) as Processor[];
@@ -66,7 +73,7 @@ export async function release(allowsSubstitute: boolean): Promise<void> {
   await remove(work);
 }
 
-/** Of the commit, so that it is the same wherever and whenever it is built. */
+/** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds, so that the build is reproducible. */
 async function releaseTime(): Promise<number> {
   const asked = Deno.env.get("SOURCE_DATE_EPOCH");
   return Number(asked ?? (await outputOf("git", ["-C", projectDir, "log", "-1", "--format=%ct"])).trim());
@@ -91,7 +98,7 @@ if (import.meta.main) {
     await release(Deno.args.includes(ALLOW_SUBSTITUTE_FLAG));
     write(await Deno.readTextFile(join(releaseDir, SUMS)));
     const isSigned = Array.from(Deno.readDirSync(releaseDir)).some(({ name }) => name.endsWith(SIGNATURE));
-    write(`built ${releaseDir}, ${isSigned ? "signed" : "not signed (MINISIGN_SECRET_KEY holds no key)"}\n`);
+    write(`built ${releaseDir}, ${isSigned ? "signed" : "not signed (MINISIGN_SECRET_KEY is not set)"}\n`);
   } catch (error) {
     Deno.stderr.writeSync(new TextEncoder().encode(`release: ${error instanceof Error ? error.message : error}\n`));
     Deno.exit(1);

@@ -1,9 +1,17 @@
-/** Programs that tools run to their end. Owns how a failure is told; which program, and in which environment, is the caller's. */
+/**
+ * Helpers for running external programs from the build tools.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { projectDir, toolsDir } from "./toolchain.ts";
 
-/** Fails with what it wrote to stderr. */
+/**
+ * Runs a program to completion.
+ *
+ * @throws With the program's stderr if it exits with a non-zero code.
+ */
 export async function run(command: string, args: readonly string[], options: Deno.CommandOptions = {}): Promise<void> {
   const child = new Deno.Command(command, {
     args: [...args],
@@ -14,11 +22,11 @@ export async function run(command: string, args: readonly string[], options: Den
   });
   const { success, code, stderr } = await child.output();
   if (!success) {
-    throw new Error(`${command} ${args.join(" ")} ended with ${code}:\n${new TextDecoder().decode(stderr)}`);
+    throw new Error(`${command} ${args.join(" ")} exited with code ${code}:\n${new TextDecoder().decode(stderr)}`);
   }
 }
 
-/** Runs one of the setup scripts and passes its warnings on. Throws with the script's message if it fails. */
+/** Runs a Python setup script and forwards its warnings to stderr. Throws with the script's message if it fails. */
 export async function runPython(script: string, ...args: readonly string[]): Promise<void> {
   const { success, stderr } = await new Deno.Command(Deno.env.get("PYTHON") || "python3", {
     args: [join(projectDir, script), ...args],
@@ -30,7 +38,7 @@ export async function runPython(script: string, ...args: readonly string[]): Pro
   Deno.stderr.writeSync(stderr);
 }
 
-/** What it wrote to stdout, whatever came of it; nothing where there is no such program. */
+/** Runs a program and returns its stdout regardless of the exit code. Returns "" if the program does not exist. */
 export async function outputOf(command: string, args: readonly string[]): Promise<string> {
   try {
     const { stdout } = await new Deno.Command(command, { args: [...args], stdin: "null", stderr: "null" }).output();

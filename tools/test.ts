@@ -24,7 +24,7 @@ import { denoTest, failSkippedTests, skippedRun } from "./test/run.ts";
 import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
-/** Two files for each core, because most of them wait for processes. Three would saturate the cores. */
+/** Run two test files per core, because most of them wait for processes. Three would saturate the cores. */
 const PARALLEL_FILES = 2 * navigator.hardwareConcurrency;
 const IS_CI = Deno.env.get("CI") === "true";
 const USAGE = `usage: make test ARGS='[GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]'
@@ -60,7 +60,11 @@ async function main(args: readonly string[]): Promise<number> {
   return failed > 0 || isEmpty ? 1 : 0;
 }
 
-/** @throws For an unknown flag, and for a target that selects no test file. */
+/**
+ * Parses the command line into the checks and test files to run.
+ *
+ * @throws For an unknown flag, and for a target that selects no test file.
+ */
 function parsePlan(args: readonly string[]): Plan {
   const { values, positionals } = parseArgs({
     args: [...args],
@@ -90,7 +94,7 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
   const needs = files.map(({ suite }) => suite.needs ?? {});
   const missingPackages = await reportRequirements(needs, plan.mayInstallPackages);
 
-  // On a fresh machine the Kubernetes build is the longest step, so it starts first. Its tests report a failure.
+  // On a fresh machine, building Kubernetes is the longest step, so start it first. If it fails, its tests report that.
   const kubernetesBuilt = onKubernetes.length > 0 ? binariesObstacle() : undefined;
   if (plan.mayInstallPackages && missingPackages.length > 0) {
     await step("install Debian packages", () => installPackages(missingPackages));
@@ -99,7 +103,8 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
     needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
     files.length > cpuBound.length && step("compile", compile),
   ]);
-  // `make check` does not install the C compiler. An epochd that runs from source looks for this program.
+  // An epochd that runs from source needs epochd-stand-in. Skip it without the C compiler, which `make check` does not
+  // install.
   if (existsSync(zig)) await step("build epochd-stand-in", provideStandIn);
   const [failedChecks, first] = await Promise.all([
     plan.runsChecks ? runChecks(print) : [],
@@ -107,7 +112,7 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
     prepared,
   ]);
   const rest = await Promise.all([
-    // One at a time, because a machine has one test cluster.
+    // Run the Kubernetes tests one at a time, because there is only one test cluster per machine.
     Promise.resolve(kubernetesBuilt).then(() => runFiles(onKubernetes, 1, plan)),
     runFiles(others, PARALLEL_FILES, plan),
   ]);
@@ -136,7 +141,7 @@ async function reportRequirements(needs: readonly Requirements[], mayInstall: bo
         : "To install the missing packages, add --install-packages to ARGS.",
     );
   }
-  print(`A test that lacks something ${IS_CI ? "fails, because CI=true" : "is skipped"}.\n`);
+  print(`A test with a missing requirement ${IS_CI ? "fails, because CI=true" : "is skipped"}.\n`);
   return missing;
 }
 

@@ -1,4 +1,8 @@
-/** Where the toolchain stands that setup.py brings. Owns paths only: it installs and starts nothing. */
+/**
+ * Paths of the project and of the toolchain that setup.py installs.
+ *
+ * @module
+ */
 import { join, resolve } from "node:path";
 
 export const projectDir: string = resolve(import.meta.dirname!, "..");

@@ -1,36 +1,39 @@
-# Values of the chart `epochd`. docs/kubernetes.md tells how to install, upgrade, go over to surge rolls and back.
-# values.schema.json refuses what is misspelt; tools/generate.ts makes it.
+# Default values of the epochd chart. See docs/kubernetes.md for installing, upgrading and switching to surge rollouts.
+# values.schema.json, which tools/generate.ts generates, rejects unknown keys.
 
 nameOverride: ""
 fullnameOverride: ""
 
-# DaemonSet: a pod on every node. Deployment: `replicas` pods; another image replaces them, as in every Deployment.
+# DaemonSet runs a pod on every node. Deployment runs `replicas` pods and replaces them when the image changes.
 kind: DaemonSet
 replicas: 2
 
 hotRestart:
-  # false: Envoy runs alone, without epochd, and is restarted the plain way.
+  # Set to false to run Envoy without epochd and without hot restarts.
   enabled: true
-  # true: the pods of one node hand over to each other. Needs hostNetwork, and two directories of the node. The first roll into it,
-  # and one that changes settings.base_id, the user or the directories, goes with surge: false; the chart refuses the other way.
+  # Lets a new pod take over from the old pod on the same node. Requires hostNetwork and two hostPath directories. Keep
+  # `surge` false for the rollout that enables this, and for any that changes settings.base_id, the user or the
+  # directories. The chart enforces that.
   crossPod: false
-  # true: the new pod starts beside the old one (maxSurge 1, maxUnavailable 0) and takes over from it. Needs crossPod.
+  # Starts the new pod while the old one still runs (maxSurge 1, maxUnavailable 0), so that it can take over. Requires
+  # crossPod.
   surge: false
-  # true: a pod has two containers, envoy-a and envoy-b, of which one serves. Another image comes into a running pod by the other one, without
-  # hostNetwork and hostPath, and pods are not replaced by an upgrade: docs/kubernetes.md tells how. Not with crossPod. `settings.drain` is
-  # until_empty then, if you don't set it.
+  # Gives each pod two containers, envoy-a and envoy-b, of which one serves. The standby one can switch to a new image
+  # and take over, without hostNetwork or hostPath, so an upgrade does not replace pods (see docs/kubernetes.md). Cannot
+  # be combined with crossPod. Changes the default of `settings.drain` to until_empty.
   slots: false
-  # Directories of the node that the pods of one node share. Empty: /run/epochd/NAMESPACE-NAME and /dev/shm/epochd/NAMESPACE-NAME.
-  # shmHostPath must lie on a tmpfs; /dev/shm itself is right where other supervisors take part in the handoff.
+  # Host directories shared by the pods on a node. They default to /run/epochd/NAMESPACE-NAME and
+  # /dev/shm/epochd/NAMESPACE-NAME. shmHostPath must be on a tmpfs. Use /dev/shm itself to hand over to or from another
+  # supervisor.
   stateHostPath: ""
   shmHostPath: ""
 
-# Settings of `epochd run`, by the names of its flags with _ for -; docs/configuration.md lists them. The chart itself sets those for
-# paths, arguments of Envoy, cross-pod and grace period. A change of a static one replaces the pods; the others stand in an epochd.yaml
-# (ConfigMap NAME-settings) that the pods watch, and change in place. What stands here must hold:
+# Settings of `epochd run`, named like its flags with _ instead of - (see docs/configuration.md). The chart sets the
+# paths, Envoy's arguments, cross-pod and the grace period itself. Changing a static setting replaces the pods. All
+# others go into the ConfigMap NAME-settings and apply to running pods. The values must satisfy:
 #   drain_time < parent_shutdown_time < terminationGracePeriodSeconds - 5 s
 settings:
-  # Not 0: that is where other Envoys of the node (Cilium's, for one) are.
+  # Avoid 0, which other Envoys on the node (Cilium's, for example) use.
   base_id: 1
   drain_time: 10s
   parent_shutdown_time: 15s
@@ -41,18 +44,19 @@ envoy:
   image:
     repository: envoyproxy/envoy
     tag: distroless-v1.40.0
-    # sha256:...; wins over the tag.
+    # A digest (sha256:...) takes precedence over the tag.
     digest: ""
     pullPolicy: IfNotPresent
-  # With hotRestart.slots: what differs from the image above, for example {tag: distroless-v1.39.3}. Of pods that are made from now on.
+  # With hotRestart.slots, per-slot overrides of the image, for example {tag: distroless-v1.39.3}. Affects only new
+  # pods.
   slots: { a: {}, b: {} }
   path: /usr/local/bin/envoy
-  # More arguments, for example [--service-node, $(NODE_NAME)]. NODE_NAME, POD_NAME and POD_NAMESPACE are there.
+  # Extra Envoy arguments, for example [--service-node, $(NODE_NAME)]. NODE_NAME, POD_NAME and POD_NAMESPACE are set.
   args: []
-  # Replaces the bootstrap below: a ConfigMap that the chart does not manage. It is mounted as a directory, so that an edit arrives.
+  # Name of your own ConfigMap to use instead of `bootstrap`. It is mounted as a directory, so edits reach the pods.
   existingConfigMap: ""
   configMapKey: envoy.yaml
-  # Envoy's bootstrap, as text. An edit starts a hot restart in every pod, in place; no pod is replaced (rollout.onConfigChange).
+  # Envoy's bootstrap as text. By default an edit hot restarts Envoy in every pod (see rollout.onConfigChange).
   bootstrap: |
     admin:
       address: { socket_address: { address: 127.0.0.1, port_value: 9901 } }
@@ -79,39 +83,40 @@ envoy:
                           "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
 
 epochd:
-  # The image that brings epochd into Envoy's; it runs as initContainer only.
+  # The image whose init container copies epochd into the pod, for use in Envoy's container.
   image:
     repository: epochd
-    # Empty: the chart's appVersion.
+    # Defaults to the chart's appVersion.
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
   initResources: {}
-  # Room for its executables, of some 110 MB.
+  # Size limit of the volume for epochd's executables, which take about 110 MB.
   volumeSizeLimit: 256Mi
 
 imagePullSecrets: []
 
 hostNetwork: false
-# Container ports (containerPort, hostPort, name, protocol). None with hostNetwork: the scheduler takes them for the node's, and a
-# surge pod would wait for them for ever.
+# Container ports (containerPort, hostPort, name, protocol). Must be empty with hostNetwork, where the scheduler treats
+# them as host ports and a surge pod would stay Pending.
 ports: []
 
 readinessProbe:
-  # With hot restart: how often kubelet runs epochd-probe, and how old the marker may be (epochd writes it every 2 s).
+  # Used with hot restart. epochd refreshes its ready marker file every 2 s, and the probe fails if it is older than
+  # maxAge.
   periodSeconds: 2
   timeoutSeconds: 5
   failureThreshold: 3
   maxAge: 10s
-# Without hot restart, Envoy's own probe, for example {tcpSocket: {port: 10000}}.
+# The readiness probe to use without hot restart, for example {tcpSocket: {port: 10000}}.
 plainReadinessProbe: {}
 
-# kubelet's pause process becomes PID 1 and reaps what debug shells leave; epochd reaps its own children only.
+# Makes the pause container PID 1, so that it reaps orphans of debug shells. epochd reaps only its own children.
 shareProcessNamespace: true
 
-# Envoy's distroless image runs as this user. Ports below 1024 are not for it: with a pod network, add
+# This is the user of Envoy's distroless image. It cannot bind ports below 1024 unless you add
 #   sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "0"}]
-# With hostNetwork that sysctl belongs to the node: set it there, or listen above 1023 and redirect.
+# With hostNetwork, set that sysctl on the node instead, or listen above 1023 and redirect.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -120,19 +125,20 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# A hot restart runs two Envoys for as long as parent_shutdown_time: give memory for both, and 70 MB for epochd. No limits here: one
-# that is too small for two Envoys ends the pod in the middle of a handoff. With hotRestart.slots each slot has these; one that stands by
-# takes 70 MB.
+# A hot restart runs two Envoys for up to parent_shutdown_time, so allow memory for both plus 70 MB for epochd. There is
+# no default limit, because one that is too low kills the pod during a handoff. With hotRestart.slots these resources
+# apply to each slot, and the standby slot uses 70 MB.
 resources:
   requests: { cpu: 100m, memory: 256Mi }
 
 rollout:
-  # Nodes at once, as a number or a percentage: without surge, and with it.
+  # Nodes to update concurrently, as a number or percentage. maxSurge applies with surge, maxUnavailable without.
   maxUnavailable: 1
   maxSurge: 1
   minReadySeconds: 0
-  # hotRestart: an edit of envoy.bootstrap or settings is taken in place, by all pods at about the same time (settings.jitter spreads them).
-  # roll: it replaces the pods, node by node, as a new image does, and nothing is watched. Not for an existingConfigMap.
+  # How an edit of envoy.bootstrap or settings is applied.
+  # hotRestart: in place, in all pods at about the same time (settings.jitter spreads them out).
+  # roll: by replacing the pods node by node, with file watching off. Cannot be used with existingConfigMap.
   onConfigChange: hotRestart
 
 serviceAccount:
@@ -141,90 +147,94 @@ serviceAccount:
   annotations: {}
 
 podDisruptionBudget:
-  # `kubectl drain` leaves pods of DaemonSets alone; this holds back whatever else evicts them.
+  # `kubectl drain` ignores DaemonSet pods, so this only limits other kinds of eviction.
   enabled: false
-  # A number of pods. Kubernetes counts neither percentages nor maxUnavailable for a DaemonSet.
+  # A number of pods. Kubernetes supports neither percentages nor maxUnavailable for a DaemonSet.
   minAvailable: 1
 
 networkPolicy:
-  # Not with hostNetwork, where network policies don't apply.
+  # Cannot be combined with hostNetwork, where network policies do not apply.
   enabled: false
-  # Rules of NetworkPolicyIngressRule and NetworkPolicyEgressRule. Without egress rules, everything may leave.
+  # Lists of NetworkPolicyIngressRule and NetworkPolicyEgressRule. Without egress rules, all egress is allowed.
   ingress: []
   egress: []
 
 metrics:
-  # true: epochd answers GET /metrics over TCP. Needs hotRestart.enabled.
+  # Serves epochd's GET /metrics over TCP. Requires hotRestart.enabled.
   enabled: false
-  # http: metrics and nothing else, to every client that reaches the port; needs no Secret. https: the API, with whatever a key's role may; it needs
-  # both Secrets.
+  # http serves only the metrics, without authentication, and needs no Secret.
+  # https serves the whole API, limited by the role of each key, and needs the `tls` and `keys` Secrets.
   scheme: https
-  # 0.0.0.0 or [::]. On the node's network that is every address of the node. No container port is declared for it.
+  # 0.0.0.0 or [::]. With hostNetwork this listens on every address of the node. No container port is declared.
   address: 0.0.0.0
-  # With hotRestart.slots, slot b listens on the next one.
+  # With hotRestart.slots, slot b listens on the next port.
   port: 9902
   tls:
-    # A Secret of type kubernetes.io/tls, as cert-manager makes it. epochd reads it again when it changes.
+    # A Secret of type kubernetes.io/tls, such as one from cert-manager. epochd reloads it when it changes.
     secretName: ""
     certKey: tls.crt
     keyKey: tls.key
   keys:
-    # A Secret with the file that `epochd key create prometheus --role read --file keys` writes: hashes of keys, no keys.
+    # A Secret with the file of key hashes written by `epochd key create prometheus --role read --file keys`.
     secretName: ""
     key: keys
   podMonitor:
-    # For Prometheus' operator, whose definitions the cluster must have.
+    # Creates a PodMonitor. Requires the Prometheus Operator's CRDs.
     enabled: false
-    # What the Prometheus selects its PodMonitors by, for example {release: prometheus}.
+    # Labels that match your Prometheus' podMonitorSelector, for example {release: prometheus}.
     labels: {}
     interval: 30s
     authorization:
-      # A Secret of this namespace with the key itself, as `epochd key create` prints it.
+      # A Secret in this namespace with the API key that `epochd key create` printed.
       secretName: ""
       key: key
-    # As the operator calls them: ca and cert ({secret: {name, key}} or {configMap: {name, key}}), keySecret ({name, key}),
-    # serverName, insecureSkipVerify. A PodMonitor has no caFile. Pods are scraped by IP: serverName is a name of the certificate.
+    # The PodMonitor's TLS settings: ca and cert ({secret: {name, key}} or {configMap: {name, key}}), keySecret ({name,
+    # key}), serverName and insecureSkipVerify. caFile is not supported. Pods are scraped by IP address, so set
+    # serverName to a name in the certificate.
     tlsConfig: {}
   prometheusRule:
     enabled: false
     labels: {}
-    # Label matchers of this release's series. Empty: namespace and pod, as a PodMonitor gives them.
+    # Label matchers that select this release's metrics. The default uses the namespace and pod labels of a PodMonitor.
     selector: ""
     # How long a pod may be not ready before the alert fires.
     notReadyFor: 2m
-    # With the operator: how long the nodes of a fleet may run different bootstraps or Envoys. Longer than a change takes to reach all.
+    # With the operator: how long a fleet's nodes may run different bootstraps or Envoy versions before the alert fires.
+    # Set it longer than a full rollout takes.
     driftFor: 3h
-    # Where your people find docs/operations.md; the alert's name follows as #anchor.
+    # URL of your copy of docs/operations.md. Each alert appends its name as an #anchor.
     runbookUrl: docs/operations.md
   dashboard:
-    # A ConfigMap for Grafana's sidecar. One release is enough: it shows all of them.
+    # Creates a ConfigMap for Grafana's dashboard sidecar. The dashboard shows all releases, so enable it in only one.
     enabled: false
     labels: { grafana_dashboard: "1" }
     annotations: {}
 
 operator:
-  # true: a Deployment that brings each change to one node first, then to more, and stops at the first that fails (docs/fleet.md). It reads the
-  # pods' API: needs metrics.enabled with scheme https. What it does is asked for by an EnvoyFleet.
+  # Deploys the operator, which rolls out each change to a canary node, then in waves, and stops at the first failure
+  # (see docs/fleet.md). An EnvoyFleet resource configures it. It queries the pods' API, so it requires metrics.enabled
+  # with scheme https.
   enabled: false
   replicas: 2
   image:
     repository: epochd-operator
-    # Empty: the chart's appVersion.
+    # Defaults to the chart's appVersion.
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
-  # The definition of EnvoyFleet. One release of a cluster brings it, and it stays when that is uninstalled.
+  # Installs the EnvoyFleet CRD. Enable it in one release per cluster. The CRD is kept on uninstall.
   crd: true
-  # Binds what the operator may patch to the pods, annotations and images that are its business. Needs Kubernetes 1.30.
+  # Restricts the operator's patches to this release's pods, epochd's annotations and slot images. Requires Kubernetes
+  # 1.30.
   admissionPolicy: true
-  # true: its Role has `delete` for pods, which EnvoyFleets with `recreate` need.
+  # Allows the operator to delete pods, which an EnvoyFleet with `recreate` requires.
   mayDeletePods: false
   api:
-    # A name in the certificate of metrics.tls.
+    # The server name that the operator verifies in the metrics.tls certificate.
     serverName: ""
-    # The authority's certificate in the Secret of metrics.tls. Empty: the authorities that the image trusts.
+    # Key of the CA certificate in the metrics.tls Secret. If empty, the operator uses the CAs that its image trusts.
     caKey: ca.crt
-    # A Secret with a key of role read, as `epochd key create` prints it.
+    # A Secret with an API key that has the read role, as printed by `epochd key create`.
     key: { secretName: "", key: key }
   resources:
     requests: { cpu: 20m, memory: 128Mi }
@@ -236,8 +246,8 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 extraEnv: []
-# Secrets and ConfigMaps of this namespace as directories, for example {secret: edge-certs, path: /etc/certs}. Envoy reads files again
-# that came by SDS or watched_directory; others with the next epoch.
+# Secrets and ConfigMaps to mount as directories, for example {secret: edge-certs, path: /etc/certs}. Envoy reloads
+# files that it reads through SDS or watched_directory. Other files take effect at the next hot restart.
 mounts: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -1,9 +1,9 @@
-# Envoy with epochd in front of it. docs/integrations.md tells what to do with it.
+# Runs Envoy under epochd. See docs/integrations.md for usage.
 services:
   install:
     image: epochd:0.2.0
     command: [install, --to, /opt/epochd]
-    # A new volume belongs to root.
+    # Run as root, because a new volume is owned by root.
     user: "0:0"
     volumes:
       - programs:/opt/epochd
@@ -16,20 +16,20 @@ services:
     entrypoint: [/opt/epochd/epochd, envoy]
     command: [-c, /etc/envoy/envoy.yaml]
     environment:
-      # So that `docker compose exec` finds epochd by its name, and epochd its socket.
+      # These let `docker compose exec envoy epochd` find the executable and the API socket.
       PATH: /opt/epochd:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
       EPOCHD_API_SOCKET: /tmp/epochd/api.sock
       EPOCHD_STATE_DIR: /tmp/epochd/state
-      # For `epochd push`; it lasts as long as the container.
+      # Stores binaries from `epochd push`. They are lost when the container is removed.
       EPOCHD_BINARY_DIR: /tmp/epochd/slots
       EPOCHD_ON_STOP: drain
-    # Longer than the drain, and than what epochd takes for granted (EPOCHD_GRACE_PERIOD).
+    # Must cover the drain and the grace period that epochd assumes (EPOCHD_GRACE_PERIOD).
     stop_grace_period: 60s
     ports:
       - ${PORT:-8080}:8080
     volumes:
       - programs:/opt/epochd:ro
-      # The directory: a file that is mounted alone stays the old one when an editor replaces it.
+      # Mount the whole directory. A single mounted file keeps its old content when an editor replaces it.
       - ./envoy:/etc/envoy:ro
 
 volumes:

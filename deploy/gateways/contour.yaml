@@ -1,4 +1,4 @@
-# Contour's Envoys start through epochd:
+# Patches Contour's DaemonSet to run Envoy under epochd:
 #
 #     kubectl -n projectcontour patch daemonset envoy --patch-file contour.yaml
 apiVersion: apps/v1
@@ -17,7 +17,7 @@ spec:
             - { name: epochd-programs, mountPath: /opt/epochd }
       containers:
         - name: envoy
-          # Contour's args stay.
+          # Only the command changes. Contour's args are kept.
           command: [/opt/epochd/epochd, envoy]
           env:
             - { name: PATH, value: "/opt/epochd:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" }

@@ -1,5 +1,5 @@
-# Envoy Gateway starts its Envoys through epochd: name this EnvoyProxy in `parametersRef` of your GatewayClass, or of a Gateway of the same
-# namespace. What you have in an EnvoyProxy already stays beside the patch.
+# Makes Envoy Gateway run its Envoys under epochd. Reference this EnvoyProxy in `parametersRef` of your GatewayClass, or
+# of a Gateway in the same namespace. If you already have an EnvoyProxy, add the patch to it.
 apiVersion: gateway.envoyproxy.io/v1alpha1
 kind: EnvoyProxy
 metadata:
@@ -29,7 +29,7 @@ spec:
                         - { name: epochd-programs, mountPath: /opt/epochd }
                   containers:
                     - name: envoy
-                      # Envoy Gateway's args stay.
+                      # Only the command changes. Envoy Gateway's args are kept.
                       command: [/opt/epochd/epochd, envoy]
                       env:
                         - {

@@ -1,8 +1,8 @@
 #!/bin/sh
-# After a removal nothing is left but /etc/epochd, as far as a person wrote it; a deb keeps the state until it is purged.
+# Runs after removal and deletes everything except the user's files in /etc/epochd. A deb keeps its state until purged.
 set -e
 case "$1" in remove | purge | 0) ;; *) exit 0 ;; esac
-# `epochd upgrade` leaves epochd.previous there.
+# The directory may still contain epochd.previous from `epochd upgrade`.
 rm -rf /usr/lib/epochd
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 [ "$1" != remove ] || exit 0

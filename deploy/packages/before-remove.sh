@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before a removal (deb: "remove", rpm: 0) epochd drains and ends; for an upgrade it goes on.
+# Drains and stops epochd before a removal ($1 is "remove" for deb, 0 for rpm). An upgrade leaves it running.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
 [ ! -d /run/systemd/system ] || systemctl --quiet disable --now epochd

@@ -1,17 +1,18 @@
-# /etc/epochd/epochd.yaml of a plain node, for deploy/systemd/epochd.service. docs/configuration.md has every field.
+# Example /etc/epochd/epochd.yaml for epochd.service. docs/configuration.md describes every field.
 services:
   envoy:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     watch_binary: true
-    # Where programs may be run from: /run often is not.
+    # Must be on a file system that allows executing programs. /run is often mounted noexec.
     state_dir: /var/lib/epochd/state
-    # `epochd upgrade` hands over to another supervisor on this node.
+    # Required for `epochd upgrade`, which hands over to a new epochd process on this host.
     cross_pod: true
-    # A predecessor ends with its last connection, or after parent_shutdown_time (45s). Not together with `on_supervisor_death: serve`.
+    # The old Envoy exits when its last connection closes, or after parent_shutdown_time (45s). This cannot be combined
+    # with `on_supervisor_death: serve`.
     drain: until_empty
-    # Room in the base ids for another Envoy on this node.
+    # Leaves the default base ID 0 free for another Envoy on this host.
     base_id: 1
 api:
-  # /etc is read-only for the unit; a change by the API lasts until the next start.
+  # /etc is read-only for the unit, so a change made through the API lasts only until the next start.
   persist: false

@@ -1,52 +1,67 @@
-// Owns: which change of a fleet is under way, and where each pod stands in it. Must not: say what is done next.
+/**
+ * Determines which change is being rolled out to a fleet and how far each pod has progressed.
+ *
+ * @module
+ */
 
 import { type Aspect, ASPECTS, type Failure, type Fleet, type Goal, type Pod } from "./model.ts";
 import { permissionOf, permissions } from "./permission.ts";
 import { isSilent, type Progress, progressOf, servingSlot } from "./progress.ts";
 
-/** One aspect of the goal that a pod does not have yet. */
+/** The rollout of one aspect of the goal (template, bootstrap or images) to all pods of a fleet. */
 export interface Course {
   readonly aspect: Aspect;
   readonly goal: Goal;
-  /** Names what the pods are to have. */
+  /** Identifies the desired version, for example `bootstrap:DIGEST`. */
   readonly target: string;
-  /** To take it, where that is a bootstrap. */
+  /** The approval that lets a pod load the target. Only set for a bootstrap rollout. */
   readonly permission: string | undefined;
-  /** The fleet had it before: all nodes may go there at once, and without a trial. */
+  /**
+   * True if the target is the fleet's last proven version. All nodes may then change together, without canary checks.
+   */
   readonly isKnown: boolean;
-  /** What counts against the target. */
+  /** Failures of this target since the fleet was last resumed. */
   readonly failures: readonly Failure[];
   readonly places: readonly Place[];
 }
 
+/** One pod's state within a rollout. */
 export interface Place {
   readonly pod: Pod;
-  /** `silent`: it is not known what the pod has. It holds up nothing, and is not touched. */
+  /** `silent` means that the pod's epochd is unreachable. The rollout neither changes such a pod nor waits for it. */
   readonly kind: "arrived" | "behind" | "under_way" | "failed" | "silent";
-  /** Towards the target. */
+  /** What the pod needs next in order to reach the target. */
   readonly progress: Progress;
-  /** When the change of this pod began. */
+  /** When the operator started to change this pod, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
-  /** False if the pod got the target out of turn, as by a SIGHUP, so that only its own report speaks for it. */
+  /**
+   * False if the pod got the target outside the rollout (by a SIGHUP, for example) and so skipped the canary checks.
+   */
   readonly isChecked: boolean;
 }
 
-/** Whether the pod has the target and has passed the checks of a canary. */
+/** Whether the pod has the target and has passed the canary checks. */
 export function hasPassed({ kind, isChecked }: Place): boolean {
   return kind === "arrived" && isChecked;
 }
 
-/** Undefined where every pod has what is asked for. Images that are under way wait for a new bootstrap: a takeover would bring it along. */
+/**
+ * Returns the rollout in progress, or undefined if every reachable pod matches the goal. A bootstrap rollout goes
+ * before an unfinished image rollout, because a slot takeover would also load the new bootstrap.
+ */
 export function courseOf(fleet: Fleet): Course | undefined {
   return allCourses(fleet).find(({ places }) => places.some(({ kind }) => kind !== "arrived" && kind !== "silent"));
 }
 
-/** The way back to what the fleet had is not stopped by a node that fails on it. */
+/** Whether a node failure or `spec.abort` has stopped the rollout. A rollback to the proven version never stops. */
 export function isStopped({ isKnown, failures }: Course, { spec }: Fleet): boolean {
   return !isKnown && (failures.length > 0 || spec.abort);
 }
 
-/** Every pod has what is asked for; one that is silent and not Ready is no witness, but one has to be there. */
+/**
+ * Whether all pods match the goal in the given aspects. Pods that are both unreachable and not Ready are ignored, but
+ * at least one pod must match.
+ */
 export function isEverywhere(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS): boolean {
   return allCourses(fleet).filter(({ aspect }) => aspects.includes(aspect)).every(({ places }) =>
     places.some(({ kind }) => kind === "arrived") &&
@@ -61,7 +76,8 @@ function allCourses(fleet: Fleet): readonly Course[] {
     const target = targetOf(aspect, goal);
     if (target === undefined) return [];
     const known = fleet.memory.failures.filter((one) => one.target === target);
-    // Both have whole seconds: a resume right after the failure counts, and what fails again is told again.
+    // Both timestamps have a resolution of one second. On a tie the resume wins; a node that fails again is recorded
+    // again.
     const failures = known.filter(({ atMs }) => atMs > spec.resumedAtMs);
     const isKnown = targetOf(aspect, proven) === target;
     const mark = known.length > failures.length ? `${spec.resumedAtMs}` : undefined;
@@ -72,11 +88,15 @@ function allCourses(fleet: Fleet): readonly Course[] {
   });
 }
 
-/** What the fleet had before, where it is asked to go back. A bootstrap's content is the ConfigMap's: only that can go back. */
+/**
+ * Returns the fleet's goal, with the last proven images substituted if `spec.undo` is set. Undo does not cover the
+ * bootstrap, which can only be rolled back by editing its ConfigMap.
+ */
 export function goalOf({ spec, goal, memory: { proven } }: Fleet): Goal {
   return spec.undo && proven.images !== undefined ? { ...goal, images: proven.images } : goal;
 }
 
+/** Returns the string that identifies one aspect of a goal in annotations and status, or undefined if it is not set. */
 export function targetOf(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
   if (aspect === "images") return images && `images:${images.a}${images.a === images.b ? "" : `+${images.b}`}`;
   if (aspect === "template") return template && `template:${template}`;
@@ -94,16 +114,17 @@ function placeOf(pod: Pod, course: Omit<Course, "places">, { spec, memory, pods,
   const progress = progressOf(pod, aspect, goal, trial, permissions(course.permission, memory.proven.bootstrap));
   const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs, isChecked });
   if (failures.some((failure) => failure.pod === pod.name)) return at("failed");
-  // A node that counted does not stop counting because its epochd is silent for a moment.
+  // A pod that completed the change stays complete even if its epochd is briefly unreachable.
   if (move?.arrived === true && !contradicts(pod, aspect, goal)) return at("arrived");
   if (move !== undefined && !move.arrived) return at("under_way");
   if (isSilent(pod)) return at("silent");
-  // No change has failed here: the pod has had these images all the time. A standby also refuses a bad bootstrap until kubelet brings the next one.
+  // The pod already had these images, so an unusable standby slot is not a failure of this rollout. A standby also
+  // rejects a bad bootstrap until kubelet delivers the next one.
   if (progress.kind === "failed" && progress.reason === "SlotUnable" && !contradicts(pod, aspect, goal)) {
     return { ...at("behind"), progress: { kind: "wait", for: `a usable standby: ${progress.message}` } };
   }
   if (progress.kind !== "there") return at("behind");
-  // The fleet waits for a named canary, so one that got the change out of turn has its checks now.
+  // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
   const isChange = !isKnown && targetOf(aspect, memory.proven) !== undefined;
   return isNamedCanary && isChange && !isChecked
@@ -111,10 +132,10 @@ function placeOf(pod: Pod, course: Omit<Course, "places">, { spec, memory, pods,
     : at("arrived");
 }
 
-/** A new pod is under way until it is Ready. */
+/** Returns a pod's state in a pod template rollout. A replacement pod counts as in progress until it is Ready. */
 function placeInTemplate(pod: Pod, goal: Goal, failures: readonly Failure[], nowMs: number): Place {
   const progress = pod.terminating
-    ? { kind: "wait" as const, for: "the old pod to end" }
+    ? { kind: "wait" as const, for: "the old pod to terminate" }
     : progressOf(pod, "template", goal, undefined, []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
   const sinceMs = isOld ? nowMs : pod.endsAtMs ?? pod.createdAtMs;
@@ -124,6 +145,7 @@ function placeInTemplate(pod: Pod, goal: Goal, failures: readonly Failure[], now
   return at(isOld ? "behind" : "under_way");
 }
 
+/** Whether the pod is known to have other images, or to serve another bootstrap, than the goal specifies. */
 function contradicts(pod: Pod, aspect: Aspect, { images, bootstrap }: Goal): boolean {
   if (aspect === "images") return pod.images?.a !== images?.a || pod.images?.b !== images?.b;
   const slot = servingSlot(pod);

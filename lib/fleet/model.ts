@@ -1,45 +1,52 @@
-// Owns: what is known of a fleet at one moment, and the steps that can be taken, as data. Must not: decide.
+/**
+ * Data types for a snapshot of an Envoy fleet and for the steps that the operator can take.
+ *
+ * @module
+ */
 
 export type Slot = "a" | "b";
 export const SLOTS: readonly Slot[] = ["a", "b"];
 export const otherSlot = (slot: Slot): Slot => slot === "a" ? "b" : "a";
 
-/** A number of nodes, or a share of them in percent. */
+/** A number of nodes, either absolute or as a percentage of the fleet. */
 export type NodeCount = { readonly kind: "nodes" | "percent"; readonly value: number };
 
-/** What the owner of the fleet asks for. */
+/** The rollout settings from an EnvoyFleet's `spec`. */
 export interface FleetSpec {
-  /** How many nodes take a change first, or which. */
+  /** The nodes that get a change first, as a count or by name. */
   readonly canary: NodeCount | { readonly kind: "named"; readonly nodes: readonly string[] };
-  /** How many nodes move at once after them. */
+  /** How many nodes change concurrently after the canary nodes have passed. */
   readonly wave: NodeCount;
-  /** How long a node serves before it counts. */
+  /** How long a node must serve with a change before it counts as updated. */
   readonly holdMs: number;
-  /** How long a node may take, `holdMs` and the verdict's window included. */
+  /** Timeout for updating one node, including `holdMs` and the verdict window. */
   readonly deadlineMs: number;
   readonly paused: boolean;
-  /** Nodes under way go back, and no other one begins. */
+  /** Roll back the nodes in progress and start no others. */
   readonly abort: boolean;
-  /** All nodes go back to what the fleet had before. */
+  /** Roll all nodes back to the last proven images. */
   readonly undo: boolean;
-  /** Pods that no patch can change may be deleted. */
+  /** Allow the operator to delete pods in order to apply template changes that cannot be patched in. */
   readonly recreate: boolean;
-  /** Failures from before don't count any more. */
+  /** When the fleet was last resumed, in milliseconds since the Unix epoch. Earlier failures are ignored. */
   readonly resumedAtMs: number;
 }
 
 export type Images = Readonly<Record<Slot, string>>;
 
-/** What every pod of the fleet is to have. Absent: the operator leaves it alone. */
+/** The desired state of every pod in the fleet. The operator does not manage an aspect that is undefined. */
 export interface Goal {
   readonly images?: Images;
-  /** The digest of the bootstrap that the pods see. */
+  /** SHA-256 digest of the bootstrap in the ConfigMap that the pods mount. */
   readonly bootstrap?: string;
-  /** Names the pod template; it counts only where pods may be deleted for it. */
+  /** Hash of the pod template. Only set if the operator may delete pods to apply it. */
   readonly template?: string;
 }
 
-/** In the order in which they change: a slot that takes over does so with the bootstrap that there is, so that has to be proven before. */
+/**
+ * The parts of a goal, in rollout order. The bootstrap precedes the images because a slot that takes over loads the
+ * current bootstrap, which must be proven by then.
+ */
 export const ASPECTS = ["template", "bootstrap", "images"] as const;
 export type Aspect = typeof ASPECTS[number];
 
@@ -47,14 +54,14 @@ export type Verdict =
   | { readonly kind: "off" | "pending" | "good" }
   | { readonly kind: "bad" | "none"; readonly detail: string };
 
-/** What epochd says of one container. */
+/** The status that epochd reports for one container (slot) of a pod. */
 export type Reading =
   | {
     readonly kind: "serves";
     readonly epoch: number;
-    /** Envoy's. */
+    /** Envoy's version. */
     readonly version?: string;
-    /** An epoch before it still does. */
+    /** True while a previous epoch is still draining. */
     readonly drains: boolean;
     readonly bootstrap: string;
     readonly liveForMs: number;
@@ -66,17 +73,17 @@ export type Reading =
     readonly able: "yes" | "no" | "unknown";
     readonly refusals: readonly Refused[];
   }
-  /** It starts, ends or hands over. */
+  /** epochd is starting, shutting down or handing over to the other slot. */
   | { readonly kind: "busy"; readonly phase: string; readonly refusals: readonly Refused[] }
   | { readonly kind: "silent"; readonly problem: string };
 
-/** What epochd refused and will not try again by itself. */
+/** A change that epochd refused and will not retry automatically. */
 export interface Refused {
   readonly detail: string;
   readonly bootstrap?: string;
-  /** It served, and its traffic spoke against it. */
+  /** True if the bootstrap went live and was then rolled back because its traffic showed errors. */
   readonly isVerdict?: boolean;
-  /** Of the permission by which it came. */
+  /** The retry token (`MARK` in `DIGEST@MARK`) of the approval under which epochd tried the bootstrap. */
   readonly mark?: string;
 }
 
@@ -88,25 +95,31 @@ export interface Pod {
   readonly createdAtMs: number;
   readonly ready: boolean;
   readonly terminating: boolean;
-  /** By then it was to have ended. */
+  /** The pod's `deletionTimestamp`, by which it should have terminated. */
   readonly endsAtMs?: number;
-  /** By container. Of a pod without slots, `a` is its only one. */
+  /** epochd's status for each slot. A pod with a single Envoy container has only `a`. */
   readonly readings: Readonly<Partial<Record<Slot, Reading>>>;
-  /** Of a pod with two slots. */
+  /** The image of each slot. Undefined for a pod without slots. */
   readonly images?: Images;
-  /** The slot that was asked to serve last. */
+  /** The slot that was most recently told to serve. */
   readonly activeSlot?: Slot;
-  /** Images that the operator had pulled to the pod's node for the change that is under way: one from before may be gone there. */
+  /**
+   * Image pulls for the current change, by image. Older pulls are omitted, since the node may have evicted their
+   * images.
+   */
   readonly pulls: Readonly<Record<string, Pull>>;
-  /** Permissions for the bootstraps that the pod may take; absent: the operator has not said. */
+  /** Approvals for the bootstraps that the pod may load. Undefined if the operator has not set the annotation yet. */
   readonly admitted?: readonly string[];
-  /** What the operator began to change at it. */
+  /** The changes that the operator has started on this pod, by aspect. */
   readonly moves: Readonly<Partial<Record<Aspect, Move>>>;
-  /** Where it differs from the template in what no patch can change. */
+  /** Paths of the fields in which the pod differs from its template and which cannot be patched. */
   readonly differences: readonly string[];
 }
 
-/** It stands at the pod, so that another leader goes on with it. */
+/**
+ * Records a change that the operator started on a pod. It is stored in an annotation so that a new leader can resume
+ * it.
+ */
 export interface Move {
   readonly target: string;
   readonly sinceMs: number;
@@ -130,47 +143,51 @@ export interface Failure {
   readonly atMs: number;
 }
 
-/** What the operator remembers of the fleet; it stands in the status of the EnvoyFleet. */
+/** Operator state that is persisted in the EnvoyFleet's status. */
 export interface Memory {
-  /** What all nodes had last. */
+  /** The last goal that all nodes reached. */
   readonly proven: Goal;
   readonly failures: readonly Failure[];
 }
 
+/** A snapshot of everything that the operator needs to choose its next step for one fleet. */
 export interface Fleet {
   readonly spec: FleetSpec;
   readonly goal: Goal;
-  /** Where new pods find the bootstrap that they start with; absent: they have no such place. */
-  readonly forNewPods?: { readonly bootstrap: string | undefined };
+  /**
+   * Digest of the bootstrap that new pods start with. The field is absent if the workload has no ConfigMap for that.
+   */
+  readonly forNewPods?: { readonly bootstrap: string };
   readonly memory: Memory;
   readonly pods: readonly Pod[];
-  /** Nodes whose pod is gone, and the next one is not there yet. */
+  /** Number of nodes whose pod was deleted and has not been replaced yet. */
   readonly podless: number;
   readonly nowMs: number;
 }
 
-/** A change of one pod. */
+/** An operation on one pod. */
 export type Action =
   | { readonly kind: "admit"; readonly digests: readonly string[] }
   | { readonly kind: "pull"; readonly image: string }
   | { readonly kind: "set_image"; readonly slot: Slot; readonly image: string }
   | { readonly kind: "activate"; readonly slot: Slot }
   | { readonly kind: "delete" }
-  /** The pod has the target already. Only its mark changes, which starts its checks. */
+  /** The pod already has the target. Write only its change marker, which starts the canary checks. */
   | { readonly kind: "check" }
-  /** Nothing but the mark at the pod changes. */
+  /** Mark the pod's change as complete, and change nothing else. */
   | { readonly kind: "arrive" }
-  /** The mark is removed: what began at the pod is given up. */
+  /** Abandon the pod's change by removing its change marker. */
   | { readonly kind: "forget"; readonly aspect: Aspect };
 
 export type Mark = Move & { readonly aspect: Aspect };
 
+/** The next thing that the operator does for a fleet. */
 export type Step =
-  /** `mark`: what the same patch leaves at the pod. */
+  /** Applies `action` to a pod. `mark` is the change marker to write in the same patch. */
   | { readonly kind: "change"; readonly pod: string; readonly action: Action; readonly mark?: Mark }
-  /** Remembered before anything is done about it. */
+  /** Persists a node failure in the status. This precedes any rollback. */
   | { readonly kind: "fail"; readonly failure: Failure }
   | { readonly kind: "prove"; readonly goal: Goal }
-  /** New pods start with this one from now on. */
+  /** Publishes this bootstrap as the one that new pods start with. */
   | { readonly kind: "hand_on"; readonly bootstrap: string }
   | { readonly kind: "wait"; readonly for: string };

@@ -1,10 +1,16 @@
-// Owns: the one next step of a fleet. Must not: remember anything: all it needs stands in the API server, so that any leader goes on.
+/**
+ * Chooses the operator's next step for a fleet. The functions are pure and all state lives in the Kubernetes API
+ * server, so a new leader can continue any rollout.
+ *
+ * @module
+ */
 
 import { type Course, courseOf, goalOf, hasPassed, isEverywhere, isStopped, type Place, targetOf } from "./course.ts";
 import { type Fleet, type FleetSpec, type Images, type NodeCount, type Pod, SLOTS, type Step } from "./model.ts";
 import { isFor, permissions } from "./permission.ts";
 import { isSilent, progressOf, servingSlot } from "./progress.ts";
 
+/** Returns the single next step for the fleet, which is a `wait` if there is nothing to do. */
 export function nextStep(fleet: Fleet): Step {
   if (fleet.pods.length === 0) return wait("pods");
   const course = courseOf(fleet);
@@ -16,10 +22,10 @@ function onCourse(course: Course, fleet: Fleet): Step {
   return newFailure(course, fleet) ??
     (stopped ? wayBack(course, fleet) : underWay(course, fleet.spec)) ??
     (stopped || fleet.spec.paused ? undefined : beginning(course, fleet)) ??
-    wait(stopped ? "another target, or to be resumed" : waitsFor(course, fleet.spec));
+    wait(stopped ? "a new target or a resume" : waitsFor(course, fleet.spec));
 }
 
-/** Every pod has what is asked for. */
+/** Returns the step for a fleet with no rollout in progress: record the goal as proven, or wait. */
 function kept(fleet: Fleet): Step {
   const goal = goalOf(fleet);
   const { proven } = fleet.memory;
@@ -27,10 +33,10 @@ function kept(fleet: Fleet): Step {
     targetOf(aspect, goal) === targetOf(aspect, proven)
   );
   if (isProven || fleet.spec.undo) return wait("a change");
-  return isEverywhere(fleet) ? { kind: "prove", goal } : wait("epochds that don't answer");
+  return isEverywhere(fleet) ? { kind: "prove", goal } : wait("unreachable epochd instances");
 }
 
-/** So that a container can start again, and a new pod start, whatever is asked for meanwhile. */
+/** Approves the proven bootstrap on a pod that lacks it, so that its containers can restart during any rollout. */
 function admittedProven({ memory: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
   const pod = pods.find(({ terminating, admitted }) => !terminating && !mayTake(admitted, bootstrap));
@@ -42,8 +48,9 @@ function mayTake(admitted: Pod["admitted"], bootstrap: string): boolean {
 }
 
 /**
- * A new pod must not be the first to take a change. It is done before the bootstrap counts as proven: by then its text may have been edited, and
- * nothing else has it.
+ * Returns the step that publishes the bootstrap for new pods, once all existing pods have it. A new pod must never be
+ * the first to load a change. This precedes marking the bootstrap as proven, because afterwards the ConfigMap may have
+ * been edited and no other copy of the text exists.
  */
 function handedOn(fleet: Fleet): Step | undefined {
   const { goal: { bootstrap }, forNewPods, memory: { proven } } = fleet;
@@ -53,7 +60,10 @@ function handedOn(fleet: Fleet): Step | undefined {
     : undefined;
 }
 
-/** It is remembered before anything is done about it: a leader that dies in between must not try again. */
+/**
+ * Returns a step that records a newly failed or timed-out pod. The failure is persisted before the rollback, so that a
+ * new leader does not retry the change.
+ */
 function newFailure({ places, target }: Course, { spec, nowMs }: Fleet): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of places) {
     if (kind !== "under_way" && kind !== "behind") continue;
@@ -64,8 +74,8 @@ function newFailure({ places, target }: Course, { spec, nowMs }: Fleet): Step | 
     }
     if (progress.kind !== "wait" || nowMs - sinceMs < spec.deadlineMs) continue;
     const reason = progress.atDeadline ?? "DeadlineExceeded";
-    const what = isSilent(pod) ? "an answer of its epochd" : progress.for;
-    return { kind: "fail", failure: { ...failure, reason, message: `waited in vain for ${what}` } };
+    const what = isSilent(pod) ? "a response from its epochd" : progress.for;
+    return { kind: "fail", failure: { ...failure, reason, message: `timed out waiting for ${what}` } };
   }
   return undefined;
 }
@@ -73,7 +83,7 @@ function newFailure({ places, target }: Course, { spec, nowMs }: Fleet): Step | 
 function underWay({ places, aspect, target }: Course, spec: FleetSpec): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of places) {
     if (kind !== "under_way") continue;
-    // Told to go on, the fleet does not wait for a node that is gone. Once it is back it begins anew.
+    // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
     if (isSilent(pod) && !pod.ready && (pod.moves[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
       return change(pod, { kind: "forget", aspect });
     }
@@ -86,8 +96,9 @@ function underWay({ places, aspect, target }: Course, spec: FleetSpec): Step | u
 }
 
 /**
- * What has not arrived goes back: to the image that the pod has still, or to no admission. A bootstrap that serves is epochd's to judge.
- * Then the pod's mark goes, too: told to go on, the fleet begins with it anew.
+ * Returns the next step that rolls back an unfinished or failed pod, by restoring its old image or revoking its
+ * bootstrap approval. epochd itself rolls back a bootstrap that is already serving. The pod's change marker is removed
+ * last, so that its change starts over after a resume.
  */
 function wayBack({ places, aspect, target, goal }: Course, { memory: { proven } }: Fleet): Step | undefined {
   for (const { pod, kind } of places) {
@@ -133,12 +144,12 @@ function beginning(course: Course, fleet: Fleet): Step | undefined {
   return change(next.pod, next.progress.action, { aspect, target, sinceMs: fleet.nowMs, arrived: false });
 }
 
-/** Nothing is proven yet and the pod serves nothing: it can lose nothing, and a first installation needs no waves. */
+/** Whether the pod may change regardless of the wave size: on a first installation it serves no traffic yet. */
 function isFree({ pod }: Place, { memory: { proven } }: Fleet): boolean {
   return proven.bootstrap === undefined && servingSlot(pod) === undefined;
 }
 
-/** In the order in which they begin: pods that serve nothing lose nothing. */
+/** Returns the pods that may start the change next. Pods that serve no traffic come first, then by node name. */
 function candidates({ places, isKnown }: Course, { canary }: FleetSpec): readonly Place[] {
   const behind = places.filter(({ kind, progress }) => kind === "behind" && progress.kind === "act");
   const rank = ({ pod }: Place) => servingSlot(pod) === undefined ? 0 : 1;
@@ -150,7 +161,9 @@ function candidates({ places, isKnown }: Course, { canary }: FleetSpec): readonl
     : sorted.filter(({ pod }) => canary.nodes.includes(pod.node));
 }
 
-/** How many nodes may be under way. */
+/**
+ * Returns how many nodes may be changing at the same time: the remaining canary count, and after that the wave size.
+ */
 export function atOnce({ places }: Course, { canary, wave }: FleetSpec): number {
   const all = places.length;
   const passed = places.filter(hasPassed).length;
@@ -158,6 +171,7 @@ export function atOnce({ places }: Course, { canary, wave }: FleetSpec): number 
   return passed < first ? first - passed : countOf(wave, all);
 }
 
+/** Converts a count or percentage into a number of nodes, rounded down but at least 1. */
 export function countOf({ kind, value }: NodeCount, all: number): number {
   return Math.max(1, kind === "nodes" ? value : Math.floor(all * value / 100));
 }
@@ -169,7 +183,7 @@ function waitsFor({ places }: Course, { paused }: FleetSpec): string {
     const place = places.find((one) => one.kind === kind && one.progress.kind === "wait");
     if (place?.progress.kind === "wait") return `${place.progress.for} (${place.pod.name})`;
   }
-  return paused ? "to be resumed" : "a node that can be asked";
+  return paused ? "a resume" : "a reachable node";
 }
 
 const wait = (what: string): Step => ({ kind: "wait", for: what });
@@ -179,12 +193,13 @@ function change(
   action: Extract<Step, { kind: "change" }>["action"],
   mark?: Extract<Step, { kind: "change" }>["mark"],
 ): Step {
-  return { kind: "change", pod: pod.name, action, ...(mark === undefined ? {} : { mark }) };
+  return { kind: "change", pod: pod.name, action, mark };
 }
 
 /**
- * The fleet once a step is taken, where that is known without another look: only marks and admissions are. So the nodes of a wave begin together,
- * and hundreds of them cost one look.
+ * Returns the fleet as it will be after `step`, or undefined if that cannot be predicted without reading the cluster
+ * again. Only approvals and completion markers are predictable. This lets a wave of hundreds of nodes start in one
+ * reconcile pass.
  */
 export function taken(fleet: Fleet, step: Step): Fleet | undefined {
   if (step.kind !== "change" || (step.action.kind !== "admit" && step.action.kind !== "arrive")) return undefined;

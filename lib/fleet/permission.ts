@@ -1,10 +1,18 @@
-// Owns: the words by which a pod is told which bootstraps it may take. Must not: decide which.
+/**
+ * Formats and parses approvals, the `DIGEST` or `DIGEST@MARK` strings that allow a pod to load a bootstrap.
+ *
+ * @module
+ */
 
-/** Of one that a node has taken back, epochd tries the same again only by a mark that it has not seen yet. */
+/**
+ * Returns the approval for a bootstrap. `mark` is a retry token: epochd retries a bootstrap that it rolled back only
+ * under a token that it has not seen before.
+ */
 export function permissionOf(digest: string, mark?: string): string {
   return mark === undefined ? digest : `${digest}@${mark}`;
 }
 
+/** Returns the retry token of a `DIGEST@MARK` approval, or undefined if it has none. */
 export function markIn(permission: string): string | undefined {
   return permission.split("@")[1];
 }
@@ -13,7 +21,10 @@ export function isFor(permission: string, digest: string): boolean {
   return permission.split("@", 1)[0] === digest;
 }
 
-/** The one before stays allowed: a container that starts again may need it, and an edit that is put back is taken at once. */
+/**
+ * Returns the given approvals without duplicates or undefined values. Callers include the previous bootstrap, so that a
+ * restarting container can still load it and a reverted edit applies immediately.
+ */
 export function permissions(...words: readonly (string | undefined)[]): readonly string[] {
   return [...new Set(words.filter((word) => word !== undefined))];
 }

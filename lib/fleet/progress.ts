@@ -1,4 +1,8 @@
-// Owns: how far one pod is on its way to a goal, and what it needs next. Must not: know other pods.
+/**
+ * Computes what a single pod needs next in order to reach the fleet's goal.
+ *
+ * @module
+ */
 
 import {
   type Action,
@@ -17,18 +21,21 @@ import { isFor, markIn } from "./permission.ts";
 export type Progress =
   | { readonly kind: "there" }
   | { readonly kind: "act"; readonly action: Action }
-  /** `atDeadline` is the reason of the failure if the wait times out; default `DeadlineExceeded`. */
+  /** `atDeadline` is the failure reason to report if the wait times out. It defaults to `DeadlineExceeded`. */
   | { readonly kind: "wait"; readonly for: string; readonly atDeadline?: FailureReason }
   | { readonly kind: "failed"; readonly reason: FailureReason; readonly message: string };
 
-/** What a node has to show before it counts. Nothing, where the fleet had the same before. */
+/** The checks that a node must pass before it counts as updated. A rollback to the proven version has none. */
 export interface Trial {
   readonly holdMs: number;
 }
 
 export const there: Progress = { kind: "there" };
 
-/** `admitted`: what the pod is to have of permissions, that for the goal first. */
+/**
+ * Returns what the pod needs next to reach one aspect of the goal. `approvals` lists the bootstrap approvals that the
+ * pod should have, with the goal's first.
+ */
 export function progressOf(
   pod: Pod,
   aspect: Aspect,
@@ -45,11 +52,12 @@ export function progressOf(
   return pod.ready ? there : { kind: "wait", for: "the new pod to be Ready" };
 }
 
+/** Returns the slot whose Envoy serves traffic, or undefined if none does. */
 export function servingSlot({ readings }: Pod): Slot | undefined {
   return SLOTS.find((slot) => readings[slot]?.kind === "serves");
 }
 
-/** Whether no reading of it could be had. */
+/** Whether the operator could not get a status from any of the pod's epochd containers. */
 export function isSilent({ readings }: Pod): boolean {
   return SLOTS.every((slot) => readings[slot] === undefined || readings[slot].kind === "silent");
 }
@@ -66,14 +74,14 @@ function towardsBootstrap(
   const [permission = digest] = admitted;
   const mark = markIn(permission);
   const refused = SLOTS.flatMap((slot) => refusalsOf(pod.readings[slot]))
-    // What was taken back before the fleet was resumed is tried again.
+    // Ignore a rollback from before the last resume, so that the bootstrap is retried.
     .find((one) => one.bootstrap === digest && !(one.isVerdict && mark !== undefined && one.mark !== mark));
   if (refused !== undefined) {
     return { kind: "failed", reason: refused.isVerdict ? "VerdictBad" : "BootstrapRefused", message: refused.detail };
   }
   const isAdmitted = pod.admitted?.some((word) => mark === undefined ? isFor(word, digest) : word === permission);
   if (isAdmitted !== true) return { kind: "act", action: { kind: "admit", digests: admitted } };
-  return { kind: "wait", for: "epochd to take the bootstrap" };
+  return { kind: "wait", for: "epochd to load the bootstrap" };
 }
 
 function towardsImages(pod: Pod, goal: Images, trial: Trial | undefined): Progress {
@@ -83,7 +91,7 @@ function towardsImages(pod: Pod, goal: Images, trial: Trial | undefined): Progre
   if (serving === undefined) {
     return SLOTS.every((slot) => images[slot] === goal[slot])
       ? { kind: "wait", for: "a slot to serve" }
-      // An image that no slot can start leaves nothing to hand over from: the pod can only gain.
+      // If neither slot can start its image, there is no serving Envoy to take over from.
       : { kind: "wait", for: "a slot to serve, so that it can hand over" };
   }
   const other = otherSlot(serving);
@@ -101,7 +109,10 @@ function towardsImages(pod: Pod, goal: Images, trial: Trial | undefined): Progre
     : { kind: "act", action: { kind: "activate", slot: other } };
 }
 
-/** kubelet ends the container before it pulls, so the image has to be there first. */
+/**
+ * Returns the next step in giving a slot a new image. The image is pulled first, because kubelet stops a container
+ * before it pulls the replacement image.
+ */
 function brought({ images, pulls }: Pod, slot: Slot, image: string): Progress {
   const act: Progress = { kind: "act", action: { kind: "set_image", slot, image } };
   if (images?.[otherSlot(slot)] === image) return act;
@@ -118,22 +129,23 @@ function brought({ images, pulls }: Pod, slot: Slot, image: string): Progress {
   }
 }
 
-/** What speaks against a handover to it; undefined where nothing does. */
+/** Returns a wait or a failure if the slot cannot take over yet, or undefined if it is ready. */
 function standsBy({ readings }: Pod, slot: Slot): Progress | undefined {
   const reading = readings[slot];
   if (reading?.kind !== "stands_by" || reading.able === "unknown") {
     return { kind: "wait", for: `slot ${slot} to stand by` };
   }
   if (reading.able === "yes") return undefined;
-  const detail = reading.refusals[0]?.detail ?? "epochd status of that container says why";
-  return { kind: "failed", reason: "SlotUnable", message: `slot ${slot} can't take over: ${detail}` };
+  const detail = reading.refusals[0]?.detail ?? "run epochd status in that container for the reason";
+  return { kind: "failed", reason: "SlotUnable", message: `slot ${slot} cannot take over: ${detail}` };
 }
 
+/** Applies the canary checks to a serving slot: its traffic verdict must pass and the hold period must be over. */
 function judged({ verdict, liveForMs }: Extract<Reading, { kind: "serves" }>, trial: Trial | undefined): Progress {
   if (trial === undefined) return there;
   if (verdict.kind === "bad") return { kind: "failed", reason: "VerdictBad", message: verdict.detail };
   if (verdict.kind === "pending") return { kind: "wait", for: "the verdict" };
-  if (liveForMs < trial.holdMs) return { kind: "wait", for: "the hold to be over" };
+  if (liveForMs < trial.holdMs) return { kind: "wait", for: "the hold period to end" };
   if (verdict.kind === "none") return { kind: "wait", for: `a verdict: ${verdict.detail}`, atDeadline: "NoVerdict" };
   return there;
 }

@@ -11,7 +11,7 @@ import type { Reading, Refused, Verdict } from "./model.ts";
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const MAX_TEXT_LENGTH = 500;
 
-/** Free text is cut instead of refused, because it quotes Envoy's errors. */
+/** Free text is truncated rather than rejected, because it quotes Envoy's error messages. */
 const text = z.string().transform((value) => value.slice(0, MAX_TEXT_LENGTH).toWellFormed().replace(/\p{Cc}/gu, " "));
 const word = z.string().regex(/^[ -~]{0,128}$/);
 
@@ -39,13 +39,13 @@ const statusSchema = z.object({ services: z.record(word, z.unknown()) });
 
 type Service = z.infer<typeof serviceSchema>;
 
-/** The reading of the first service: the chart runs one in each container. An invalid status is `silent`. */
+/** Parses the first service in a status response (the chart runs one per container). Invalid input yields `silent`. */
 export function readingOf(status: unknown): Reading {
   const [service] = servicesOf(status);
-  return service === undefined ? { kind: "silent", problem: "its status names no service" } : parseService(service[1]);
+  return service === undefined ? { kind: "silent", problem: "its status lists no service" } : parseService(service[1]);
 }
 
-/** The readings of all services, by name. An invalid service is `silent`. */
+/** Parses every service in a status response, keyed by name. An invalid service yields `silent`. */
 export function readingsOf(status: unknown): ReadonlyMap<string, Reading> {
   return new Map(servicesOf(status).map(([name, service]) => [name, parseService(service)]));
 }
@@ -73,7 +73,7 @@ function toReading({ phase, step, note = "", epochs, verdict, refused }: Service
   return {
     kind: "serves",
     epoch: newest.epoch,
-    ...(newest.version === undefined ? {} : { version: newest.version }),
+    version: newest.version,
     drains: epochs.length > 1 || step === "predecessor_drains",
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
@@ -86,8 +86,8 @@ function toRefused({ refusal, bootstrapDigest, mark }: Service["refused"][number
   return {
     detail: refusal.detail,
     isVerdict: refusal.name === "verdict_bad",
-    ...(bootstrapDigest === undefined ? {} : { bootstrap: bootstrapDigest }),
-    ...(mark === undefined ? {} : { mark }),
+    bootstrap: bootstrapDigest,
+    mark,
   };
 }
 
@@ -95,7 +95,7 @@ function toVerdict(verdict: Service["verdict"]): Verdict {
   if (verdict === undefined) return { kind: "off" };
   if (verdict.outcome === "awaited") return { kind: "pending" };
   if (verdict.outcome === "good") return { kind: "good" };
-  // The bad epoch has been rolled back, and what serves now is not on probation.
+  // The bad epoch has been rolled back, and the epoch that serves now needs no verdict.
   if (verdict.outcome === "bad" && verdict.back?.kind === "serves") return { kind: "good" };
   return { kind: verdict.outcome === "bad" ? "bad" : "none", detail: verdict.why ?? "" };
 }

@@ -1,4 +1,8 @@
-// Owns: the resource EnvoyFleet: its schema, which the CRD is made from, and reading a spec. Must not: know how one is had.
+/**
+ * The schema of an EnvoyFleet's `spec`, from which the CRD is generated, and its parser.
+ *
+ * @module
+ */
 
 import * as z from "zod";
 import { durationPattern, parseDurationMs } from "../base/duration.ts";
@@ -9,7 +13,7 @@ export const VERSION = "v1alpha1";
 export const PLURAL = "envoyfleets";
 export const KIND = "EnvoyFleet";
 
-/** Kubernetes' IntOrString: the API server checks it by these words. */
+/** Schema for a count or a percentage. `intOrString` makes the generated CRD use Kubernetes' IntOrString type. */
 const nodeCount = (description: string) =>
   z.union([z.int().min(1), z.string().regex(/^([1-9][0-9]?|100)%$/)]).meta({ description, intOrString: true });
 const duration = (description: string) => z.string().max(20).regex(durationPattern).meta({ description });
@@ -18,24 +22,31 @@ export const specSchema = z.object({
   workload: z.object({
     kind: z.enum(["DaemonSet", "Deployment"]).default("DaemonSet"),
     name: z.string().min(1).max(253),
-  }).describe("whose pods these are, in the namespace of this resource"),
-  canary: nodeCount("how many nodes take a change first: a number, or a share such as 10%").default(1),
-  canaryNodes: z.array(z.string().min(1)).max(100).optional().describe("which nodes take a change first, by name"),
-  wave: nodeCount("how many nodes change at once after them").default("25%"),
-  hold: duration("how long a node serves with a change before it counts").default("1m"),
-  deadline: duration("how long one node may take, hold and verdict included; the fleet stops then").default("15m"),
-  paused: z.boolean().default(false).describe("nodes under way go on, no other one begins"),
-  abort: z.boolean().default(false).describe("nodes under way go back, no other one begins"),
-  undo: z.boolean().default(false).describe("all nodes go back to the images that the fleet had before"),
-  recreate: z.boolean().default(false).describe("pods are deleted for what no patch can change, in waves as well"),
-  resumedAt: z.iso.datetime().optional().describe("failures from before count no more"),
+  }).describe("the workload whose pods form the fleet, in the same namespace as this resource"),
+  canary: nodeCount("how many nodes get a change first: a number, or a percentage such as 10%").default(1),
+  canaryNodes: z.array(z.string().min(1)).max(100).optional().describe(
+    "names of the nodes that get a change first; overrides canary",
+  ),
+  wave: nodeCount("how many nodes change concurrently after the canary nodes").default("25%"),
+  hold: duration("how long a node must serve with a change before it counts as updated").default("1m"),
+  deadline: duration("timeout for updating one node, including hold and verdict; the rollout stops if it expires")
+    .default("15m"),
+  paused: z.boolean().default(false).describe("start no more nodes; nodes in progress finish"),
+  abort: z.boolean().default(false).describe("start no more nodes; nodes in progress roll back"),
+  undo: z.boolean().default(false).describe("roll all nodes back to the last proven images"),
+  recreate: z.boolean().default(false).describe(
+    "delete pods, in waves, to apply template changes that cannot be patched in",
+  ),
+  resumedAt: z.iso.datetime().optional().describe(
+    "failures before this time are ignored; set it to resume a stopped rollout",
+  ),
 });
 
-/** What the API server refuses beyond the types; each with the reason that a person sees. */
+/** CEL validation rules for the CRD, each with the error message that the API server returns. */
 export const specRules: readonly { readonly rule: string; readonly message: string }[] = [
-  { rule: "!(self.abort && self.undo)", message: "abort and undo exclude each other: undo takes back all nodes" },
+  { rule: "!(self.abort && self.undo)", message: "abort and undo are mutually exclusive: undo rolls back all nodes" },
   { rule: "duration(self.hold) < duration(self.deadline)", message: "deadline must be longer than hold" },
-  { rule: "self.workload == oldSelf.workload", message: "workload can't change: make another EnvoyFleet" },
+  { rule: "self.workload == oldSelf.workload", message: "workload is immutable: create another EnvoyFleet" },
 ];
 
 export interface Workload {
@@ -47,7 +58,9 @@ export type ReadSpec =
   | { readonly kind: "read"; readonly workload: Workload; readonly spec: FleetSpec }
   | { readonly kind: "refused"; readonly problem: string };
 
-/** The API server has checked it; an older CRD may have let through more. */
+/**
+ * Parses an EnvoyFleet's `spec`. The API server has validated it, but an older CRD may have accepted invalid values.
+ */
 export function readSpec(value: unknown): ReadSpec {
   const read = specSchema.safeParse(value);
   if (!read.success) {

@@ -1,4 +1,8 @@
-// Owns: the status of an EnvoyFleet: what the operator remembers there, and what people read. Must not: write it.
+/**
+ * Builds an EnvoyFleet's `status`, which holds both the operator's persisted state and the progress shown to users.
+ *
+ * @module
+ */
 
 import * as z from "zod";
 import { type Course, courseOf, hasPassed, isStopped } from "./course.ts";
@@ -22,12 +26,12 @@ const member = z.object({
   pod: z.string().optional(),
   state: z.enum(["current", "behind", "moving", "failed", "silent"]),
   envoy: z.string().optional().describe("Envoy's version"),
-  bootstrap: z.string().optional().describe("the first digits of its digest"),
+  bootstrap: z.string().optional().describe("the first 12 characters of the bootstrap's digest"),
   epoch: count.optional(),
   liveAt: z.iso.datetime().optional(),
   verdict: z.string().optional(),
-  drains: z.boolean().optional().describe("an epoch before it still drains"),
-  refusals: count.optional().describe("what epochd refused and will not try again by itself"),
+  drains: z.boolean().optional().describe("whether a previous epoch is still draining"),
+  refusals: count.optional().describe("number of changes that epochd refused and will not retry automatically"),
   problem: z.string().optional(),
 });
 
@@ -46,9 +50,9 @@ export const statusSchema = z.object({
   nodes: count,
   updated: count,
   failed: count,
-  target: z.string().optional().describe("what the pods are brought to now"),
+  target: z.string().optional().describe("the version that is being rolled out"),
   proven: z.object({ images: images.optional(), bootstrap: z.string().optional() }).optional()
-    .describe("what all nodes had last"),
+    .describe("the last version that all nodes reached"),
   failures: z.array(failure).optional(),
   conditions: z.array(condition).optional(),
   members: z.array(member).optional(),
@@ -56,20 +60,20 @@ export const statusSchema = z.object({
 
 export type FleetStatus = z.infer<typeof statusSchema>;
 export interface Member extends z.infer<typeof member> {
-  /** Where one supervisor of a list of hosts runs several; a pod of a fleet runs one. */
+  /** The service name. Only set with `epochd fleet status --hosts`, where one epochd may run several services. */
   readonly service?: string;
 }
 
-/** As a fleet is shown; one that no operator has seen yet has no status. */
+/** A fleet's name and status, for display. The status is empty until an operator has reconciled the fleet. */
 export interface NamedStatus {
   readonly name: string;
-  readonly status: Partial<Omit<FleetStatus, "members">> & { readonly members?: readonly Member[] | undefined };
+  readonly status: Partial<Omit<FleetStatus, "members">> & { readonly members?: readonly Member[] };
 }
 
+/** Extracts the operator's persisted state from an EnvoyFleet's status. */
 export function memoryOf(status: FleetStatus | undefined): Memory {
-  const { images, bootstrap } = status?.proven ?? {};
   return {
-    proven: { ...(images === undefined ? {} : { images }), ...(bootstrap === undefined ? {} : { bootstrap }) },
+    proven: status?.proven ?? {},
     failures: (status?.failures ?? []).map(({ at, reason, ...rest }) => ({
       ...rest,
       reason: reason as Failure["reason"],
@@ -78,7 +82,10 @@ export function memoryOf(status: FleetStatus | undefined): Memory {
   };
 }
 
-/** `before`: so that what has not changed keeps its time, and an equal status need not be written. */
+/**
+ * Builds the status of an EnvoyFleet. Timestamps of unchanged entries are copied from the previous status, so that the
+ * caller can skip a write that would change nothing.
+ */
 export function statusOf(fleet: Fleet, next: Step, generation: number, before: FleetStatus | undefined): FleetStatus {
   const { memory: { proven, failures }, pods } = fleet;
   const course = courseOf(fleet);
@@ -99,18 +106,15 @@ export function statusOf(fleet: Fleet, next: Step, generation: number, before: F
     nodes: members.length,
     updated: members.filter(({ state }) => state === "current").length,
     failed: new Set(current.map(({ node }) => node)).size,
-    ...(course === undefined ? {} : { target: course.target }),
-    proven: {
-      ...(proven.images === undefined ? {} : { images: proven.images }),
-      ...(proven.bootstrap === undefined ? {} : { bootstrap: proven.bootstrap }),
-    },
+    target: course?.target,
+    proven: { images: proven.images, bootstrap: proven.bootstrap },
     failures: failures.map(({ atMs, ...rest }) => ({ ...rest, at: timeText(atMs) })),
     conditions,
     members,
   };
 }
 
-/** The operator can do nothing for the fleet; what it remembers of it stays. */
+/** Builds the status of a fleet that the operator cannot manage because of `problem`. Persisted state is preserved. */
 export function unusableStatus(
   problem: string,
   generation: number,
@@ -144,7 +148,7 @@ function phaseOf(fleet: Fleet, course: Course | undefined): string {
 }
 
 function conditionsOf(fleet: Fleet, course: Course | undefined, next: Step, phase: string) {
-  const waits = next.kind === "wait" ? `waits for ${next.for}` : "changes a pod";
+  const waits = next.kind === "wait" ? `waiting for ${next.for}` : "changing a pod";
   const failure = course?.failures.at(-1);
   const differing = fleet.pods.filter(({ differences }) => differences.length > 0);
   const is = (value: boolean) => value ? "True" as const : "False" as const;
@@ -161,7 +165,7 @@ function conditionsOf(fleet: Fleet, course: Course | undefined, next: Step, phas
       status: is(differing.length > 0),
       reason: differing.length > 0 ? "TemplateChanged" : "PodsFit",
       message: differing.length === 0
-        ? "no pod differs from the template in what can't be patched"
+        ? "no pod needs to be recreated to match the template"
         : `${differing.length} pods differ from the template: ${differing[0]!.differences.slice(0, 5).join(", ")}` +
           (fleet.spec.recreate ? "" : "; delete them, or set recreate"),
     },
@@ -181,28 +185,29 @@ function memberOf(pod: Pod, course: Course | undefined, nowMs: number, before: M
   const reading = slot === undefined ? pod.readings.a ?? pod.readings.b : pod.readings[slot];
   const place = course?.places.find((one) => one.pod === pod);
   const told: Omit<Member, "node"> = reading === undefined
-    ? { state: "silent", problem: "epochd was not asked yet" }
+    ? { state: "silent", problem: "epochd has not been queried yet" }
     : memberOfReading(reading, nowMs);
-  // Two clocks and a network lie between: the same epoch keeps its time.
+  // `liveAt` is derived from two clocks and a network delay, so it jitters. Keep the previous value for the same epoch.
   const isSame = told.liveAt !== undefined && before?.epoch === told.epoch &&
     Math.abs(Date.parse(before?.liveAt ?? "") - Date.parse(told.liveAt)) < 10_000;
   return {
     ...told,
-    ...(isSame ? { liveAt: before!.liveAt! } : {}),
+    liveAt: isSame ? before!.liveAt : told.liveAt,
     node: pod.node,
     pod: pod.name,
     state: place === undefined ? told.state : STATES[place.kind],
   };
 }
 
+/** Converts one epochd's status into an entry of `status.members`, without the node name. */
 export function memberOfReading(reading: Reading, nowMs: number): Omit<Member, "node"> {
   if (reading.kind === "silent") return { state: "silent", problem: reading.problem };
   if (reading.kind !== "serves") {
-    return { state: "moving", problem: reading.kind === "busy" ? reading.phase : "no slot serves" };
+    return { state: "moving", problem: reading.kind === "busy" ? reading.phase : "no slot is serving" };
   }
   return {
     state: "current",
-    ...(reading.version === undefined ? {} : { envoy: reading.version }),
+    envoy: reading.version,
     bootstrap: reading.bootstrap.slice(0, 12),
     epoch: reading.epoch,
     liveAt: timeText(nowMs - reading.liveForMs),
@@ -212,7 +217,7 @@ export function memberOfReading(reading: Reading, nowMs: number): Omit<Member, "
   };
 }
 
-/** Kubernetes' times have whole seconds. */
+/** Formats a time as RFC 3339 in whole seconds, the resolution of Kubernetes timestamps. */
 export function timeText(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19)}Z`;
 }

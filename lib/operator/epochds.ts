@@ -1,4 +1,8 @@
-// Owns: what epochd says in each container of a fleet: asked by its API with a key, and remembered for a while. Must not: judge it.
+/**
+ * Polls the status API of epochd in each container of a fleet and caches the results.
+ *
+ * @module
+ */
 
 import type { V1Pod } from "@kubernetes/client-node";
 import { oneLine } from "../observe/words.ts";
@@ -8,8 +12,9 @@ import type { Reading, Slot } from "../fleet/model.ts";
 import { readingOf } from "../fleet/reading.ts";
 import { hasSlots, isReady } from "./objects.ts";
 
+/** How to connect and authenticate to the epochd API of the pods. */
 export interface ApiAccess extends Pick<RemoteAddress, "serverName"> {
-  /** Of slot b it is the next one. */
+  /** The API port of slot a. Slot b listens on the next port. */
   readonly port: number;
   readonly authority: () => string | undefined;
   readonly key: () => string;
@@ -17,7 +22,7 @@ export interface ApiAccess extends Pick<RemoteAddress, "serverName"> {
 
 const ANSWER_MS = 5_000;
 const AT_ONCE = 16;
-/** Of a pod that the operator changes, and of the others. */
+/** How long a cached status stays valid, for pods that are being changed and for idle pods. */
 const FRESH_MS = { moving: 1_000, resting: 30_000 };
 
 interface Asked {
@@ -26,22 +31,26 @@ interface Asked {
   readonly readings: Readonly<Partial<Record<Slot, Reading>>>;
 }
 
+/** Caches the status of each pod's epochd containers, by pod UID. */
 export class Epochds {
   readonly #asked = new Map<string, Asked>();
 
   constructor(private readonly access: ApiAccess) {}
 
-  /** By uid of the pod. `isMoving`: its answer is wanted soon. */
+  /**
+   * Refreshes the expired statuses of `pods` and returns a function that looks up a pod's status. Pods for which
+   * `isChanging` returns true are polled more often.
+   */
   async read(pods: readonly V1Pod[], isMoving: (pod: V1Pod) => boolean): Promise<(pod: V1Pod) => Asked["readings"]> {
     const uids = new Set(pods.map(uidOf));
-    // Any other pod may belong to another fleet, so it is forgotten only when its reading has expired.
+    // A pod that is not in `pods` may belong to another fleet, so evict it only once its status has expired.
     for (const [uid, { atMs }] of this.#asked) {
       if (!uids.has(uid) && Date.now() - atMs >= FRESH_MS.resting) this.#asked.delete(uid);
     }
     const due = pods.filter((pod) => {
       const asked = this.#asked.get(uidOf(pod));
       if (asked === undefined) return true;
-      // It was silent while it started, and would be passed over by a change that begins now.
+      // The pod was unreachable while it started. Poll it again, or a rollout that starts now would skip it.
       if (isReady(pod) && !asked.wasReady) return true;
       return Date.now() - asked.atMs >= (isMoving(pod) ? FRESH_MS.moving : FRESH_MS.resting);
     });
@@ -55,7 +64,7 @@ export class Epochds {
     };
   }
 
-  /** It has changed. */
+  /** Drops the cached status of a pod that the operator has just changed. */
   forget(pod: V1Pod): void {
     this.#asked.delete(uidOf(pod));
   }
@@ -68,7 +77,7 @@ export class Epochds {
 
   async #askSlot({ status }: V1Pod, slot: Slot): Promise<Reading> {
     const host = status?.podIP;
-    if (host === undefined) return { kind: "silent", problem: "the pod has no address yet" };
+    if (host === undefined) return { kind: "silent", problem: "the pod has no IP address yet" };
     const { access } = this;
     try {
       const address = {
@@ -88,7 +97,7 @@ export class Epochds {
   }
 }
 
-/** An epoch that served then serves for longer by now. */
+/** Adds the age of a cached status to the uptime of each serving epoch. */
 function aged(readings: Asked["readings"], ageMs: number): Asked["readings"] {
   return Object.fromEntries(
     Object.entries(readings).map(([slot, reading]) => [

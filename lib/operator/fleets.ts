@@ -1,4 +1,8 @@
-// Owns: one look at one fleet: what there is, the next step, and carrying it out. Must not: decide (lib/fleet does), or remember.
+/**
+ * Reconciles one EnvoyFleet: reads the cluster, gets the next step from lib/fleet and executes it.
+ *
+ * @module
+ */
 
 import type { V1Pod } from "@kubernetes/client-node";
 import { messageOf } from "../base/errors.ts";
@@ -21,27 +25,33 @@ import { bootstrapPlace, type ConfigMapPlace, hasSlots, imagesOf, patchOf, podOf
 
 export type Looked = "changed" | "waits";
 
-/** What the pods are to have, and what a new one starts with, by their ConfigMaps. */
+/** The desired bootstrap and the one that new pods start with, as read from their ConfigMaps. */
 interface Bootstrap {
-  readonly text?: string | undefined;
-  readonly forNewPods?: ConfigMapPlace & { readonly text: string | undefined };
+  readonly text?: string;
+  readonly forNewPods?: ConfigMapPlace & { readonly text: string };
 }
 
+/** Reconciles EnvoyFleets. It keeps no state between passes. */
 export class Fleets {
   constructor(
     private readonly kubernetes: Kubernetes,
     private readonly epochds: Epochds,
     private readonly tell: Tell,
-    /** Asked again before each change: the lease may be gone by then. */
+    /** Checked again before every change, because the Lease may have been lost in the meantime. */
     private readonly leads: () => boolean,
   ) {}
 
-  /** Takes a step, and those whose ground it does not change. Rejects where the API server does not answer. */
+  /**
+   * Executes the fleet's next step, followed by any further steps that need no fresh read of the cluster.
+   *
+   * @throws If the Kubernetes API server is unreachable or returns a transient error.
+   */
   async look(object: FleetObject): Promise<Looked> {
     try {
       return await this.#look(object);
     } catch (error) {
-      // Reported for this fleet, so that the other fleets continue and the API server is not blamed.
+      // Report any other error in this fleet's status, so that the other fleets continue and it is not logged as an API
+      // server outage.
       const refused = isApiServerError(error) ? refusalOf(error) : `the operator failed: ${messageOf(error)}`;
       if (refused === undefined) throw error;
       return await this.#unusable(object, refused);
@@ -63,7 +73,7 @@ export class Fleets {
     let fleet: Fleet = {
       spec: read.spec,
       goal: goalOf(workload, bootstrap.text, read.spec.recreate),
-      ...(handedOn === undefined ? {} : { forNewPods: { bootstrap: handedOn.text && sha256(handedOn.text) } }),
+      forNewPods: handedOn && { bootstrap: handedOn.text && sha256(handedOn.text) },
       memory: memoryOf(object.status),
       pods: objects.map((pod) =>
         withoutDifferences(podOf(pod, workload.template, readings(pod)), workload.rollsByItself)
@@ -81,7 +91,7 @@ export class Fleets {
         fleet = next;
       }
     } catch (error) {
-      // It has changed since it was read.
+      // The object was modified or deleted since it was read, so reconcile again.
       if (statusCode(error) === 409 || statusCode(error) === 404) return "changed";
       throw error;
     }
@@ -105,7 +115,7 @@ export class Fleets {
         await this.#keepStatus(withMemory(fleet, { proven, failures: kept(failures, failure) }), step, object);
         const { pod, node, reason, message: detail } = failure;
         this.tell({ kind: "fleet_stopped", fleet: name, pod, node, reason, detail });
-        await this.#event(objects, pod, "Warning", reason, `${detail}; fleet ${name} stops`);
+        await this.#event(objects, pod, "Warning", reason, `${detail}; rollout of fleet ${name} stopped`);
         return "changed";
       }
       case "prove":
@@ -128,7 +138,8 @@ export class Fleets {
     const pod = objects.find(({ metadata }) => metadata?.name === step.pod)!;
     if (action.kind === "delete") await this.kubernetes.deletePod(step.pod, pod.metadata!.uid);
     else {
-      // The mark first: an image that is pulled twice costs nothing, a node that began without a mark would not be counted.
+      // Write the change marker before pulling. A repeated pull is harmless, but a pod without a marker would not count
+      // against the wave size.
       if (action.kind !== "pull" || mark !== undefined) {
         await this.kubernetes.patchPod(step.pod, patchOf(step, pod));
       }
@@ -147,11 +158,11 @@ export class Fleets {
       ...(mark === undefined ? {} : { target: mark.target }),
     });
     if (mark?.arrived === false) {
-      await this.#event(objects, step.pod, "Normal", "FleetChange", `begins with ${mark.target}`);
+      await this.#event(objects, step.pod, "Normal", "FleetChange", `started updating to ${mark.target}`);
     }
   }
 
-  /** An event that is lost changes nothing. */
+  /** Records a Kubernetes Event on a pod. Errors are ignored, since events are only informational. */
   async #event(objects: readonly V1Pod[], name: string, type: "Normal" | "Warning", reason: string, message: string) {
     const pod = objects.find(({ metadata }) => metadata?.name === name);
     if (pod !== undefined) await this.kubernetes.tell({ pod, type, reason, message }).catch(() => {});
@@ -167,7 +178,7 @@ export class Fleets {
       const { configMap, key } = forNewPods;
       return { text, forNewPods: { ...forNewPods, text: await this.kubernetes.configMapValue(configMap, key) } };
     } catch (error) {
-      // The chart makes it, and the operator has no right to.
+      // The chart creates this ConfigMap. The operator has no permission to create it.
       if (statusCode(error) === 404) return { text };
       throw error;
     }
@@ -183,7 +194,7 @@ export class Fleets {
     this.tell({ kind: "fleet_phase", fleet: name!, phase, updated, nodes });
   }
 
-  /** Told once: the status remembers it. */
+  /** Marks the fleet as Unusable in its status. The problem is logged only when that changes the status. */
   async #unusable(object: FleetObject, problem: string): Promise<Looked> {
     const { metadata: { name, generation = 0 }, status: before } = object;
     const status = unusableStatus(problem, generation, Date.now(), before);
@@ -197,13 +208,13 @@ export class Fleets {
 function goalOf({ template, rollsByItself }: WorkloadObject, bootstrap: string | undefined, recreate: boolean): Goal {
   const spec = template.spec!;
   return {
-    ...(bootstrap === undefined ? {} : { bootstrap: sha256(bootstrap) }),
-    ...(rollsByItself || !hasSlots(spec) ? {} : { images: imagesOf(spec) }),
-    ...(rollsByItself || !recreate ? {} : { template: sha256(JSON.stringify(spec)).slice(0, 12) }),
+    bootstrap: bootstrap === undefined ? undefined : sha256(bootstrap),
+    images: rollsByItself || !hasSlots(spec) ? undefined : imagesOf(spec),
+    template: rollsByItself || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
   };
 }
 
-/** The newest, since an object of Kubernetes has a limit. */
+/** Only the most recent failures are kept in the status, because Kubernetes objects have a size limit. */
 const MOST_FAILURES = 20;
 
 function kept(failures: readonly Failure[], failure: Failure): readonly Failure[] {
@@ -218,7 +229,7 @@ function withoutDifferences(pod: Pod, rollsByItself: boolean): Pod {
   return rollsByItself ? { ...pod, differences: [] } : pod;
 }
 
-/** The API server has its own order of fields. */
+/** Compares two statuses regardless of key order, which the API server does not preserve. */
 function isSame(one: FleetStatus, other: FleetStatus | undefined): boolean {
   const sorted = (value: unknown): unknown =>
     Array.isArray(value) ? value.map(sorted) : typeof value !== "object" || value === null ? value : Object.fromEntries(

@@ -1,4 +1,8 @@
-// Owns: the questions to the API server, by the official client, and what it is asked to change. Must not: decide.
+/**
+ * The operator's requests to the Kubernetes API server, made with the official client library.
+ *
+ * @module
+ */
 
 import {
   AppsV1Api,
@@ -33,9 +37,9 @@ export interface FleetObject {
 export interface WorkloadObject {
   readonly pods: readonly V1Pod[];
   readonly template: V1PodTemplateSpec;
-  /** How many pods it is to have. */
+  /** The desired number of pods of a DaemonSet; 0 for a Deployment. */
   readonly podCount: number;
-  /** Kubernetes replaces the pods by itself for a change of the template. */
+  /** True if Kubernetes itself replaces the pods when the template changes (any strategy other than `OnDelete`). */
   readonly rollsByItself: boolean;
 }
 
@@ -50,7 +54,7 @@ const ANSWER_MS = 15_000;
 /** The largest response lists the pods of a fleet, at about 15 kB each. */
 const MAX_BODY_BYTES = 134_217_728;
 
-/** A request to the API server got no complete response. */
+/** A request to the API server failed before a complete response arrived. */
 class RequestFailed extends Error {}
 
 /** Whether the error comes from the API server or the connection to it, and not from the operator's own code. */
@@ -58,6 +62,7 @@ export function isApiServerError(error: unknown): boolean {
   return error instanceof RequestFailed || statusCode(error) !== undefined;
 }
 
+/** A Kubernetes API client for one namespace. Its methods reject if a request fails or takes more than 15 s. */
 export class Kubernetes {
   readonly #core: CoreV1Api;
   readonly #apps: AppsV1Api;
@@ -104,12 +109,12 @@ export class Kubernetes {
     };
   }
 
-  /** Undefined where the ConfigMap has no such key. */
+  /** Returns the value of one key of a ConfigMap, or undefined if the key is missing. */
   async configMapValue(name: string, key: string): Promise<string | undefined> {
     return (await this.#core.readNamespacedConfigMap({ name, namespace: this.namespace })).data?.[key];
   }
 
-  /** The only one that it has then. */
+  /** Replaces all data of a ConfigMap with a single key. */
   async setConfigMapValue(name: string, key: string, value: string): Promise<void> {
     const body = [{ op: "add", path: "/data", value: { [key]: value } }];
     await this.#core.patchNamespacedConfigMap({ name, namespace: this.namespace, body }, asJsonPatch);
@@ -124,7 +129,7 @@ export class Kubernetes {
     await this.#core.patchNamespacedPodEphemeralcontainers({ name, namespace: this.namespace, body }, asStrategicMerge);
   }
 
-  /** `uid`: not its successor of the same name. */
+  /** Deletes a pod. The `uid` precondition protects a replacement pod that has the same name. */
   async deletePod(name: string, uid: string | undefined): Promise<void> {
     const body = uid === undefined ? {} : { preconditions: { uid } };
     await this.#core.deleteNamespacedPod({ name, namespace: this.namespace, body });
@@ -176,13 +181,16 @@ export class Kubernetes {
 const asStrategicMerge = setHeaderOptions("Content-Type", PatchStrategy.StrategicMergePatch);
 const asJsonPatch = setHeaderOptions("Content-Type", PatchStrategy.JsonPatch);
 
-/** The HTTP status of a refused request; undefined where no API server answered. */
+/** Returns the HTTP status of an API server error, or undefined if there was no response. */
 export function statusCode(error: unknown): number | undefined {
   const { code } = error as { readonly code?: unknown };
   return typeof code === "number" ? code : undefined;
 }
 
-/** What the API server said of a request that it refused; undefined where the same may work in a moment. */
+/**
+ * Returns the API server's message for a permanent error, or undefined for one worth retrying (no response, 5xx, 409,
+ * 429).
+ */
 export function refusalOf(error: unknown): string | undefined {
   const code = statusCode(error);
   if (code === undefined || code >= 500 || code === 409 || code === 429) return undefined;
@@ -190,17 +198,20 @@ export function refusalOf(error: unknown): string | undefined {
   try {
     return String((typeof body === "string" ? JSON.parse(body) : body).message);
   } catch {
-    return `the API server answers ${code}`;
+    return `the API server returned HTTP ${code}`;
   }
 }
 
-/** Deno's own HTTP: node:https, which the client would take, does not serve on 2.6.10, the substitute runtime. */
+/**
+ * Creates an HTTP transport on Deno's `fetch`. The client library's default, node:https, does not work on Deno 2.6.10,
+ * the substitute runtime that some builds use.
+ */
 function transport(config: KubeConfig) {
   const { caData, caFile, skipTLSVerify } = config.getCurrentCluster()!;
   const user = config.getCurrentUser();
   const text = (data: string | undefined, file: string | undefined) =>
     data !== undefined ? Buffer.from(data, "base64").toString() : file && Deno.readTextFileSync(file);
-  if (skipTLSVerify) throw new Error("insecure-skip-tls-verify: expected a certificate authority");
+  if (skipTLSVerify) throw new Error("insecure-skip-tls-verify is not supported: configure a certificate authority");
   const ca = text(caData, caFile);
   const [cert, key] = [text(user?.certData, user?.certFile), text(user?.keyData, user?.keyFile)];
   const client = Deno.createHttpClient({
@@ -214,7 +225,7 @@ function transport(config: KubeConfig) {
         const response = await fetch(request.getUrl(), {
           method: request.getHttpMethod().toString(),
           headers: request.getHeaders(),
-          ...(body === undefined ? {} : { body: body as BodyInit }),
+          body: body as BodyInit | undefined,
           signal: AbortSignal.timeout(ANSWER_MS),
           client,
         });

@@ -1,4 +1,8 @@
-// Owns: which operator leads, by a Lease: taken where it is free or was not renewed, renewed, and left at the end. Must not: act on fleets.
+/**
+ * Leader election among operator replicas, based on a Kubernetes Lease.
+ *
+ * @module
+ */
 
 import { type V1Lease, V1MicroTime } from "@kubernetes/client-node";
 import { statusCode } from "./kubernetes.ts";
@@ -9,13 +13,16 @@ export interface Leases {
   replaceLease(body: V1Lease): Promise<V1Lease>;
 }
 
-/** How long a leader may be silent before another one takes over. */
+/** How long a Lease may go without renewal before another replica takes it. */
 export const LEASE_SECONDS = 15;
 
-/** Time is this machine's own: a lease is old when it has not changed for LEASE_SECONDS since this operator saw it first. */
+/**
+ * One replica's side of the leader election. It uses only the local clock: a Lease has expired when its resourceVersion
+ * has not changed for LEASE_SECONDS since this replica first saw it.
+ */
 export class Leader {
   #seen = { version: "", atMs: 0 };
-  /** Of the last renewal that the API server took, before it was asked. */
+  /** When the last successful renewal attempt started. */
   #renewedAtMs = -Infinity;
 
   constructor(
@@ -25,12 +32,19 @@ export class Leader {
     private readonly nowMs: () => number = () => performance.now(),
   ) {}
 
-  /** Another operator may lead by then: one that is unsure does nothing. */
+  /**
+   * Whether this replica is the leader. It turns false after two thirds of the lease duration without a renewal, well
+   * before another replica can take over.
+   */
   get leads(): boolean {
     return this.nowMs() - this.#renewedAtMs < LEASE_SECONDS * 1_000 * 2 / 3;
   }
 
-  /** Rejects where the API server does not answer. */
+  /**
+   * Renews the Lease, or acquires it if it is free or expired.
+   *
+   * @throws If a request to the API server fails.
+   */
   async campaign(): Promise<void> {
     const atMs = this.nowMs();
     const lease = await this.#read();
@@ -43,7 +57,7 @@ export class Leader {
     else this.#renewedAtMs = -Infinity;
   }
 
-  /** So that the next one need not wait. */
+  /** Releases the Lease so that another replica can take it without waiting for it to expire. */
   async leave(): Promise<void> {
     if (!this.leads) return;
     this.#renewedAtMs = -Infinity;
@@ -78,7 +92,7 @@ export class Leader {
       this.#seen = { version: metadata?.resourceVersion ?? "", atMs };
       this.#renewedAtMs = atMs;
     } catch (error) {
-      // Another one was faster.
+      // A conflict means that another replica wrote the Lease first.
       if (statusCode(error) !== 409) throw error;
       this.#renewedAtMs = -Infinity;
     }

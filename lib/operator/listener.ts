@@ -1,5 +1,9 @@
-// Owns: what the operator answers over plain HTTP: metrics and health to every client, fleets to people who come by `kubectl port-forward`.
-// Must not: change anything, or ask the API server.
+/**
+ * The operator's read-only HTTP server. Metrics and health are open to all clients; fleet status is only served through
+ * `kubectl port-forward`.
+ *
+ * @module
+ */
 
 import { calledByOtherName } from "../api/auth/browser_guard.ts";
 import type { NamedStatus } from "../fleet/status.ts";
@@ -10,7 +14,7 @@ import { fleetsPage } from "./page.ts";
 export class Listener {
   readonly metrics = new OperatorMetrics();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
-  /** As JSON, and when the API server told them. */
+  /** The fleet statuses as JSON, and when they were read from the API server. */
   #fleets: { readonly text: string; readonly atMs: number } | undefined;
 
   constructor({ host, port }: { readonly host: string; readonly port: number }) {
@@ -24,7 +28,7 @@ export class Listener {
     return this.#server.addr.port;
   }
 
-  /** What `epochd fleet status --json` prints. */
+  /** Sets the response of `GET /fleets`, which has the same format as `epochd fleet status --json`. */
   show(fleets: readonly NamedStatus[]): void {
     this.#fleets = { text: `${JSON.stringify(fleets)}\n`, atMs: Date.now() };
   }
@@ -43,7 +47,11 @@ export class Listener {
       return new Response(await registry.metrics(), { headers: { "content-type": registry.contentType } });
     }
     if (pathname !== "/" && pathname !== "/fleets") {
-      return refused(404, "not_found", "/metrics and /healthz are here, and for kubectl port-forward / and /fleets");
+      return refused(
+        404,
+        "not_found",
+        "available paths are /metrics, /healthz and, through kubectl port-forward, / and /fleets",
+      );
     }
     const problem = strangerTo(request, client);
     if (problem !== undefined) return problemResponse(problem);
@@ -51,20 +59,28 @@ export class Listener {
       const { html, headers } = await fleetsPage();
       return new Response(html, { headers });
     }
-    if (this.#fleets === undefined) return refused(503, "not_seen", "the API server has not told any fleet yet");
+    if (this.#fleets === undefined) {
+      return refused(503, "not_seen", "the operator has not read the fleets from the API server yet");
+    }
     const { text, atMs } = this.#fleets;
     const age = String(Math.round((Date.now() - atMs) / 1_000));
     return new Response(text, { headers: { "content-type": "application/json", "cache-control": "no-store", age } });
   }
 }
 
-/** From where kubelet forwards a port, to those whom Kubernetes lets. Sidecars of a mesh, which let in others, use further addresses of 127.0.0.0/8. */
+/**
+ * Source addresses of `kubectl port-forward` connections, which Kubernetes has authorized. The rest of 127.0.0.0/8 is
+ * excluded because service mesh sidecars use it to proxy remote clients.
+ */
 const FORWARDED: readonly string[] = ["127.0.0.1", "::1", "::ffff:127.0.0.1"];
 
-/** What stopped a fleet may quote its bootstrap: that is not for every client of the network. */
+/**
+ * Returns an error unless the request came through `kubectl port-forward`. Fleet status is restricted because failure
+ * messages may quote the bootstrap.
+ */
 function strangerTo(request: Request, client: string): HttpProblem | undefined {
   if (FORWARDED.includes(client)) return calledByOtherName(request);
-  return { status: 403, name: "not_forwarded", detail: "fleets are shown through kubectl port-forward alone" };
+  return { status: 403, name: "not_forwarded", detail: "fleet status is only available through kubectl port-forward" };
 }
 
 function refused(status: number, name: string, detail: string): Response {

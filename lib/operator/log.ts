@@ -1,4 +1,8 @@
-// Owns: what the operator tells: one catalogue, and lines as epochd's. Must not: decide.
+/**
+ * The operator's log events and their messages, in the same line format as epochd's log.
+ *
+ * @module
+ */
 
 import { formatLine, type Line, type LineOptions } from "../observe/log/line.ts";
 import type { Level, Rows } from "../observe/log/row.ts";
@@ -44,43 +48,46 @@ const catalogue: Rows<OperatorFact> = {
     fields: { version: "text", namespace: "text", identity: "text" },
     message: ({ version, namespace }) => `epochd-operator ${version} started for the fleets of namespace ${namespace}`,
   },
-  operator_leads: { level: "info", fields: {}, message: () => "this operator leads" },
-  operator_follows: { level: "info", fields: {}, message: () => "another operator leads" },
+  operator_leads: { level: "info", fields: {}, message: () => "this operator replica is the leader" },
+  operator_follows: { level: "info", fields: {}, message: () => "this operator replica is not the leader" },
   api_server_away: {
     level: "warn",
     fields: { problem: "text" },
-    message: ({ problem }) => `the API server does not answer, every node stays as it is: ${problem}`,
+    message: ({ problem }) => `the Kubernetes API server is unreachable, so no nodes will be changed: ${problem}`,
   },
-  api_server_back: { level: "info", fields: {}, message: () => "the API server answers again" },
+  api_server_back: { level: "info", fields: {}, message: () => "the Kubernetes API server is reachable again" },
   fleet_changed: {
     level: "info",
     fields: { fleet: "text", pod: "text", change: "text", target: "text" },
-    message: ({ fleet, pod, change }) => `${fleet}: ${pod}: ${change}`,
+    message: ({ fleet, pod, change }) => `fleet ${fleet}: changed pod ${pod}: ${change}`,
   },
   bootstrap_handed_on: {
     level: "info",
     fields: { fleet: "text", bootstrap: "text" },
-    message: ({ fleet, bootstrap }) => `${fleet}: new pods start with bootstrap ${shortDigest(bootstrap)}`,
+    message: ({ fleet, bootstrap }) => `fleet ${fleet}: new pods now start with bootstrap ${shortDigest(bootstrap)}`,
   },
   fleet_phase: {
     level: "info",
     fields: { fleet: "text", phase: "text", updated: "number", nodes: "number" },
-    message: ({ fleet, phase, updated, nodes }) => `${fleet}: ${phase}, ${updated} of ${nodes} nodes`,
+    message: ({ fleet, phase, updated, nodes }) =>
+      `fleet ${fleet} is in phase ${phase}, ${updated} of ${nodes} nodes updated`,
   },
   fleet_stopped: {
     level: "error",
     fields: { fleet: "text", pod: "text", node: "text", reason: "text", detail: "text" },
-    message: ({ fleet, pod, node, reason, detail }) => `${fleet} stops: ${reason} on ${node} (${pod}): ${detail}`,
+    message: ({ fleet, pod, node, reason, detail }) =>
+      `rollout of fleet ${fleet} stopped: ${reason} on node ${node} (pod ${pod}): ${detail}`,
   },
   fleet_unusable: {
     level: "warn",
     fields: { fleet: "text", problem: "text" },
-    message: ({ fleet, problem }) => `${fleet} can't be worked on: ${problem}`,
+    message: ({ fleet, problem }) => `the operator cannot manage fleet ${fleet}: ${problem}`,
   },
 };
 
 export type Tell = (fact: OperatorFact) => void;
 
+/** Returns a function that formats an operator event as a log line and passes it to `write`. */
 export function openLog(options: LineOptions, write: (text: string) => void): Tell {
   return (fact) => {
     const { kind, ...fields } = fact;

@@ -1,4 +1,8 @@
-// Owns: the program `epochd-operator`: its flags, and the loop of leading and looking. Must not: know what a step is.
+/**
+ * The command line and main loop of `epochd-operator`.
+ *
+ * @module
+ */
 
 import { KubeConfig } from "@kubernetes/client-node";
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
@@ -25,12 +29,12 @@ interface Flags {
   readonly kubeconfig?: string;
 }
 
-/** Between two looks at what does not change. */
+/** Delay between Lease renewals, and between reconcile passes while nothing changes. */
 const REST_MS = 2_000;
-/** After an API server that did not answer. */
+/** Delay before the next reconcile pass after an API server error. */
 const AWAY_MS = 3_000;
 
-/** Resolves to the exit code, when it was told to stop. */
+/** Runs the operator until `stop` is aborted. Resolves to the exit code: 0, or 2 for invalid flags or a setup error. */
 export async function main(args: readonly string[], stop: AbortSignal): Promise<number> {
   const program = command();
   try {
@@ -46,7 +50,7 @@ export async function main(args: readonly string[], stop: AbortSignal): Promise<
   });
   let kubernetes: Kubernetes;
   let listener: Listener;
-  /** What is read now. */
+  /** The input that is being loaded, for the error message. */
   let subject = `--api-key ${flags.apiKey}`;
   try {
     Deno.readTextFileSync(flags.apiKey);
@@ -80,7 +84,7 @@ async function lead(
   const epochds = new Epochds({
     port: flags.apiPort,
     serverName: flags.apiServerName,
-    // Read each time: they are renewed in place.
+    // Read the CA and the key on every use, because kubelet updates mounted Secrets in place.
     authority: () => flags.apiCa === undefined ? undefined : Deno.readTextFileSync(flags.apiCa),
     key: () => Deno.readTextFileSync(flags.apiKey).trim(),
   });
@@ -94,7 +98,7 @@ async function lead(
     if (error === undefined && isAway) tell({ kind: "api_server_back" });
     isAway = error !== undefined;
   };
-  // For itself: many silent nodes may hold up a look for longer than a Lease lasts.
+  // Renew the Lease in a separate loop: with many unreachable nodes, one reconcile pass can outlast the Lease.
   const campaigning = (async () => {
     for (; !stop.aborted; await rest(REST_MS, stop)) await leader.campaign().then(() => heard(), heard);
   })();
@@ -106,7 +110,7 @@ async function lead(
       listener.metrics.leads(led);
       const objects = await kubernetes.fleets();
       const seen = objects.map(({ metadata, status = {} }) => ({ name: metadata.name!, status }));
-      // The others show them too: who forwards a port comes to any of them.
+      // Followers serve the status too, because `kubectl port-forward` may pick any replica.
       listener.show(seen);
       if (led) {
         listener.metrics.fleets(seen);
@@ -137,30 +141,31 @@ function rest(ms: number, stop: AbortSignal): Promise<void> {
 function command(): Command {
   const env = (name: string) => Deno.env.get(name);
   return new Command("epochd-operator")
-    .description("Brings changes to the Envoys of a fleet node by node, and stops at the first one that fails.")
-    .version(`epochd-operator ${version} (${runtime})`, "--version", "print the version and end")
-    .helpOption("-h, --help", "print help and end")
+    .description("Rolls out changes to a fleet of Envoys node by node, and stops at the first node that fails.")
+    .version(`epochd-operator ${version} (${runtime})`, "--version", "print the version and exit")
+    .helpOption("-h, --help", "print help and exit")
     .exitOverride()
     .configureOutput({ getOutHelpWidth: () => 120, getErrHelpWidth: () => 120 })
     .addOption(
-      new Option("--namespace <NAME>", "whose EnvoyFleets it serves").env("POD_NAMESPACE").makeOptionMandatory(),
+      new Option("--namespace <NAME>", "namespace of the EnvoyFleets to manage").env("POD_NAMESPACE")
+        .makeOptionMandatory(),
     )
     .addOption(
-      new Option("--identity <NAME>", "its name in the Lease").env("POD_NAME").default(
+      new Option("--identity <NAME>", "name of this replica in the leader election").env("POD_NAME").default(
         env("HOSTNAME") ?? Deno.hostname(),
       ),
     )
-    .option("--lease <NAME>", "the Lease that says who leads", "epochd-operator")
-    .requiredOption("--api-server-name <NAME>", "the name in the certificate of the pods' API")
-    .option("--api-ca <FILE>", "the authority of that certificate; default: those that this machine trusts")
-    .requiredOption("--api-key <FILE>", "a key of role read")
-    .option("--api-port <PORT>", "of the pods' API; of slot b it is the next one", port, 9902)
-    .option("--listen <ADDRESS>", "for metrics, health and the page of the fleets", address, {
+    .option("--lease <NAME>", "name of the Lease used for leader election", "epochd-operator")
+    .requiredOption("--api-server-name <NAME>", "server name to verify in the TLS certificate of the pods' epochd API")
+    .option("--api-ca <FILE>", "CA certificate for the pods' epochd API; default: the system's trusted CAs")
+    .requiredOption("--api-key <FILE>", "file containing an epochd API key with the read role")
+    .option("--api-port <PORT>", "port of the pods' epochd API; slot b uses the next port", port, 9902)
+    .option("--listen <ADDRESS>", "address for metrics, health checks and the fleet status page", address, {
       kind: "tcp",
       host: "0.0.0.0",
       port: 9903,
     })
-    .option("--kubeconfig <FILE>", "default: the service account of the pod");
+    .option("--kubeconfig <FILE>", "kubeconfig to use; default: the pod's service account");
 }
 
 function port(text: string): number {

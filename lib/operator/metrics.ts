@@ -1,5 +1,3 @@
-// Owns: what Prometheus is told of fleets and of the operator. Must not: serve it.
-
 import client from "prom-client";
 import type { NamedStatus } from "../fleet/status.ts";
 
@@ -16,22 +14,28 @@ const PHASES = [
   "Unusable",
 ];
 
+/** The operator's Prometheus metrics. */
 export class OperatorMetrics {
   readonly registry = new client.Registry();
   readonly #nodes = this.#gauge(
     "epochd_fleet_nodes",
-    "Nodes by their bootstrap, Envoy, verdict, and how far they are: current, behind, moving, failed or silent",
+    "Number of nodes by bootstrap digest, Envoy version, verdict and rollout state (current, behind, moving, failed or silent)",
     ["fleet", "digest", "version", "phase", "verdict"],
   );
-  readonly #phase = this.#gauge("epochd_fleet_phase", "1 for the phase that the fleet is in", ["fleet", "phase"]);
-  readonly #leads = this.#gauge("epochd_operator_leads", "1 where this operator leads", []);
+  readonly #phase = this.#gauge("epochd_fleet_phase", "1 for the fleet's current phase, 0 for the others", [
+    "fleet",
+    "phase",
+  ]);
+  readonly #leads = this.#gauge("epochd_operator_leads", "1 if this operator replica is the leader", []);
   readonly #lookedAt = this.#gauge(
     "epochd_operator_looked_timestamp_seconds",
-    "When this operator saw its fleets last",
+    "Unix time at which this operator last listed the fleets as leader",
     [],
   );
 
-  /** All of them, as they are now. Only the leader tells them: a sum over all operators counts each node once. */
+  /**
+   * Replaces the gauges of all fleets. Only the leader calls this, so a sum over all replicas counts each node once.
+   */
   fleets(fleets: readonly NamedStatus[]): void {
     this.#nodes.reset();
     this.#phase.reset();

@@ -1,4 +1,8 @@
-// Owns: what the operator reads from objects of Kubernetes, and the patches that it writes. Must not: talk to an API server.
+/**
+ * Converts Kubernetes objects into the fleet model, and builds the operator's pod patches.
+ *
+ * @module
+ */
 
 import type {
   V1Container,
@@ -28,7 +32,10 @@ export const ADMITTED = "epochd.dev/admitted-bootstrap";
 export const ACTIVE_SLOT = "epochd.dev/active-slot";
 const MOVE = "epochd.dev/fleet-";
 const PULL = "epochd-pull-";
-/** The container that ends for another image. Until it has, it answers as if nothing were to come. */
+/**
+ * Annotation with the ID of the container that is being replaced for a new image. That container keeps reporting a
+ * normal status until kubelet stops it, so its status must be ignored.
+ */
 const REPLACED = "epochd.dev/replaced-container";
 
 export const containerOf = (slot: Slot): string => `envoy-${slot}`;
@@ -56,8 +63,8 @@ export function formatSelector({ matchLabels = {}, matchExpressions = [] }: V1La
 }
 
 /**
- * Whether the workload controls the pod; selectors of different workloads can overlap. A Deployment does so through a
- * ReplicaSet, which it names after itself and the pod's `pod-template-hash`.
+ * Whether the workload owns the pod. Labels are not enough, since selectors of different workloads can overlap. A
+ * Deployment owns its pods through a ReplicaSet named after the Deployment and the pod's `pod-template-hash`.
  */
 export function isControlledBy({ metadata }: V1Pod, kind: Workload["kind"], workload: V1ObjectMeta): boolean {
   const owner = metadata?.ownerReferences?.find(({ controller }) => controller);
@@ -65,6 +72,7 @@ export function isControlledBy({ metadata }: V1Pod, kind: Workload["kind"], work
   return owner?.kind === "ReplicaSet" && owner.name === `${workload.name}-${metadata?.labels?.["pod-template-hash"]}`;
 }
 
+/** Whether the pod has the two Envoy containers `envoy-a` and `envoy-b`. */
 export function hasSlots({ containers }: V1PodSpec): boolean {
   return containers.some(({ name }) => name === containerOf("a")) &&
     containers.some(({ name }) => name === containerOf("b"));
@@ -81,25 +89,28 @@ export interface ConfigMapPlace {
 }
 
 export interface BootstrapPlace extends ConfigMapPlace {
-  /** epochd asks the annotation before it takes another one. */
+  /** True if epochd loads a changed bootstrap only after the pod's annotation approves it (`--gate-admitted`). */
   readonly isGated: boolean;
-  /** What a new pod starts with. */
+  /** The ConfigMap entry with the bootstrap that new pods start with (`--gate-bootstrap`). */
   readonly forNewPods?: ConfigMapPlace;
 }
 
-/** Where the pods have their bootstrap from, by the arguments of epochd; undefined where that is no ConfigMap. */
+/**
+ * Finds the bootstrap's ConfigMap from epochd's arguments. Returns undefined if the file does not come from a
+ * ConfigMap.
+ */
 export function bootstrapPlace({ containers, volumes = [] }: V1PodSpec): BootstrapPlace | undefined {
   for (const container of containers) {
     const place = placeOf(container, volumes, "--envoy-config", "-c");
     if (place === undefined) continue;
     const forNewPods = placeOf(container, volumes, "--gate-bootstrap");
     const isGated = container.args?.includes("--gate-approved") === true;
-    return { ...place, isGated, ...(forNewPods === undefined ? {} : { forNewPods }) };
+    return { ...place, isGated, forNewPods };
   }
   return undefined;
 }
 
-/** The ConfigMap that holds the file which an argument names. */
+/** Returns the ConfigMap entry that is mounted at the path given to one of `flags`. */
 function placeOf(
   { args = [], volumeMounts = [] }: V1Container,
   volumes: readonly V1Volume[],
@@ -115,6 +126,7 @@ function placeOf(
   return { configMap: source.name, key: source.items?.find((item) => item.path === file)?.key ?? file };
 }
 
+/** Converts a Kubernetes pod and the status of its epochd containers into the fleet model. */
 export function podOf(object: V1Pod, template: V1PodTemplateSpec, readings: Pod["readings"]): Pod {
   const { metadata = {}, spec, status } = object;
   const annotations = metadata.annotations ?? {};
@@ -127,12 +139,12 @@ export function podOf(object: V1Pod, template: V1PodTemplateSpec, readings: Pod[
     createdAtMs: timeOf(metadata.creationTimestamp),
     ready: isReady(object),
     terminating: metadata.deletionTimestamp !== undefined,
-    ...(metadata.deletionTimestamp === undefined ? {} : { endsAtMs: timeOf(metadata.deletionTimestamp) }),
+    endsAtMs: metadata.deletionTimestamp === undefined ? undefined : timeOf(metadata.deletionTimestamp),
     readings: withoutReplaced(readings, status, annotations[REPLACED]),
-    ...(hasSlots(spec!) ? { images: imagesOf(spec!) } : {}),
-    ...(active === "a" || active === "b" ? { activeSlot: active } : {}),
+    images: hasSlots(spec!) ? imagesOf(spec!) : undefined,
+    activeSlot: active === "a" || active === "b" ? active : undefined,
     pulls: pullsOf(object, moves.images),
-    ...(admitted === undefined ? {} : { admitted: admitted.split(/[\s,]+/).filter((word) => word !== "") }),
+    admitted: admitted?.split(/[\s,]+/).filter((word) => word !== ""),
     moves,
     differences: template.spec === undefined ? [] : differences(template.spec, spec!),
   };
@@ -148,7 +160,7 @@ function withoutReplaced(
   replaced: string | undefined,
 ): Pod["readings"] {
   const slot = replaced && SLOTS.find((one) => containerIdOf(status, one) === replaced);
-  return slot ? { ...readings, [slot]: { kind: "silent", problem: "its container is replaced" } } : readings;
+  return slot ? { ...readings, [slot]: { kind: "silent", problem: "its container is being replaced" } } : readings;
 }
 
 function containerIdOf(status: V1PodStatus | undefined, slot: Slot): string | undefined {
@@ -159,7 +171,7 @@ function timeOf(value: Date | string | undefined): number {
   return value === undefined ? 0 : new Date(value).getTime();
 }
 
-/** `TARGET SINCE [arrived]` */
+/** Parses the change markers in a pod's annotations. Each has the form `TARGET START_TIME [arrived]`. */
 function movesOf(annotations: Readonly<Record<string, string>>): Pod["moves"] {
   return Object.fromEntries(ASPECTS.flatMap((aspect): [Aspect, Move][] => {
     const [target, since, arrived] = (annotations[`${MOVE}${aspect}`] ?? "").split(" ");
@@ -185,27 +197,35 @@ function pullsOf({ spec, status }: V1Pod, move: Move | undefined): Readonly<Reco
   }));
 }
 
-/** Another one for each change: such a container can't be removed or started again. */
+/**
+ * Names the ephemeral container that pulls an image. The name is unique per change, because ephemeral containers cannot
+ * be removed or restarted.
+ */
 function pullName(image: string, sinceMs: number | undefined): string {
   return `${PULL}${sha256(`${image} ${sinceMs}`).slice(0, 8)}`;
 }
 
-/** A container of the pod that ends at once: kubelet brings its image to the node and ends nothing else. */
+/**
+ * Builds an ephemeral container that exits immediately. It makes kubelet pull `image` without stopping any container.
+ */
 export function pullContainer(image: string, { metadata, spec }: V1Pod, mark: Move | undefined) {
   const { sinceMs } = mark ?? movesOf(metadata?.annotations ?? {}).images ?? {};
   const model = spec!.containers.find(({ name }) => name === containerOf("a"))!;
   return {
     name: pullName(image, sinceMs),
     image,
-    ...(model.imagePullPolicy === undefined ? {} : { imagePullPolicy: model.imagePullPolicy }),
+    imagePullPolicy: model.imagePullPolicy,
     command: ["envoy", "--version"],
-    ...(model.securityContext === undefined ? {} : { securityContext: model.securityContext }),
+    securityContext: model.securityContext,
   };
 }
 
 type Change = Extract<Step, { kind: "change" }>;
 
-/** A strategic merge patch. The resource version refuses it where another leader was faster. */
+/**
+ * Builds the strategic merge patch for a step. It includes the resourceVersion, so it fails if the pod has changed
+ * since it was read, for example by another leader.
+ */
 export function patchOf({ action, mark }: Change, { metadata, status }: V1Pod): object {
   const annotations: Record<string, string | null> = {};
   if (mark !== undefined) {
@@ -225,7 +245,10 @@ export function patchOf({ action, mark }: Change, { metadata, status }: V1Pod): 
 
 const CONTAINER_FIELDS = ["command", "args", "env", "ports", "resources", "volumeMounts", "securityContext"] as const;
 
-/** What the template says and the pod does not, the images of slots apart. What others add to pods (tokens, sidecars) is no difference. */
+/**
+ * Lists the container fields in which a pod does not match its template. Slot images are ignored, as is anything that
+ * was injected into the pod, such as tokens and sidecars.
+ */
 export function differences(template: V1PodSpec, pod: V1PodSpec): readonly string[] {
   const lists = ["initContainers", "containers"] as const;
   return lists.flatMap((list) =>
@@ -240,6 +263,10 @@ export function differences(template: V1PodSpec, pod: V1PodSpec): readonly strin
   );
 }
 
+/**
+ * Whether `actual` contains everything in `wanted`. List items are matched by name if they have one, otherwise by
+ * index.
+ */
 function holds(there: unknown, wanted: unknown): boolean {
   if (wanted === undefined || wanted === null) return true;
   if (Array.isArray(wanted)) {

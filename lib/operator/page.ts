@@ -1,4 +1,8 @@
-// Owns: the page of the fleets: a card each, its nodes in a table, those that need a look first. Must not: ask for anything but `fleets`.
+/**
+ * The operator's HTML status page. It polls `/fleets` and shows a table of nodes for each fleet, failed nodes first.
+ *
+ * @module
+ */
 
 import { type Page, pageOf } from "../api/page/document.ts";
 import { elements } from "../api/page/elements.ts";
@@ -13,7 +17,7 @@ const body = `<header>
 </main>`;
 
 const script = String.raw`"use strict";${elements}
-/** In the order in which a person wants to see them. */
+/** The colour class of each node state, in display order. */
 const tones = { failed: "bad", silent: "warn", moving: "warn", behind: "soft", current: "good" };
 const states = Object.keys(tones);
 const phaseTones = { Current: "good", Undone: "good", Stopped: "bad", Unusable: "bad" };
@@ -30,25 +34,25 @@ async function refresh() {
     if (!response.ok) throw new Error(text);
     const ageMs = 1000 * Number(response.headers.get("age"));
     shownAt = Date.now() - ageMs;
-    if (ageMs > 15000) problem = "The operator hears nothing of the API server.";
-    // What has not changed is not drawn again: a selected text stays selected.
+    if (ageMs > 15000) problem = "The operator cannot reach the Kubernetes API server.";
+    // Redraw only on a change, so that a text selection survives.
     if (text !== shown) draw(JSON.parse(text));
     shown = text;
   } catch (error) {
-    problem = "The operator does not answer (" + (error.message || error) + "), trying again.";
+    problem = "The operator is unreachable (" + (error.message || error) + "), retrying.";
   }
   byId("problem").hidden = problem === "";
-  byId("problem").textContent = problem + (shownAt ? " What is shown is of " + time(shownAt) + "." : "");
+  byId("problem").textContent = problem + (shownAt ? " Showing data from " + time(shownAt) + "." : "");
   byId("when").textContent = shownAt ? "as of " + time(shownAt) : "";
 }
 
 function draw(fleets) {
   document.title = fleets.map(({ name, status }) => name + " " + (status.phase || "new")).concat("epochd fleets").join(" - ");
-  byId("fleets").replaceChildren(...fleets.map(card));
-  if (fleets.length === 0) byId("fleets").append(make("p", "soft", "No EnvoyFleet is here."));
+  byId("fleets").replaceChildren(...fleets.map(renderCard));
+  if (fleets.length === 0) byId("fleets").append(make("p", "soft", "No EnvoyFleets found."));
 }
 
-function card({ name, status }) {
+function renderCard({ name, status }) {
   const { phase = "not seen yet", updated = 0, nodes = 0, conditions = [], members = [] } = status;
   const section = make("section", "card");
   const head = make("div", "head");
@@ -61,18 +65,18 @@ function card({ name, status }) {
   for (const { type, status, message } of conditions) {
     if ((type === "Current") !== (status === "True")) section.append(make("p", "notice " + (type === "Stopped" ? "bad" : "warn"), message));
   }
-  if (members.length) section.append(table(members));
+  if (members.length) section.append(renderTable(members));
   return section;
 }
 
-function table(members) {
-  const usual = { envoy: mostOf(members, "envoy"), bootstrap: mostOf(members, "bootstrap") };
+function renderTable(members) {
+  const usual = { envoy: mostCommonValue(members, "envoy"), bootstrap: mostCommonValue(members, "bootstrap") };
   const titles = make("tr");
   titles.append(...Object.values(columns).map((title) => make("th", "", title)));
   const rows = members.toSorted((one, other) => states.indexOf(one.state) - states.indexOf(other.state)).map((member) => {
     const row = make("tr");
     for (const column of Object.keys(columns)) {
-      const text = textOf(column, member);
+      const text = formatCell(column, member);
       const isOdd = column in usual && member[column] !== undefined && member[column] !== usual[column];
       const cell = make("td", column === "problem" ? "wide" : "");
       cell.append(make("span", column === "state" ? "tone " + tones[text] : isOdd ? "tone warn" : "", text));
@@ -87,15 +91,15 @@ function table(members) {
   return box;
 }
 
-function textOf(column, member) {
+function formatCell(column, member) {
   const value = member[column];
   if (value === undefined) return column === "problem" ? "" : "-";
   if (column === "liveAt") return new Date(value).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" });
   return String(value) + (column === "epoch" && member.drains ? " (drains)" : "");
 }
 
-/** What differs from it is marked. */
-function mostOf(members, key) {
+/** Returns the most common value in a column. Cells with any other value are highlighted. */
+function mostCommonValue(members, key) {
   const counts = new Map();
   for (const { [key]: value } of members) if (value !== undefined) counts.set(value, (counts.get(value) || 0) + 1);
   return [...counts].sort(([, one], [, other]) => other - one).map(([value]) => value)[0];
@@ -108,6 +112,7 @@ refresh();
 
 let made: Promise<Page> | undefined;
 
+/** Returns the status page's HTML and response headers, built on first use. */
 export function fleetsPage(): Promise<Page> {
   return made ??= pageOf({ title: "epochd fleets", body, script });
 }

@@ -1,4 +1,8 @@
-// Owns: running helm on the project's chart, without a cluster. Must not: install anything.
+/**
+ * Runs helm on the project's chart, without a cluster.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import { projectDir } from "../../tools/toolchain.ts";
 import { binariesObstacle, helmPath } from "../cluster/support/binaries.ts";
@@ -23,7 +27,7 @@ export async function helm(...args: string[]): Promise<Ended> {
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
 }
 
-/** As release `edge` in namespace `gateways`. */
+/** Renders the chart as release `edge` in namespace `gateways`. */
 export async function template(...args: string[]): Promise<Ended> {
   return await helm("template", "edge", chartDir, "--namespace", "gateways", ...args);
 }

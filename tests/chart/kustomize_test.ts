@@ -1,4 +1,8 @@
-/** What the Kustomize components make of workloads that are there already, as recorded in golden/ (UPDATE=1 records). */
+/**
+ * Applies the Kustomize components to sample workloads and compares the result with golden/ (UPDATE=1 rewrites it).
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { kubectlPath } from "../cluster/support/binaries.ts";
@@ -22,7 +26,7 @@ async function kustomize(name: string): Promise<string> {
 
 for (const name of ["daemonset", "deployment", "cross_pod", "slots"]) {
   Deno.test({
-    name: `the component renders ${name} as recorded${suffix}`,
+    name: `Kustomize output for ${name} matches its golden file${suffix}`,
     ignore,
     async fn() {
       await assertGolden(join(here, `golden/kustomize_${name}.golden`), await kustomize(name));
@@ -31,12 +35,12 @@ for (const name of ["daemonset", "deployment", "cross_pod", "slots"]) {
 }
 
 for (const name of ["epochd", "cross-pod", "slots"]) {
-  Deno.test(`epochd takes the settings of the component ${name}`, async () => {
+  Deno.test(`epochd accepts the settings of the Kustomize component ${name}`, async () => {
     await using directory = tempDir();
     const file = directory.at("epochd.yaml");
     await Deno.copyFile(join(projectDir, `deploy/kustomize/${name}/epochd.yaml`), file);
     const { code, stderr } = await runEpochd(["run", "--config", file]);
-    // Envoy and its bootstrap are the image's: that they are missing here is all there is to say.
+    // Envoy and its bootstrap only exist in the pod, so their absence must be the only errors.
     const problems = stderr.trim().split("\n").map((line) => line.replace(/^error: \S+: services\.envoy\./, ""));
     assert.deepEqual([code, problems], [2, [
       "envoy_config /etc/envoy/envoy.yaml: does not exist, expected Envoy's bootstrap file",
@@ -46,7 +50,7 @@ for (const name of ["epochd", "cross-pod", "slots"]) {
 }
 
 Deno.test({
-  name: `the components say what the chart says${suffix}`,
+  name: `the Kustomize components produce the same pod settings as the chart${suffix}`,
   ignore,
   async fn() {
     const chart = parseAllDocuments(await Deno.readTextFile(join(here, "golden/cross_pod_first.golden")));

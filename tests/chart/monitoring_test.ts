@@ -1,4 +1,8 @@
-/** What the chart's alerts and dashboard ask is there to be asked, parses, and fires when it should. */
+/**
+ * Checks that the chart's alerts and dashboard query existing metrics, are valid PromQL, and fire when they should.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { parse, stringify } from "yaml";
@@ -37,7 +41,7 @@ async function shown(values: string, manifest: string, ...set: string[]): Promis
   return parse(stdout);
 }
 
-/** With the alerts of fleets, which come with the operator. */
+/** Helm flags that enable the operator, which adds the fleet alerts. */
 const OPERATED = ["--set", "operator.enabled=true,operator.api.serverName=edge,operator.api.key.secretName=edge"];
 
 // deno-lint-ignore no-explicit-any
@@ -57,7 +61,7 @@ async function dashboardExpressions(): Promise<readonly string[]> {
   return panels.flatMap(({ targets }: { targets: { expr: string }[] }) => targets.map(({ expr }) => expr));
 }
 
-/** What an expression names and neither a supervisor nor an operator tells: metrics, and labels of metrics. */
+/** Returns the metrics and labels in a PromQL expression that neither epochd nor the operator exports. */
 function unknownIn(expr: string): readonly string[] {
   const { registry } = new Metrics({
     status: () => ({}),
@@ -77,7 +81,7 @@ function unknownIn(expr: string): readonly string[] {
   const unknown: string[] = [];
   const named = [...expr.matchAll(/\b([a-z_]+)\{([^}]*)\}/g)];
   assert.ok(named.length > 0, `no metric in ${expr}`);
-  // Nothing is asked of everybody's series.
+  // Every metric must have a label selector, so that no query matches the series of other releases.
   assert.equal([...expr.matchAll(/\b(epochd|process)_/g)].length, named.length, expr);
   const [, grouped = ""] = /\bby \(([^)]*)\)/.exec(expr) ?? [];
   for (const [, metric, matchers] of named) {
@@ -98,19 +102,19 @@ async function run(...args: string[]): Promise<string> {
   return `${code} ${decoder.decode(stdout)}${decoder.decode(stderr)}`;
 }
 
-test("every metric and label of alerts and dashboard is one that epochd tells", helmObstacle, async () => {
+test("alerts and dashboard use only metrics and labels that epochd exports", helmObstacle, async () => {
   const expressions = [...(await alertsOf()).map(({ expr }) => expr), ...await dashboardExpressions()];
   assert.ok(expressions.length > 25);
   for (const expr of expressions) assert.deepEqual(unknownIn(expr), [], expr);
 });
 
-Deno.test("a metric or label that no supervisor tells would be found", () => {
+Deno.test("the metric check detects an unknown metric or label", () => {
   assert.deepEqual(unknownIn("epochd_redy{} == 0"), ["epochd_redy"]);
   assert.deepEqual(unknownIn('sum by (role) (epochd_ready{phase="x"})'), ["epochd_ready{phase}", "epochd_ready{role}"]);
   assert.deepEqual(unknownIn("rate(epochd_drain_seconds{}[1h])"), ["epochd_drain_seconds"]);
 });
 
-test("each alert says what it is, and has its part of the runbook", helmObstacle, async () => {
+test("each alert has a severity, a description and a runbook section", helmObstacle, async () => {
   const runbook = await Deno.readTextFile(join(projectDir, "docs/operations.md"));
   const chapters = [...runbook.matchAll(/^### (Epochd\w+)$/gm)].map(([, name]) => name);
   const alerts = await alertsOf();
@@ -122,7 +126,7 @@ test("each alert says what it is, and has its part of the runbook", helmObstacle
   }
 });
 
-test("promtool takes alerts and dashboard", helmObstacle ?? promtool.obstacle, async () => {
+test("promtool accepts the alerts and the dashboard queries", helmObstacle ?? promtool.obstacle, async () => {
   await using directory = tempDir();
   const alerts = directory.write("alerts.yaml", stringify(await rulesShown()));
   assert.match(await run("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
@@ -140,7 +144,7 @@ const canary = 'namespace="gateways",pod="edge-epochd-canary-x7k2p",service="edg
 const operator = 'namespace="gateways",pod="edge-epochd-operator-5d4f8b7c9d-x7k2p"';
 const nodes = (of: string) => `epochd_fleet_nodes{${operator},fleet="edge",${of}}`;
 const [old, mended] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.39.3"'];
-/** What fires after 20 minutes, by the series of a minute each that make it so, or do not. */
+/** For each alert, a series (one sample per minute, in promtool's notation) that makes it fire after 20 minutes. */
 const fires: readonly (readonly [alert: string, series: string, values: string])[] = [
   ["EpochdNotReady", `epochd_ready{${edge}}`, "1x17 0x10"],
   ["EpochdStandbyUnable", `epochd_standby_able{${edge}}`, "0x30"],
@@ -155,7 +159,7 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdRestarted", `process_start_time_seconds{${own}}`, "100x10 700x20"],
   ["EpochdEnvoyFleetStopped", `epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x15 1x20"],
   ["EpochdEnvoyFleetUnjudged", nodes(`${old},phase="moving",verdict="none"`), "1x30"],
-  // Beside the one that has it, below.
+  // This node differs from the up-to-date node that every test case also includes.
   ["EpochdEnvoyFleetDrifts", nodes(`${mended},phase="behind",verdict="good"`), "1x30"],
 ];
 const quiet: readonly (readonly [series: string, values: string])[] = [
@@ -169,7 +173,7 @@ const quiet: readonly (readonly [series: string, values: string])[] = [
   [`process_start_time_seconds{${own}}`, "100x30"],
   [`epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x30"],
   [nodes(`${old},phase="current",verdict="good"`), "5x30"],
-  // On its way, and a node that does not answer.
+  // Neither a node that is being updated nor an unreachable node may fire an alert.
   [nodes(`${mended},phase="moving",verdict="pending"`), "_x12 1x20"],
   [nodes('digest="",version="",phase="silent",verdict=""'), "1x30"],
 ];
@@ -178,7 +182,7 @@ const labelsOf = (series: string) =>
   Object.fromEntries([...series.matchAll(/([a-z_]+)="([^"]*)"/g)].map(([, name, value]) => [name!, value!]));
 
 test(
-  "each alert fires for its own reason, and not for other releases' pods",
+  "each alert fires only on its own condition and ignores pods of other releases",
   helmObstacle ?? promtool.obstacle,
   async () => {
     await using directory = tempDir();
@@ -214,14 +218,14 @@ test(
   },
 );
 
-/** promtool compares annotations with all else; they are looked at above. */
+/** Removes a rule group's annotations, which promtool would otherwise compare. Another test covers them. */
 // deno-lint-ignore no-explicit-any
 function stripped(group: any) {
   return { ...group, rules: group.rules.map((rule: Alert) => ({ ...rule, annotations: {} })) };
 }
 
 test(
-  "a roll in which a node's port changes hands is no crash, and another image of a slot neither",
+  "EpochdRestarted tolerates one restart with crossPod or slots",
   helmObstacle,
   async () => {
     const exprOf = async (...set: string[]) =>
@@ -232,7 +236,9 @@ test(
   },
 );
 
-/** Where Prometheus asks for a container's metrics. */
+/**
+ * Applies a PodMonitor endpoint's relabelings and returns the addresses at which Prometheus would scrape a container.
+ */
 // deno-lint-ignore no-explicit-any
 function addressesOf(endpoint: any, container: string, ip: string): readonly string[] {
   const values: Readonly<Record<string, string>> = {
@@ -255,7 +261,7 @@ function addressesOf(endpoint: any, container: string, ip: string): readonly str
   );
 }
 
-test("both slots of a pod are scraped, at a port of their own on which each listens", helmObstacle, async () => {
+test("each slot of a pod is scraped on its own metrics port", helmObstacle, async () => {
   const { spec } = await shown("slots_metrics", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
   const { containers } = (await shown("slots_metrics", "daemonset")).spec.template.spec;
@@ -273,7 +279,7 @@ test("both slots of a pod are scraped, at a port of their own on which each list
   ]);
 });
 
-test("the operators are scraped at the port on which they listen", helmObstacle, async () => {
+test("the operator is scraped on the port that it listens on", helmObstacle, async () => {
   const set = ["--set", "metrics.podMonitor.enabled=true,metrics.podMonitor.authorization.secretName=edge"];
   set.push("--set", "metrics.podMonitor.tlsConfig.serverName=edge");
   const monitor = (await shown("operator", "operator/podmonitor", ...set)).spec;
@@ -281,11 +287,11 @@ test("the operators are scraped at the port on which they listen", helmObstacle,
   assert.deepEqual(monitor.selector.matchLabels, metadata.labels);
   const [{ name, containerPort }] = spec.containers[0].ports;
   assert.deepEqual(monitor.podMetricsEndpoints, [{ port: name, path: "/metrics", interval: "30s" }]);
-  // The default of its --listen.
+  // 9903 is the default port of the operator's --listen flag.
   assert.equal(containerPort, 9903);
 });
 
-test("the PodMonitor finds each pod at its address, by IPv4 or IPv6", helmObstacle, async () => {
+test("the PodMonitor builds scrape addresses for IPv4 and IPv6 pods", helmObstacle, async () => {
   const { spec } = await shown("pod_monitor", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
   assert.deepEqual(addressesOf(endpoint, "envoy", "10.0.0.7"), ["10.0.0.7:9910"]);

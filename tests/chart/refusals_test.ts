@@ -1,11 +1,15 @@
-/** What the chart refuses, and in which words. */
+/**
+ * Checks that the chart rejects invalid values with the expected error message.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { helmObstacle, template } from "./helm.ts";
 
 interface Case {
   readonly name: string;
   readonly set: readonly string[];
-  readonly says: string;
+  readonly message: string;
 }
 
 const crossPod = ["hostNetwork=true", "hotRestart.crossPod=true"];
@@ -21,228 +25,228 @@ const cases: readonly Case[] = [
   {
     name: "surge without crossPod",
     set: ["hotRestart.surge=true", "hostNetwork=true"],
-    says:
-      "hotRestart.surge true: expected hotRestart.crossPod true too, two pods of a node can't take over from each other without it",
+    message:
+      "hotRestart.surge requires hotRestart.crossPod: without it, the new pod on a node cannot take over from the old one",
   },
   {
     name: "crossPod without hot restart",
     set: [...crossPod, "hotRestart.enabled=false"],
-    says: "hotRestart.crossPod true: expected hotRestart.enabled true too",
+    message: "hotRestart.crossPod requires hotRestart.enabled",
   },
   {
     name: "crossPod without hostNetwork",
     set: ["hotRestart.crossPod=true"],
-    says:
-      "hotRestart.crossPod true: expected hostNetwork true too, epochs hand over through sockets of one network namespace",
+    message: "hotRestart.crossPod requires hostNetwork: a hot restart needs both Envoys in the same network namespace",
   },
   {
-    name: "a roll for a ConfigMap that the chart does not manage",
+    name: "onConfigChange=roll with an existing ConfigMap",
     set: ["rollout.onConfigChange=roll", "envoy.existingConfigMap=mine"],
-    says:
-      "rollout.onConfigChange roll: expected no envoy.existingConfigMap, the chart sees no edit of a ConfigMap that it does not manage",
+    message:
+      "rollout.onConfigChange=roll cannot be combined with envoy.existingConfigMap: the chart cannot detect edits to a ConfigMap that it does not manage",
   },
   {
-    name: "a roll for a bootstrap that is watched",
+    name: "onConfigChange=roll with watch_config",
     set: ["rollout.onConfigChange=roll", "settings.watch_config=true"],
-    says: "settings.watch_config: expected none with rollout.onConfigChange roll, which turns it off",
+    message: "settings.watch_config must not be set with rollout.onConfigChange=roll, which turns it off",
   },
   {
-    name: "an operator that can't ask the pods",
+    name: "the operator without the pods' https API",
     set: ["operator.enabled=true"],
-    says:
-      "operator.enabled true: expected hotRestart.enabled, and metrics.enabled with scheme https: the operator asks the pods' API",
+    message:
+      "operator.enabled requires hotRestart.enabled, and metrics.enabled with scheme https: the operator queries the pods' API",
   },
   {
-    name: "an operator for pods that Kubernetes replaces at each edit",
+    name: "the operator with onConfigChange=roll",
     set: [...metrics, "operator.enabled=true", "rollout.onConfigChange=roll"],
-    says:
-      "operator.enabled true: expected rollout.onConfigChange hotRestart, with roll Kubernetes replaces the pods by itself",
+    message:
+      "operator.enabled requires rollout.onConfigChange=hotRestart: with roll, Kubernetes itself replaces the pods",
   },
   {
-    name: "an operator that can't verify the pods",
+    name: "the operator without a TLS server name",
     set: [...metrics, "operator.enabled=true"],
-    says: "operator.api.serverName: expected a name in the certificate of metrics.tls, the operator verifies it",
+    message: "operator.api.serverName is required: the operator verifies this name in the metrics.tls certificate",
   },
   {
-    name: "an operator without a key",
+    name: "the operator without an API key",
     set: [...metrics, "operator.enabled=true", "operator.api.serverName=a.example"],
-    says: "operator.api.key.secretName: expected a Secret with a key of role read",
+    message: "operator.api.key.secretName is required: a Secret with an API key that has the read role",
   },
   {
     name: "slots without hot restart",
     set: ["hotRestart.slots=true", "hotRestart.enabled=false"],
-    says: "hotRestart.slots true: expected hotRestart.enabled true too",
+    message: "hotRestart.slots requires hotRestart.enabled",
   },
   {
     name: "slots with crossPod",
     set: [...crossPod, "hotRestart.slots=true"],
-    says:
-      "hotRestart.slots true: expected crossPod and surge false, a pod hands over between its own containers or to another pod",
+    message:
+      "hotRestart.slots cannot be combined with crossPod or surge: a pod hands over either between its own containers or to another pod",
   },
   {
-    name: "slots on the node's network",
+    name: "slots with hostNetwork",
     set: ["hotRestart.slots=true", "hostNetwork=true"],
-    says:
-      "hotRestart.slots true: expected hostNetwork false, a pod that is replaced would meet the old one on the node's network",
+    message:
+      "hotRestart.slots cannot be combined with hostNetwork: a replacement pod would conflict with the old one on the node's network",
   },
   {
-    name: "ports of two containers",
+    name: "container ports with slots",
     set: ["hotRestart.slots=true", "ports[0].containerPort=80"],
-    says:
-      "ports: expected none with hotRestart.slots, two containers of a pod can't declare the same; listeners need no declaration",
+    message:
+      "ports must be empty with hotRestart.slots: two containers of a pod cannot declare the same port, and listeners work without a declaration",
   },
   {
-    name: "metrics of two containers on the last port",
+    name: "metrics port 65535 with slots",
     set: ["hotRestart.slots=true", "metrics.enabled=true", "metrics.scheme=http", "metrics.port=65535"],
-    says: "metrics.port 65535: expected less with hotRestart.slots, slot b listens on the next port",
+    message: "metrics.port must be below 65535 with hotRestart.slots: slot b listens on the next port",
   },
   {
-    name: "an image of a slot that is not there",
+    name: "a slot image without slots",
     set: ["envoy.slots.b.tag=x"],
-    says: "envoy.slots: expected hotRestart.slots true too, a pod with one container has envoy.image",
+    message: "envoy.slots requires hotRestart.slots: use envoy.image for a pod with one Envoy container",
   },
   {
-    name: "a Deployment on the node's network",
+    name: "a Deployment with hostNetwork",
     set: ["kind=Deployment", "hostNetwork=true"],
-    says: "kind Deployment: expected hostNetwork and hotRestart.crossPod false, two of its pods may come to one node",
+    message:
+      "kind Deployment cannot be combined with hostNetwork or hotRestart.crossPod: two of its pods may be scheduled on the same node",
   },
   {
-    name: "ports on the node's network",
+    name: "container ports with hostNetwork",
     set: ["hostNetwork=true", "ports[0].containerPort=80"],
-    says:
-      "ports: expected none with hostNetwork, a surge pod would stay Pending for want of free ports; listeners need no declaration",
+    message:
+      "ports must be empty with hostNetwork: a surge pod would stay Pending because the ports are taken, and listeners work without a declaration",
   },
   {
-    name: "a network policy on the node's network",
+    name: "a network policy with hostNetwork",
     set: ["hostNetwork=true", "networkPolicy.enabled=true"],
-    says:
-      "networkPolicy.enabled true: expected hostNetwork false, network policies don't apply to pods on the node's network",
+    message:
+      "networkPolicy.enabled cannot be combined with hostNetwork: network policies do not apply to pods on the node's network",
   },
   {
-    name: "a drain as long as the parent's life",
+    name: "a drain_time equal to parent_shutdown_time",
     set: ["settings.drain_time=15s"],
-    says:
-      "settings.drain_time 15s: must be less than settings.parent_shutdown_time (15s), or a predecessor ends before it has drained",
+    message:
+      "settings.drain_time 15s: must be less than settings.parent_shutdown_time (15s), or the old Envoy is shut down before it has drained",
   },
   {
-    name: "a grace period that a predecessor does not survive",
+    name: "a parent_shutdown_time too long for the grace period",
     set: ["settings.parent_shutdown_time=55s"],
-    says:
+    message:
       "settings.parent_shutdown_time 55s: must be less than terminationGracePeriodSeconds (60) minus 5 s, or kubelet kills a predecessor that still drains",
   },
   {
-    name: "the same by other units",
+    name: "a parent_shutdown_time in mixed units too long for the grace period",
     set: ["settings.drain_time=45s", "settings.parent_shutdown_time=0.5m20s", "terminationGracePeriodSeconds=55"],
-    says:
+    message:
       "settings.parent_shutdown_time 0.5m20s: must be less than terminationGracePeriodSeconds (55) minus 5 s, or kubelet kills a predecessor that still drains",
   },
   {
-    name: "a delay before the drain that is too long",
+    name: "a pre_drain_delay too long for the grace period",
     set: ["settings.pre_drain_delay=45s"],
-    says:
+    message:
       "settings.pre_drain_delay 45s: must be less than terminationGracePeriodSeconds (60) minus settings.drain_time (10s) minus 5 s",
   },
   {
     name: "a misspelt setting",
     set: ["settings.drian_time=1s"],
-    says: "additional properties 'drian_time' not allowed",
+    message: "additional properties 'drian_time' not allowed",
   },
   {
     name: "a misspelt value",
     set: ["hotrestart.enabled=true"],
-    says: "additional properties 'hotrestart' not allowed",
+    message: "additional properties 'hotrestart' not allowed",
   },
   {
-    name: "a setting that the chart decides",
+    name: "a setting that the chart sets itself",
     set: ["settings.cross_pod=true"],
-    says: "additional properties 'cross_pod' not allowed",
+    message: "additional properties 'cross_pod' not allowed",
   },
   ...["podMonitor", "prometheusRule", "dashboard"].map((gate) => ({
     name: `${gate} without metrics`,
     set: [`metrics.${gate}.enabled=true`],
-    says:
-      `metrics.${gate}.enabled true: expected metrics.enabled true too, without it epochd answers only inside its pod`,
+    message:
+      `metrics.${gate}.enabled requires metrics.enabled: without it, epochd's metrics are only reachable inside its pod`,
   })),
   {
     name: "metrics without hot restart",
     set: [...metrics, "hotRestart.enabled=false"],
-    says: "metrics.enabled true: expected hotRestart.enabled true too, the metrics are epochd's",
+    message: "metrics.enabled requires hotRestart.enabled: the metrics come from epochd",
   },
   {
     name: "metrics without a certificate",
     set: ["metrics.enabled=true", "metrics.keys.secretName=keys"],
-    says:
-      "metrics.tls.secretName: expected a Secret with certificate and private key for metrics.scheme https; http needs none",
+    message:
+      "metrics.tls.secretName is required with metrics.scheme=https: a Secret with the certificate and private key. http needs none",
   },
   {
     name: "metrics without keys",
     set: ["metrics.enabled=true", "metrics.tls.secretName=tls"],
-    says: "metrics.keys.secretName: expected a Secret with a keys file, every client needs a key",
+    message: "metrics.keys.secretName is required with metrics.scheme=https: a Secret with a keys file",
   },
   {
-    name: "metrics beside an address of the settings",
+    name: "metrics together with settings.api_listen",
     set: [...metrics, "settings.api_listen=0.0.0.0:1"],
-    says: "settings.api_listen: expected none with metrics.enabled, which sets it",
+    message: "settings.api_listen must not be set with metrics.enabled, which sets it",
   },
   {
     name: "a PodMonitor without a key",
     set: [...metrics, "metrics.podMonitor.enabled=true"],
-    says: "metrics.podMonitor.authorization.secretName: expected a Secret with the key that Prometheus sends",
+    message: "metrics.podMonitor.authorization.secretName is required: a Secret with the API key that Prometheus sends",
   },
   {
-    name: "a PodMonitor that could verify no certificate",
+    name: "a PodMonitor without a way to verify the certificate",
     set: monitor,
-    says:
-      "metrics.podMonitor.tlsConfig: expected ca, serverName or insecureSkipVerify, pods are scraped by an IP that no public certificate names",
+    message:
+      "metrics.podMonitor.tlsConfig needs ca, serverName or insecureSkipVerify: pods are scraped by IP address, which no public certificate covers",
   },
   {
-    name: "a PodMonitor without the client certificate that is required",
+    name: "a PodMonitor without the required client certificate",
     set: [...monitor, "metrics.podMonitor.tlsConfig.insecureSkipVerify=true", "settings.api_client_ca=/ca.crt"],
-    says:
-      "metrics.podMonitor.tlsConfig: expected cert and keySecret with settings.api_client_ca, which requires a client certificate",
+    message:
+      "metrics.podMonitor.tlsConfig needs cert and keySecret: settings.api_client_ca requires a client certificate",
   },
   {
-    name: "a PodMonitor with a file, which it can't have",
+    name: "a PodMonitor with caFile",
     set: [...monitor, "metrics.podMonitor.tlsConfig.caFile=/ca.crt"],
-    says: "additional properties 'caFile' not allowed",
+    message: "additional properties 'caFile' not allowed",
   },
   {
-    name: "plain metrics with Secrets that nothing would use",
+    name: "http metrics with unused Secrets",
     set: [...metrics, "metrics.scheme=http"],
-    says:
-      "metrics.scheme http: expected no Secrets and no podMonitor.tlsConfig, it is plain and asks for no key; https does",
+    message:
+      "metrics.scheme=http uses neither TLS nor API keys: remove the Secrets and podMonitor.tlsConfig, or use https",
   },
   {
-    name: "metrics beside an address of their own in the settings",
+    name: "metrics together with settings.metrics_listen",
     set: [...metrics, "settings.metrics_listen=0.0.0.0:1"],
-    says: "settings.metrics_listen: expected none with metrics.enabled, metrics.scheme http sets it",
+    message: "settings.metrics_listen must not be set with metrics.enabled: use metrics.scheme=http instead",
   },
-  { name: "a port that is none", set: [...metrics, "metrics.port=0"], says: "at '/metrics/port'" },
-  { name: "a duration without a unit", set: ["settings.drain_time=10"], says: "at '/settings/drain_time'" },
-  { name: "a base id that is none", set: ["settings.base_id=-1"], says: "at '/settings/base_id'" },
-  { name: "a user that is root", set: ["podSecurityContext.runAsUser=0"], says: "at '/podSecurityContext/runAsUser'" },
+  { name: "metrics port 0", set: [...metrics, "metrics.port=0"], message: "at '/metrics/port'" },
+  { name: "a duration without a unit", set: ["settings.drain_time=10"], message: "at '/settings/drain_time'" },
+  { name: "a negative base ID", set: ["settings.base_id=-1"], message: "at '/settings/base_id'" },
+  { name: "running as root", set: ["podSecurityContext.runAsUser=0"], message: "at '/podSecurityContext/runAsUser'" },
   {
-    name: "a budget in percent",
+    name: "a disruption budget given as a percentage",
     set: ["podDisruptionBudget.minAvailable=50%"],
-    says: "at '/podDisruptionBudget/minAvailable'",
+    message: "at '/podDisruptionBudget/minAvailable'",
   },
-  { name: "a digest that is none", set: ["envoy.image.digest=latest"], says: "at '/envoy/image/digest'" },
+  { name: "a malformed image digest", set: ["envoy.image.digest=latest"], message: "at '/envoy/image/digest'" },
 ];
 
-for (const { name, set, says } of cases) {
+for (const { name, set, message } of cases) {
   Deno.test({
     name: `the chart refuses ${name}${helmObstacle === undefined ? "" : ` (${helmObstacle})`}`,
     ignore: helmObstacle !== undefined,
     async fn() {
       const { code, stderr } = await template(...set.flatMap((value) => ["--set", value]));
-      assert.notEqual(code, 0, "it rendered");
-      assert.ok(stderr.includes(says), stderr);
+      assert.notEqual(code, 0, "the chart rendered without an error");
+      assert.ok(stderr.includes(message), stderr);
     },
   });
 }
 
 Deno.test({
-  name: `the arithmetic allows what just fits${helmObstacle === undefined ? "" : ` (${helmObstacle})`}`,
+  name: `the chart accepts durations just within the limits${helmObstacle === undefined ? "" : ` (${helmObstacle})`}`,
   ignore: helmObstacle !== undefined,
   async fn() {
     const fits = ["drain_time=44s", "parent_shutdown_time=44.9s", "pre_drain_delay=10s"];

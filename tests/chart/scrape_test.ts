@@ -1,4 +1,9 @@
-/** A Prometheus with the PodMonitor's words scrapes a supervisor that has the chart's arguments, and takes its rules and dashboard. */
+/**
+ * Runs a real Prometheus, configured like the chart's PodMonitor, against an epochd started with the chart's arguments.
+ * Also checks that it loads the alerts and can run the dashboard's queries.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { parse, parseAllDocuments, stringify } from "yaml";
@@ -26,7 +31,9 @@ async function render(port: number): Promise<readonly any[]> {
 }
 
 Deno.test({
-  name: `Prometheus scrapes a pod as the PodMonitor says${obstacle === undefined ? "" : ` (${obstacle})`}`,
+  name: `Prometheus scrapes epochd with the PodMonitor's configuration${
+    obstacle === undefined ? "" : ` (${obstacle})`
+  }`,
   ignore: obstacle !== undefined,
   async fn() {
     await using here = createFixture();
@@ -60,7 +67,7 @@ Deno.test({
       labels: { ...pod, ...discovered, __meta_kubernetes_pod_container_name: container },
     });
     const { scheme, path: metrics_path, authorization, tlsConfig } = endpoint;
-    // The dashboard shows fleets too.
+    // The dashboard also has fleet panels, so serve the operator's metrics too.
     const operator = new Listener({ host: "127.0.0.1", port: 0 });
     operator.metrics.leads(true);
     const members = [{ node: "node-1", state: "current" as const }];
@@ -73,7 +80,7 @@ Deno.test({
           ...{ job_name: "epochd", scheme, metrics_path, scrape_interval: "500ms", scrape_timeout: "500ms" },
           authorization: { type: authorization.type, credentials: key },
           tls_config: { ca_file: caPath, server_name: tlsConfig.serverName },
-          // A container twice is one that declares two ports; the other one is a sidecar.
+          // A container that declares two ports is discovered twice. `logs` stands for a sidecar.
           static_configs: [targetOf("envoy"), targetOf("envoy"), targetOf("logs")],
           relabel_configs,
         }, {
@@ -100,7 +107,7 @@ Deno.test({
           | undefined;
       };
       const resultOf = async (expr: string) => (await ask(expr))?.data?.result ?? [];
-      const ready = await until("a scrape", async () => {
+      const ready = await until("Prometheus has scraped epochd", async () => {
         const result = await resultOf("epochd_ready == 1");
         return result.length > 0 && result;
       });
@@ -115,7 +122,7 @@ Deno.test({
       assert.equal(rules.data.groups[0].rules.length, of("PrometheusRule").spec.groups[0].rules.length);
 
       assert.equal((await epochd.command("restart", "--wait")).code, 0);
-      await until("the handoff in a scrape", async () => {
+      await until("Prometheus has scraped the handoff counter", async () => {
         const result = await resultOf('sum(epochd_handoffs_total{result="live"}) == 1');
         return result.length > 0;
       });
@@ -126,10 +133,10 @@ Deno.test({
           const answer = await ask(expr.replace(variables, ".*").replaceAll("$__rate_interval", "1m"));
           assert.equal(answer?.status, "success", `${title}: ${expr}`);
         }
-        // The first of the kinds that did not happen has no series before.
+        // This counter has no series until its first increment, so the panel is empty here.
         if (title === "Child exits") continue;
-        // What happened shows at once, but after a scrape that took too long, which ends all series until the next.
-        await until(`${title} shows something`, async () => {
+        // Poll for the data, because a scrape that times out marks all series as stale until the next scrape.
+        await until(`panel ${title} has data`, async () => {
           const shows = await Promise.all(
             targets.map(({ expr }: { expr: string }) =>
               resultOf(expr.replace(variables, ".*").replaceAll("$__rate_interval", "1m"))

@@ -1,4 +1,9 @@
-/** What the chart renders for each file of values/, as recorded in golden/ (UPDATE=1 records), and what must hold of all of it. */
+/**
+ * Renders the chart for each file in values/, compares the result with golden/ (UPDATE=1 rewrites it), and checks the
+ * invariants that hold for all values.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -20,7 +25,7 @@ const suffix = ignore ? ` (${helmObstacle})` : "";
 const here = import.meta.dirname!;
 
 Deno.test({
-  name: `helm lint finds nothing but the missing icon${suffix}`,
+  name: `helm lint reports only the missing icon${suffix}`,
   ignore,
   async fn() {
     for (const values of globSync(join(here, "values/*.yaml"))) {
@@ -32,7 +37,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: `the chart of a release renders as its folder does${suffix}`,
+  name: `the packaged chart renders the same as the chart directory${suffix}`,
   ignore,
   async fn() {
     await using directory = tempDir();
@@ -50,7 +55,7 @@ Deno.test({
 for (const values of globSync(join(here, "values/*.yaml")).sort()) {
   const name = basename(values, ".yaml");
   Deno.test({
-    name: `the chart renders ${name} as recorded${suffix}`,
+    name: `chart output for ${name} matches its golden file${suffix}`,
     ignore,
     async fn() {
       const { code, stdout, stderr } = await template("--values", values);
@@ -63,7 +68,7 @@ for (const values of globSync(join(here, "values/*.yaml")).sort()) {
 }
 
 Deno.test({
-  name: `NOTES say what to watch${suffix}`,
+  name: `NOTES.txt matches its golden files${suffix}`,
   ignore,
   async fn() {
     await using directory = tempDir();
@@ -90,7 +95,7 @@ Deno.test({
   },
 });
 
-Deno.test("chart, image tags and epochd are of one version", async () => {
+Deno.test("the chart and the image tags have epochd's version", async () => {
   const { version } = JSON.parse(await Deno.readTextFile(join(projectDir, "deno.json")));
   const chart = parse(await Deno.readTextFile(join(chartDir, "Chart.yaml")))[0];
   assert.deepEqual([chart.version, chart.appVersion], [version, version]);
@@ -99,7 +104,7 @@ Deno.test("chart, image tags and epochd are of one version", async () => {
 });
 
 Deno.test({
-  name: `Envoy takes the bootstrap that the chart comes with${suffix}`,
+  name: `Envoy accepts the chart's default bootstrap${suffix}`,
   ignore,
   async fn() {
     await using directory = tempDir();
@@ -112,7 +117,10 @@ Deno.test({
   },
 });
 
-/** `helm template` leaves the notes out, and `helm install --dry-run` wants a cluster: a copy has them as a manifest. */
+/**
+ * Copies the chart and turns NOTES.txt into a manifest. `helm template` omits the notes, and `helm install --dry-run`
+ * needs a cluster.
+ */
 async function chartWithNotes(path: string): Promise<string> {
   const { success } = await new Deno.Command("cp", { args: ["-r", chartDir, path] }).output();
   assert.ok(success);
@@ -135,7 +143,7 @@ const CLUSTER_WIDE = [
   "ValidatingAdmissionPolicyBinding",
 ];
 
-/** Rules of the chart, whatever the values. */
+/** Asserts the properties that the rendered chart must have for any values. */
 function checkAll(text: string): void {
   const documents = parse(text);
   for (const { kind, metadata } of documents) {
@@ -152,7 +160,8 @@ function checkAll(text: string): void {
   const { type, rollingUpdate } = spec.updateStrategy ?? spec.strategy;
   const { maxSurge, maxUnavailable } = rollingUpdate ?? { maxSurge: 0 };
   assert.equal(type, kind === "DaemonSet" && hasSlots ? "OnDelete" : "RollingUpdate");
-  // One of the two, or Kubernetes refuses the object; surge only where pods hand over.
+  // Kubernetes requires that maxSurge and maxUnavailable are not both 0. A DaemonSet may surge only with cross-pod
+  // handoff.
   assert.equal(maxSurge === 0, maxUnavailable !== 0);
   if (maxSurge !== 0 && kind === "DaemonSet") assert.ok(isCrossPod && pod.hostNetwork);
   if (pod.hostNetwork) {
@@ -177,11 +186,11 @@ function checkAll(text: string): void {
   );
   assert.deepEqual(hostPaths, isCrossPod ? ["state", "shm"] : []);
   if (!isHot) return;
-  // What replaces the pods is not taken in place as well, and the other way round.
+  // A change either replaces the pods (checksum annotation) or is applied in place (file watch), never both.
   for (const [what, flag] of [["bootstrap", "--no-watch-config"], ["settings", "--no-watch-epochd-yaml"]] as const) {
     assert.equal(`checksum/${what}` in spec.template.metadata.annotations, container.args.includes(flag), flag);
   }
-  // A slot's container is started again while the pod serves: another one has the probe.
+  // A slot's container restarts while the pod serves, so a separate container must carry the readiness probe.
   assert.deepEqual(
     [container, ...others].filter(({ readinessProbe }) => readinessProbe),
     hasSlots ? others.slice(1) : [container],
@@ -196,7 +205,10 @@ function workloadOf(documents: readonly any[]): any {
   return documents.find(({ kind }) => kind === "DaemonSet" || kind === "Deployment");
 }
 
-/** epochd takes the file and the flags of the pod, and can change all that stands in the file. */
+/**
+ * Asserts that epochd accepts the rendered flags and epochd.yaml, and that the file has only settings that can change
+ * at runtime.
+ */
 async function checkSettings(text: string): Promise<void> {
   const documents = parse(text);
   const { args, command } = workloadOf(documents).spec.template.spec.containers[0];
@@ -208,7 +220,7 @@ async function checkSettings(text: string): Promise<void> {
   const run = new Command().exitOverride();
   addRunOptions(run);
   run.parse(args.slice(1), { from: "user" });
-  // Envoy and its bootstrap are the image's and the pod's.
+  // Substitute local paths for Envoy and its bootstrap, which only exist in the pod.
   const here = { "envoy-path": envoyPath(), "envoy-config": file };
   const loaded = await loadRunConfig({ ...getFlagValues(run), config: file, ...here }, {});
   assert.ok(loaded.kind === "loaded", JSON.stringify(loaded));
@@ -225,7 +237,7 @@ async function checkSettings(text: string): Promise<void> {
   for (const { key, flag, lifecycle } of inFile) assert.ok(lifecycle !== "static" && !(flag in given), key);
 }
 
-/** What Pod Security's level `restricted` forbids of what this chart could ask for. */
+/** Returns the pod's violations of the `restricted` Pod Security level, among those that this chart can cause. */
 // deno-lint-ignore no-explicit-any
 function beyondRestricted(pod: any): readonly string[] {
   const { hostNetwork, hostPID, hostIPC, securityContext, volumes, initContainers = [], containers } = pod;
@@ -269,7 +281,7 @@ for (
   ] as const
 ) {
   Deno.test({
-    name: `${name} asks for no more than docs/kubernetes.md says of its Pod Security level${suffix}`,
+    name: `values ${name} need only the Pod Security level documented in docs/kubernetes.md${suffix}`,
     ignore,
     async fn() {
       const { code, stdout, stderr } = await template("--values", join(here, `values/${name}.yaml`));

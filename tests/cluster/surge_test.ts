@@ -70,7 +70,7 @@ await clusterTest(
       assert.notEqual(code, 0);
       assert.match(
         stderr,
-        new RegExp(`hotRestart.surge true: .* 1 can't \\(${name}\\): upgrade with hotRestart.surge=false`),
+        new RegExp(`hotRestart.surge requires .* 1 cannot \\(${name}\\)\\. Upgrade with hotRestart.surge=false`),
       );
       assert.equal((await pod()).name, name);
     });

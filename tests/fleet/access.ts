@@ -1,4 +1,3 @@
-// Owns: the certificate and the keys by which the operator reads the pods' API, as Secrets. Must not: know who uses them.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { distDir } from "../../tools/compile.ts";
@@ -8,7 +7,10 @@ import { tempDir } from "../support/tempdir.ts";
 
 const SERVER_NAME = "epochd.edge.example";
 
-/** Resolves to the chart's values that name them. */
+/**
+ * Creates the Secrets (TLS certificate and API keys) that the operator needs to query the pods. Returns the chart
+ * values that reference them.
+ */
 export async function makeAccess(cluster: Cluster, namespace: string): Promise<Readonly<Record<string, string>>> {
   await using directory = tempDir();
   const ca = makeAuthority(directory);

@@ -1,4 +1,8 @@
-// Owns: a bootstrap and an image that pass every check and then answer 503, and what clients may know of them. Must not: bring them anywhere.
+/**
+ * A bootstrap and an Envoy image that pass all preflight checks and then respond with 503.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { parse, stringify } from "yaml";
 import { releaseBootstrap } from "../cluster/support/release.ts";
@@ -9,10 +13,10 @@ import { assertUnhurt, type ByNode } from "./fleet_traffic.ts";
 
 const BODY = "this is the bad one";
 const BAD_ANSWER = { status: 503, body: { inline_string: BODY } };
-/** Envoy reads it where it starts; only the bad image has it. */
+/** The Envoy runtime key that turns on the 503 responses. Only the bad image contains its file. */
 const RUNTIME = { root: "/usr/local/runtime", folder: "envoy", key: "fleet.bad" };
 
-/** `isBad`: it answers 503 in every image; else in the bad one alone. */
+/** Returns a bootstrap that responds with 503 on the bad image or, if `isBad` is set, on every image. */
 export function fleetBootstrap(generation: string, isBad = false): string {
   const bootstrap = parse(releaseBootstrap(generation));
   const [{ filter_chains: [{ filters: [{ typed_config }] }] }] = bootstrap.static_resources.listeners;
@@ -30,10 +34,14 @@ export async function badImage(name: string): Promise<ImageSpec> {
   return { ...image, files: [...image.files, { path, from: new TextEncoder().encode("100"), mode: 0o644 }] };
 }
 
-/** The clients of one node met it, and nothing failed there but what it answered itself; those of all others met nothing. */
+/** Asserts that exactly one node had failures, and that all of them were the bad version's 503 responses. */
 export function assertReachedOne(reports: ByNode<TrafficReport>): void {
   const hurt = [...reports].filter(([, { failed }]) => failed > 0);
-  assert.equal(hurt.length, 1, `it has reached ${hurt.map(([node]) => node).join(", ") || "no node"}`);
+  assert.equal(
+    hurt.length,
+    1,
+    `expected failures on exactly one node, got them on ${hurt.map(([node]) => node).join(", ") || "no node"}`,
+  );
   const [[node, { failures, failuresByKind, streamsBroken }]] = hurt as [typeof hurt[number]];
   const told = `${node}: ${JSON.stringify(failures)}`;
   assert.deepEqual([Object.keys(failuresByKind), streamsBroken], [["bad_status"], 0], told);

@@ -1,4 +1,8 @@
-// Owns: three nodes with a release of the chart and two operators, and what people do to them. Must not: judge.
+/**
+ * A three-node Kubernetes cluster with the chart and two operator replicas installed, for end-to-end rollout tests.
+ *
+ * @module
+ */
 import { dirname, join } from "node:path";
 import { sha256 } from "../../lib/base/content.ts";
 import { distDir } from "../../tools/compile.ts";
@@ -18,7 +22,7 @@ import { type ByNode, FleetTraffic } from "./fleet_traffic.ts";
 export const NODES: readonly string[] = ["node1", "node2", "node3"];
 const NAMESPACE = "edge";
 const NAME = "epochd";
-/** Of the pods of Envoy; the operators' have another one. */
+/** Label selector for the Envoy pods. It does not match the operator's pods. */
 const LABEL = `app.kubernetes.io/name=${NAME}`;
 const ENVOY = "localhost/envoy";
 const PATIENCE: UntilOptions = { timeoutMs: 240_000, everyMs: 250 };
@@ -38,9 +42,9 @@ const VALUES = {
 
 const SPEC = { workload: { name: NAME }, canary: 1, wave: 1, hold: "1s", deadline: "4m" };
 
-/** What the operator has changed at a pod. */
+/** The pod fields that the operator changes during an image rollout. */
 export interface ChangedPod {
-  /** By container. */
+  /** The image of each container, by container name. */
   readonly images: Readonly<Record<string, string>>;
   readonly pulled: readonly string[];
   readonly activeSlot: string | undefined;
@@ -53,7 +57,10 @@ export class Fleet implements AsyncDisposable {
     this.#release = new Release(cluster, NAMESPACE, NAME, "envoy-a");
   }
 
-  /** Envoy 1.39.3 serves on each node, and the operator knows it. The nodes have the image `1.40.0` as well, and one that is `bad`. */
+  /**
+   * Starts the cluster and waits until the operator reports Envoy 1.39.3 as current on every node. The image tags
+   * `1.40.0` and `bad` are preloaded too.
+   */
   static async start(): Promise<Fleet> {
     await using directory = tempDir();
     const more = [await operatorImage("localhost/epochd-operator:test"), await badImage(`${ENVOY}:bad`)];
@@ -82,13 +89,13 @@ export class Fleet implements AsyncDisposable {
     await this.phase("Current", ({ proven, updated }) => updated === NODES.length && proven.bootstrap !== undefined);
   }
 
-  /** Of Envoy, by their nodes. */
+  /** Returns the Envoy pods, sorted by node name. */
   async pods(): Promise<PodView[]> {
     const found = await podsOf(this.cluster, NAMESPACE, LABEL);
     return found.sort((a, b) => a.node < b.node ? -1 : 1);
   }
 
-  /** Resolves when the new one is Ready. Nothing is left of the one before, as on a new node. */
+  /** Deletes a node's pod and waits until its replacement is Ready. The new pod inherits no state, as on a new node. */
   async replacePod(node: string): Promise<void> {
     const { name } = (await this.pods()).find((pod) => pod.node === node)!;
     await this.#kubectl("delete", "pod", name);
@@ -97,7 +104,7 @@ export class Fleet implements AsyncDisposable {
     }, PATIENCE);
   }
 
-  /** Resolves when the pod of this node is so. */
+  /** Waits until the pod on `node` satisfies `where`. */
   async pod(what: string, node: string, where: (pod: ChangedPod) => boolean): Promise<void> {
     await until(`${what} on ${node}`, async () => {
       const { items } = await this.#json("pods", "-l", LABEL);
@@ -111,7 +118,7 @@ export class Fleet implements AsyncDisposable {
     }, PATIENCE);
   }
 
-  /** Resolves to the status of the EnvoyFleet. */
+  /** Waits until the EnvoyFleet is in `phase` and satisfies `where`, and returns its status. */
   // deno-lint-ignore no-explicit-any
   async phase(phase: string, where: (status: any) => boolean = () => true): Promise<any> {
     return await until(`the fleet is ${phase}`, async () => {
@@ -120,7 +127,7 @@ export class Fleet implements AsyncDisposable {
     }, PATIENCE);
   }
 
-  /** Resolves when all nodes have it, and have proved it. */
+  /** Waits until the bootstrap has reached all nodes and is recorded as proven. */
   async has(bootstrap: string): Promise<void> {
     const digest = sha256(bootstrap);
     await this.phase("Current", ({ proven }) => proven.bootstrap === digest);
@@ -142,7 +149,7 @@ export class Fleet implements AsyncDisposable {
     await this.#kubectl("set", "image", `ds/${NAME}`, ...["a", "b"].map((slot) => `envoy-${slot}=${imageOf(tag)}`));
   }
 
-  /** The good one that the nodes don't have. */
+  /** Returns the tag of the working Envoy image that the nodes are not running. */
   async otherTag(): Promise<string> {
     const { spec } = await this.#json("ds", NAME);
     return spec.template.spec.containers[0].image === imageOf("1.39.3") ? "1.40.0" : "1.39.3";
@@ -152,7 +159,7 @@ export class Fleet implements AsyncDisposable {
     await this.#kubectl("rollout", "undo", `ds/${NAME}`);
   }
 
-  /** How the operator goes about it. */
+  /** Merges fields into the EnvoyFleet's spec. */
   async change(spec: Readonly<Record<string, unknown>>): Promise<void> {
     await this.#kubectl("patch", "envoyfleet", NAME, "--type=merge", "-p", JSON.stringify({ spec }));
   }
@@ -160,15 +167,18 @@ export class Fleet implements AsyncDisposable {
   async resume(): Promise<void> {
     const command = [`PATH=${dirname(kubectlPath)}`, join(distDir, "epochd"), "fleet", "resume", NAME, "-n", NAMESPACE];
     const { code, stderr } = await this.cluster.onNode("env", command);
-    if (code !== 0) throw new Error(`epochd fleet resume ended with ${code}: ${stderr}`);
+    if (code !== 0) throw new Error(`epochd fleet resume exited with code ${code}: ${stderr}`);
   }
 
-  /** The node of the operator that leads. */
+  /** Returns the node on which the leading operator replica runs. */
   async leader(): Promise<string> {
     return (await this.#json("pod", await this.#leader())).spec.nodeName;
   }
 
-  /** As where its node fails: it ends without a word, and does not come back. Resolves when another one leads. */
+  /**
+   * Kills the leading operator without letting it release the Lease, as a node failure would, and waits for a new
+   * leader.
+   */
   async loseLeader(): Promise<void> {
     const lost = await this.#leader();
     const { metadata: { uid } } = await this.#json("pod", lost);
@@ -178,20 +188,23 @@ export class Fleet implements AsyncDisposable {
     Deno.kill(operator.pid, "SIGKILL");
     await this.#kubectl("delete", "pod", lost, "--grace-period=0", "--force");
     await until(
-      `another operator than ${lost} leads`,
+      `an operator other than ${lost} is the leader`,
       async () => !["", lost].includes(await this.#leader()),
       PATIENCE,
     );
   }
 
-  /** What the clients of each node met meanwhile. */
+  /** Runs `act` while sending traffic to every node, and returns each node's traffic report. */
   async underTraffic(act: (traffic: FleetTraffic) => Promise<void>): Promise<ByNode<TrafficReport>> {
     await using traffic = await FleetTraffic.start(this.cluster, await this.pods());
     await act(traffic);
     return await traffic.stop();
   }
 
-  /** What explains a failure once the cluster is gone: the fleet, its pods, and what operators and supervisors have logged last. */
+  /**
+   * Collects diagnostics for a failed test: the EnvoyFleet, its pods, and the last log lines of the operator and
+   * epochd.
+   */
   async describe(): Promise<string> {
     const ask = (...args: string[]) => this.cluster.kubectl("-n", NAMESPACE, ...args).catch(String);
     const parts = [await ask("get", "envoyfleet", NAME, "-o", "yaml"), await ask("get", "pods", "-o", "wide")];
@@ -206,7 +219,7 @@ export class Fleet implements AsyncDisposable {
     await this.cluster[Symbol.asyncDispose]();
   }
 
-  /** Its pod; empty while none leads. */
+  /** Returns the name of the leading operator's pod, or "" if there is no leader. */
   async #leader(): Promise<string> {
     return (await this.#json("lease", `${NAME}-operator`)).spec.holderIdentity;
   }

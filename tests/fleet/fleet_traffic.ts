@@ -1,4 +1,8 @@
-// Owns: traffic to the pods of a release, with clients of its own for each node, and what has to be true of it. Must not: change anything.
+/**
+ * Sends traffic to each node of a fleet from separate clients, so that failures can be attributed to a node.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { Cluster } from "../cluster/support/cluster.ts";
 import type { PodView } from "../cluster/support/pods.ts";
@@ -11,7 +15,7 @@ export type ByNode<T> = ReadonlyMap<string, T>;
 
 const PATIENCE = { timeoutMs: 180_000, everyMs: 250 };
 
-/** No client of these nodes met anything but good answers. */
+/** Asserts that no request failed and no stream broke on the given nodes. */
 export function assertUnhurt(reports: ByNode<TrafficReport>, nodes: readonly string[]): void {
   for (const node of nodes) {
     const { failed, streamsBroken, failures } = reports.get(node)!;
@@ -22,7 +26,7 @@ export function assertUnhurt(reports: ByNode<TrafficReport>, nodes: readonly str
 export class FleetTraffic implements AsyncDisposable {
   private constructor(private readonly clients: ByNode<RemoteTraffic>) {}
 
-  /** 100 requests/s to each pod, and a stream that is always held, for less time than a predecessor has. */
+  /** Starts 100 requests/s to each pod, plus back-to-back streams that are shorter than the parent shutdown time. */
   static async start(cluster: Cluster, pods: readonly PodView[]): Promise<FleetTraffic> {
     const start = async ({ ip, node }: PodView, index: number) => {
       const traffic = await RemoteTraffic.start(cluster, {
@@ -35,7 +39,7 @@ export class FleetTraffic implements AsyncDisposable {
       });
       return [node, traffic] as const;
     };
-    // Each brings an upstream; all bootstraps name the first.
+    // Each client starts an upstream server, but all bootstraps route to the first one, so start that first.
     const first = await start(pods[0]!, 0);
     const others = await Promise.all(pods.slice(1).map((pod, index) => start(pod, index + 1)));
     return new FleetTraffic(new Map([first, ...others]));
@@ -46,24 +50,24 @@ export class FleetTraffic implements AsyncDisposable {
     return new Map(await Promise.all(reports));
   }
 
-  /** Resolves when the clients of node1 have sent so many more. */
+  /** Waits until node1's clients have sent this many more requests. */
   async more(requests: number): Promise<void> {
     const sent = async () => (await this.snapshot()).get("node1")!.requests;
     const enough = await sent() + requests;
     await until(`${requests} more requests were sent`, async () => await sent() >= enough, PATIENCE);
   }
 
-  /** Resolves when no node fails any more. */
+  /** Waits until 300 more requests pass without a new failure on any node. */
   async well(): Promise<void> {
     const failed = async () => (await this.snapshot()).values().map((report) => report.failed).toArray().join();
-    await until("no node fails any more", async () => {
+    await until("requests have stopped failing on all nodes", async () => {
       const before = await failed();
       await this.more(300);
       return await failed() === before;
     }, PATIENCE);
   }
 
-  /** Resolves when each of these nodes has answered with this bootstrap. */
+  /** Waits until each of the nodes has served a response from this generation of the bootstrap. */
   async served(generation: string, nodes: readonly string[]): Promise<void> {
     await until(`${nodes.join(", ")} serve the bootstrap ${generation}`, async () => {
       const reports = await this.snapshot();
@@ -71,7 +75,7 @@ export class FleetTraffic implements AsyncDisposable {
     }, PATIENCE);
   }
 
-  /** The one with the upstream last. */
+  /** Stops all clients and returns their reports. The first client stops last, because it runs the shared upstream. */
   async stop(): Promise<ByNode<TrafficReport>> {
     const reports: [string, TrafficReport][] = [];
     for (const [node, client] of [...this.clients].reverse()) reports.unshift([node, await client.stop()]);

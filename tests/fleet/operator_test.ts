@@ -1,4 +1,9 @@
-/** The operator on three nodes under load: what is good reaches all of them, what is bad reaches one, whatever dies meanwhile. */
+/**
+ * Tests the operator on three nodes under load. A good change must reach all nodes and a bad one only one, even if the
+ * leader, the API server or a node fails.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { clusterObstacle } from "../cluster/support/cluster.ts";
 import { endNode } from "../cluster/support/node.ts";
@@ -10,7 +15,7 @@ import { assertUnhurt } from "./fleet_traffic.ts";
 const obstacle = await clusterObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
 
 let fleet: Fleet;
-/** So that one story that fails costs no waits of the others. */
+/** False once a test has failed, so that the remaining tests fail immediately instead of timing out. */
 let isWhole = true;
 
 if (obstacle === undefined) {
@@ -18,13 +23,15 @@ if (obstacle === undefined) {
   Deno.test.afterAll(async () => await fleet?.[Symbol.asyncDispose]());
 }
 
-/** Each finds a fleet that has what is asked for, and leaves it so: `--filter` may take any. */
+/**
+ * Registers a test on the shared fleet. Each test must leave the fleet up to date, so that `--filter` can select any.
+ */
 function story(name: string, act: () => Promise<void>): void {
   Deno.test({
     name: obstacle === undefined ? name : `${name} (${obstacle})`,
     ignore: obstacle !== undefined,
     async fn() {
-      assert.ok(isWhole, "a story before this one has left the fleet half changed");
+      assert.ok(isWhole, "an earlier test failed and left the fleet in the middle of a rollout");
       isWhole = false;
       await act().catch(async (cause) => {
         throw new Error(`${cause}\n${await fleet.describe()}`, { cause });
@@ -34,10 +41,10 @@ function story(name: string, act: () => Promise<void>): void {
   });
 }
 
-/** One node meets it and no other, what fails there is what the bad one answers, and the node goes back. */
+/** Applies a bad change and asserts that it reaches only one node, causes only its own 503s, and is rolled back. */
 async function reachesOne(begin: () => Promise<void>): Promise<void> {
   const reports = await fleet.underTraffic(async (traffic) => {
-    // A verdict compares with a window before.
+    // Send traffic first, because the verdict needs a baseline window from before the change.
     await traffic.more(1_200);
     await begin();
     const { failures } = await fleet.phase("Stopped");
@@ -47,7 +54,7 @@ async function reachesOne(begin: () => Promise<void>): Promise<void> {
   assertReachedOne(reports);
 }
 
-story("a good bootstrap goes through all nodes", async () => {
+story("a good bootstrap rolls out to all nodes", async () => {
   const good = fleetBootstrap("good");
   const reports = await fleet.underTraffic(async () => {
     await fleet.edit(good);
@@ -57,7 +64,7 @@ story("a good bootstrap goes through all nodes", async () => {
   for (const [node, { generations }] of reports) assert.equal(generations.at(-1), "good", node);
 });
 
-story("a bootstrap that answers 503 reaches one node, which goes back; a new pod does not start with it", async () => {
+story("a bootstrap that returns 503 is rolled back on the canary, and new pods do not start with it", async () => {
   const before = await fleet.bootstrap();
   await reachesOne(() => fleet.edit(fleetBootstrap("bad", true)));
   await fleet.replacePod("node3");
@@ -66,7 +73,7 @@ story("a bootstrap that answers 503 reaches one node, which goes back; a new pod
   await fleet.has(before);
 });
 
-story("a good image goes through all nodes, in the same pods", async () => {
+story("a good image rolls out to all nodes without replacing pods", async () => {
   const identities = async () => (await fleet.pods()).map(({ uid }) => uid);
   const before = await identities();
   const tag = await fleet.otherTag();
@@ -78,13 +85,13 @@ story("a good image goes through all nodes, in the same pods", async () => {
   assert.deepEqual(await identities(), before);
 });
 
-story("an image that answers 503 reaches one node, which goes back", async () => {
+story("an image that returns 503 is rolled back on the canary", async () => {
   await reachesOne(() => fleet.editImage("bad"));
   await fleet.undoImage();
   await fleet.phase("Current");
 });
 
-story("an image that can't be had stops the fleet before any slot has it", async () => {
+story("an image that cannot be pulled stops the rollout before any slot uses it", async () => {
   const reports = await fleet.underTraffic(async () => {
     await fleet.editImage("nowhere");
     const { failures } = await fleet.phase("Stopped");
@@ -95,7 +102,7 @@ story("an image that can't be had stops the fleet before any slot has it", async
   assertUnhurt(reports, NODES);
 });
 
-story("the leader is lost at each step of an image, and another one goes on", async () => {
+story("an image rollout completes although the leader is killed at each step", async () => {
   const tag = await fleet.otherTag();
   const image = imageOf(tag);
   const reports = await fleet.underTraffic(async () => {
@@ -104,7 +111,7 @@ story("the leader is lost at each step of an image, and another one goes on", as
     await fleet.loseLeader();
     await fleet.pod("a slot has the image", "node2", ({ images }) => Object.values(images).includes(image));
     await fleet.loseLeader();
-    await fleet.pod("a slot with the image is to serve", "node3", ({ images, activeSlot }) => {
+    await fleet.pod("the slot with the new image is the active slot", "node3", ({ images, activeSlot }) => {
       return images[`envoy-${activeSlot}`] === image;
     });
     await fleet.loseLeader();
@@ -114,7 +121,7 @@ story("the leader is lost at each step of an image, and another one goes on", as
 });
 
 story(
-  "the API server is away for a minute in the middle: what has begun is done, the rest comes after it",
+  "a rollout pauses during a one-minute API server outage and then completes",
   async () => {
     const good = fleetBootstrap("late");
     const reports = await fleet.underTraffic(async (traffic) => {
@@ -132,9 +139,9 @@ story(
 );
 
 story(
-  "a node is gone in the middle of its change: the fleet stops; told to go on, it does without the node",
+  "a node failure stops the rollout, and a resume continues without that node",
   async () => {
-    // node1 has the control plane. Where it can be, the leader goes with the node.
+    // Fail the leader's node too if possible, but never node1, which runs the Kubernetes control plane.
     const leader = await fleet.leader();
     const gone = leader === "node1" ? "node3" : leader;
     const good = fleetBootstrap("without");

@@ -1,4 +1,9 @@
-/** Contour on a real Kubernetes, by its own manifests: its Envoys on ports of the node, started by epochd: deploy/gateways/contour*.yaml. */
+/**
+ * Installs Contour from its own manifests on a real Kubernetes cluster and tests the patches
+ * deploy/gateways/contour*.yaml.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { copyFile } from "node:fs/promises";
 import { stringify } from "yaml";
@@ -22,7 +27,7 @@ const ENTRANCE = { hostname: NODE_ADDRESS, port: 80 } as const;
 const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
 
 Deno.test({
-  name: `Contour's Envoys hand over${obstacle === undefined ? "" : ` (${obstacle})`}`,
+  name: `Contour's Envoys hot restart under epochd${obstacle === undefined ? "" : ` (${obstacle})`}`,
   ignore: obstacle !== undefined,
   async fn(t) {
     await using directory = tempDir();
@@ -37,7 +42,7 @@ Deno.test({
     const own = directory.at("contour");
     Deno.mkdirSync(own);
     await copyFile(`${await program.files()}/examples/render/contour.yaml`, `${own}/contour.yaml`);
-    // A handoff waits for the end of the predecessor before it: 45 s.
+    // Shorten the times, because each handoff waits for the previous old Envoy to exit, which takes 45 s by default.
     const times = { EPOCHD_DRAIN_TIME: "4s", EPOCHD_PARENT_SHUTDOWN_TIME: "6s" };
     const env = Object.entries(times).map(([name, value]) => ({ name, value }));
     const install = async (file: string, containers: readonly unknown[]) => {
@@ -59,7 +64,7 @@ Deno.test({
     };
     await install("contour.yaml", [{ name: "envoy", env, readinessProbe: PATIENT_PROBE }]);
     await cluster.apply(upstreamService());
-    const controller = await until("Contour's own pod has an address", async () => {
+    const controller = await until("the Contour controller pod has an IP address", async () => {
       return (await podsOf(cluster, NAMESPACE, "app=contour")).find(({ ip }) => ip !== "");
     }, { timeoutMs: 180_000, everyMs: 250 });
     await using _names = serveName(cluster, `contour.${NAMESPACE}`, controller.ip);
@@ -79,19 +84,23 @@ Deno.test({
       },
     });
 
-    await t.step("with two slots another image comes into the running pod: 0 failed", async () => {
+    await t.step("with two slots, a running pod changes its image without a failed request", async () => {
       const slots = new SlotsPod(cluster, NAMESPACE, SELECTOR, { a: "envoy", b: "envoy-b" });
-      const old = await until("the pod of before is there", () => slots.pod(), PATIENCE);
+      const old = await until("the old pod exists", () => slots.pod(), PATIENCE);
       await install("contour_slots.yaml", [
         { name: "shutdown-manager", readinessProbe: PATIENT_PROBE },
         ...["envoy", "envoy-b"].map((name) => ({ name, env })),
       ]);
-      await until("the next pod will have two slots", async () => {
+      await until("the DaemonSet controller has observed the two-slot template", async () => {
         const { metadata, status } = await cluster.json("-n", NAMESPACE, "get", "daemonset", "envoy");
         return status.observedGeneration === metadata.generation;
       }, PATIENCE);
       await slots.kubectl("delete", "pod", old.name);
-      await until("a pod with two slots is there", async () => (await slots.pod()).uid !== old.uid, PATIENCE);
+      await until(
+        "the old pod has been replaced by one with two slots",
+        async () => (await slots.pod()).uid !== old.uid,
+        PATIENCE,
+      );
       await slots.rest("a");
 
       const before = await slots.pod();

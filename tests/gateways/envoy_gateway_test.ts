@@ -1,4 +1,8 @@
-/** Envoy Gateway on a real Kubernetes, with its own chart, and its Envoys started by epochd: deploy/gateways/envoy_gateway.yaml. */
+/**
+ * Installs Envoy Gateway from its own chart on a real Kubernetes cluster and tests deploy/gateways/envoy_gateway.yaml.
+ *
+ * @module
+ */
 import { cp } from "node:fs/promises";
 import { parse } from "yaml";
 import { projectDir } from "../../tools/toolchain.ts";
@@ -15,12 +19,12 @@ import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 const program = new Program("github.com/envoyproxy/gateway", "v1.9.1", "cmd/envoy-gateway");
 const IMAGE = `docker.io/envoyproxy/gateway:${program.version}`;
 const ENVOY = "localhost/envoy:1.39.3";
-/** The namespace that the file names. */
+/** The namespace used in deploy/gateways/envoy_gateway.yaml. */
 const NAMESPACE = "envoy-gateway-system";
 const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
 
 Deno.test({
-  name: `Envoy Gateway's Envoys hand over${obstacle === undefined ? "" : ` (${obstacle})`}`,
+  name: `Envoy Gateway's Envoys hot restart under epochd${obstacle === undefined ? "" : ` (${obstacle})`}`,
   ignore: obstacle !== undefined,
   async fn(t) {
     await using directory = tempDir();
@@ -33,12 +37,12 @@ Deno.test({
 
     const chart = directory.at("chart");
     await cp(`${await program.files()}/charts/gateway-helm`, chart, { recursive: true });
-    // Its release fills these in.
+    // Fill in the placeholders that Envoy Gateway's release process normally replaces.
     const template = Deno.readTextFileSync(`${chart}/values.tmpl.yaml`);
     const values = template.replace("${GatewayImage}", IMAGE).replace("${GatewayImagePullPolicy}", "IfNotPresent");
     const ownValues = directory.write("values.yaml", values);
     const set = [
-      // It is a webhook, which the API server of this cluster can't reach.
+      // The topology injector is a webhook, which this cluster's API server cannot reach.
       "topologyInjector.enabled=false",
       "config.envoyGateway.provider.kubernetes.proxyTopologyInjector.disabled=true",
       `config.envoyGateway.provider.kubernetes.shutdownManager.image=${IMAGE}`,
@@ -55,7 +59,7 @@ Deno.test({
     envoyDeployment.container = { image: ENVOY };
     const [container] = envoyDeployment.patch.value.spec.template.spec.containers;
     for (const probe of ["readinessProbe", "livenessProbe"]) container[probe] = PATIENT_PROBE;
-    // Also --drain-time-s: a handoff waits for the end of the predecessor before it.
+    // This also sets --drain-time-s. Keep it short, because each handoff waits for the previous old Envoy to exit.
     proxy.spec.shutdown = { drainTimeout: "8s" };
     await cluster.apply(proxy, NAMESPACE);
     const api = "gateway.networking.k8s.io/v1";

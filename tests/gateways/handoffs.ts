@@ -1,5 +1,9 @@
-// Owns: what is done to a gateway's Envoy under traffic, whichever gateway started it: a restart, a new route, another Envoy, the end of
-// its pod. Must not: know the gateway.
+/**
+ * The test steps shared by all gateways, run under traffic: a hot restart, a new route, a new Envoy binary and pod
+ * deletion.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { Cluster } from "../cluster/support/cluster.ts";
 import { onlyPod, PodHistory, podsOf } from "../cluster/support/pods.ts";
@@ -9,7 +13,7 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import type { TrafficOptions } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 
-/** On a busy machine an answer may take longer than a second, which is what gateways wait for one. */
+/** Overrides the gateways' probe timeout of 1 s, which is too short on a busy machine. */
 export const PATIENT_PROBE = { timeoutSeconds: 20 };
 
 const PATIENCE = { timeoutMs: 180_000, everyMs: 250 };
@@ -17,16 +21,16 @@ const PATIENCE = { timeoutMs: 180_000, everyMs: 250 };
 export interface GatewayPods {
   readonly namespace: string;
   readonly selector: string;
-  /** Where its users reach it; without a hostname at the pod's own address. */
+  /** The address that clients connect to. Defaults to the pod's IP address. */
   readonly hostname?: string;
   readonly port: number;
-  /** Makes a route of this path to the upstream on the node. */
+  /** Adds a gateway route from this path to the test upstream on the node. */
   readonly addRoute: (path: string) => Promise<void>;
 }
 
 type Clients = Pick<TrafficOptions, "newConnectionClients" | "keepAliveClients">;
 
-/** By the routes `/steady` and `/stream`. */
+/** Starts 300 requests/s through the gateway. The routes `/steady` and `/stream` must exist. */
 export async function steadyTraffic(
   cluster: Cluster,
   target: Pick<TrafficOptions, "hostname" | "port">,
@@ -45,33 +49,37 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
     await steadyTraffic(cluster, { hostname: await hostname(), port }, clients);
   const answers = async (path: string) => {
     const { stdout } = await cluster.onNode("curl", ["--silent", "-i", `http://${await hostname()}:${port}${path}`]);
-    // 503 where no upstream runs, and a route does.
+    // Anything but 404 means that the route exists. It returns 503 while no upstream is running.
     return stdout !== "" && !stdout.startsWith("HTTP/1.1 404");
   };
   const step = async (name: string, act: () => Promise<void>) => {
-    if (!await t.step(name, act)) throw new Error(`${name}: failed, and the rest builds on it`);
+    if (!await t.step(name, act)) throw new Error(`step "${name}" failed, and the remaining steps depend on it`);
   };
   const exec = async (...command: string[]) => {
     const ended = await release.exec((await pod()).name, ...command);
     assert.equal(ended.code, 0, ended.stderr);
   };
 
-  await step("the gateway's Envoy serves, and epochd stands in front of it", async () => {
+  await step("the gateway's Envoy serves under epochd", async () => {
     await until("the pod is Ready", async () => (await pod()).ready, PATIENCE);
     for (const path of ["/steady", "/stream"]) await gateway.addRoute(path);
-    await until("the routes answer", async () => await answers("/steady") && await answers("/stream"), PATIENCE);
+    await until(
+      "the routes are configured",
+      async () => await answers("/steady") && await answers("/stream"),
+      PATIENCE,
+    );
     const { epochs: [newest] } = await release.status((await pod()).name);
     assert.deepEqual([newest.epoch, newest.version], [0, "1.39.3"]);
   });
 
-  await step("a restart, a route that is added meanwhile, and another Envoy: 0 failed", async () => {
+  await step("no request fails during a hot restart, a route change and an Envoy upgrade", async () => {
     const before = await pod();
     await using history = new PodHistory(cluster, namespace, selector);
     await using flow = await traffic();
     await flow.hold({ chunks: 30, everyMs: 100 });
     assert.equal(await answers("/added"), false);
     await Promise.all([exec("epochd", "restart", "--wait"), gateway.addRoute("/added")]);
-    await until("the added route answers", () => answers("/added"), PATIENCE);
+    await until("the added route is configured", () => answers("/added"), PATIENCE);
     await flow.hold({ chunks: 30, everyMs: 100 });
     const push = ["exec", "-i", before.name, "-c", "envoy", "--", "epochd", "push", "-", "--wait"];
     const pushed = await cluster.kubectlFrom(envoyPath("1.40.0"), "-n", namespace, ...push);
@@ -88,7 +96,7 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
   });
 
   await step(
-    "the gateway's own shutdown manager drains the pod: what is held ends well, and so does epochd",
+    "on pod deletion, the gateway's shutdown manager drains open streams and epochd exits with 0",
     async () => {
       const before = await pod();
       await using history = new PodHistory(cluster, namespace, selector);
@@ -96,7 +104,7 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
       await flow.hold({ chunks: 50, everyMs: 100 });
       await cluster.kubectl("-n", namespace, "delete", "pod", before.name, "--wait=false");
       const isGone = async () => (await podsOf(cluster, namespace, selector)).every(({ uid }) => uid !== before.uid);
-      await until("the pod has gone", isGone, PATIENCE);
+      await until("the pod is deleted", isGone, PATIENCE);
       const report = await flow.stop();
       assert.deepEqual([report.streamsComplete, report.streamsBroken], [1, 0], JSON.stringify(report.failures));
       assert.deepEqual(history.exitCodes, [0]);

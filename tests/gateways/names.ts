@@ -1,4 +1,8 @@
-// Owns: names of Services for the pods of the test cluster, each leading to one pod. Must not: know Kubernetes.
+/**
+ * A minimal DNS server for the test cluster, which has no cluster DNS of its own.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
 
@@ -8,7 +12,7 @@ export function namesObstacle(): string | undefined {
   return existsSync(PROGRAM) ? undefined : "dnsmasq is missing (Debian: dnsmasq-base)";
 }
 
-/** `service`: NAME.NAMESPACE. */
+/** Starts dnsmasq to resolve one Service, given as NAME.NAMESPACE, to `address`. */
 export function serveName(cluster: Cluster, service: string, address: string): AsyncDisposable {
   const child = cluster.spawnOnNode(PROGRAM, [
     ...["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--user=root", "--no-resolv", "--no-hosts"],

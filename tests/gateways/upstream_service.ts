@@ -1,10 +1,11 @@
-// Owns: the traffic's upstream on the node as a Service that gateways can send to. Must not: run it.
 import { NODE_ADDRESS } from "../cluster/support/cluster.ts";
 import { UPSTREAM_PORT } from "../cluster/support/release.ts";
 
 export const UPSTREAM = { name: "upstream", port: UPSTREAM_PORT } as const;
 
-/** Without a selector: its one endpoint is no pod. */
+/**
+ * Returns a Service and EndpointSlice for the test upstream. It has no selector, because the upstream runs on the node.
+ */
 export function upstreamService(): unknown {
   const metadata = { name: UPSTREAM.name };
   const ports = [{ name: "http", port: UPSTREAM.port }];

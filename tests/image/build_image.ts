@@ -1,5 +1,8 @@
-// Owns: the image that the Dockerfile builds in, made of this machine's own toolchain: a shell, a C library, what setup.py brings.
-// Must not: need a network.
+/**
+ * Creates a BUILD_IMAGE for the Dockerfile offline, from this machine's shell, glibc and toolchain.
+ *
+ * @module
+ */
 import { existsSync, globSync } from "node:fs";
 import { glibcFiles } from "../../tools/glibc.ts";
 import { toolsDir } from "../../tools/toolchain.ts";
@@ -7,7 +10,7 @@ import { type ImageFile, writeImage } from "../support/image.ts";
 import { tempDir } from "../support/tempdir.ts";
 import type { Docker } from "./docker.ts";
 
-/** Of the toolchain: what compiles, and the packages that it has fetched; not the Envoys. */
+/** The toolchain directories that compiling needs, including the npm cache but not the Envoys. */
 const PARTS = ["bin", "compile", "zig", "cache/deno"];
 
 export async function makeBuildImage(docker: Docker, name: string): Promise<void> {
@@ -26,6 +29,6 @@ export async function makeBuildImage(docker: Docker, name: string): Promise<void
   const copies = PARTS.filter((part) => existsSync(`${toolsDir}/${part}`))
     .map((part) => `COPY ${part} /opt/epochd-tools/${part}\n`);
   const dockerfile = directory.write("Dockerfile", `FROM ${name}-system:1\n${copies.join("")}`);
-  // BuildKit takes of this context only what is copied.
+  // The context is large, but BuildKit transfers only the files that are copied.
   await docker.must("build", "--tag", name, "--file", dockerfile, toolsDir);
 }

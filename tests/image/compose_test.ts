@@ -1,4 +1,8 @@
-/** deploy/compose, by the very commands that docs/integrations.md gives for it. */
+/**
+ * Tests deploy/compose by running the exact commands from docs/integrations.md.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { cp, symlink } from "node:fs/promises";
 import { projectDir } from "../../tools/toolchain.ts";
@@ -14,7 +18,7 @@ import { Docker, dockerObstacle } from "./docker.ts";
 
 const obstacle = await dockerObstacle() ?? debianProgram("docker-compose").obstacle;
 
-/** Debian 12 has Compose as a program of its own; `docker compose` asks for a plugin. */
+/** A `docker compose` plugin that calls `docker-compose`, since Debian 12 ships only the standalone program. */
 const PLUGIN = `#!/bin/sh
 if [ "$1" = docker-cli-plugin-metadata ]; then
   echo '{"SchemaVersion": "0.1.0", "Vendor": "Debian", "Version": "1", "ShortDescription": "Docker Compose"}'
@@ -24,14 +28,14 @@ else
 fi
 `;
 
-/** The indented lines below a heading. */
+/** Returns the indented command lines in one section of docs/integrations.md. */
 function commandsBelow(heading: string): readonly string[] {
   const [, section = ""] = Deno.readTextFileSync(`${projectDir}/docs/integrations.md`).split(`\n## ${heading}\n`);
   return section.split("\n## ")[0]!.split("\n").filter((line) => line.startsWith("    ")).map((line) => line.trim());
 }
 
 Deno.test({
-  name: `docker compose: an edit, SIGHUP and another Envoy, by the documented commands${
+  name: `the documented docker compose commands hot restart Envoy without a failed request${
     obstacle === undefined ? "" : ` (${obstacle})`
   }`,
   ignore: obstacle !== undefined,
@@ -46,7 +50,7 @@ Deno.test({
     const here = directory.at("compose");
     await cp(`${projectDir}/deploy/compose`, here, { recursive: true });
     await symlink(envoyPath("1.39.3"), `${here}/envoy-1.39.3`);
-    // A handoff waits for the end of the predecessor before it: 45 s.
+    // Shorten the times, because each handoff waits for the previous old Envoy to exit, which takes 45 s by default.
     directory.write(
       "compose/compose.override.yaml",
       "services: {envoy: {environment: {EPOCHD_DRAIN_TIME: 1s, EPOCHD_PARENT_SHUTDOWN_TIME: 2s}}}\n",
@@ -63,14 +67,14 @@ Deno.test({
       return phase === "serving" && step === undefined ? epoch : undefined;
     };
     const serves = async (epoch: number, envoy = "1.40.0") => {
-      const found = await until(`epoch ${epoch} serves alone`, async () => {
+      const found = await until(`epoch ${epoch} is the only running epoch`, async () => {
         const now = await newest();
         return now?.epoch === epoch ? now : undefined;
       }, { everyMs: 200 });
       assert.equal(found.version, envoy);
     };
     let traffic: Traffic | undefined;
-    /** What each command leads to. */
+    /** For each documented command, in order: a pattern that identifies it and a check of its result. */
     const outcomes: readonly (readonly [command: RegExp, outcome: (stdout: string) => Promise<void> | void])[] = [
       [/ up -d/, async () => {
         await serves(0);
@@ -84,7 +88,7 @@ Deno.test({
     ];
     try {
       const commands = commandsBelow("docker compose");
-      assert.equal(commands.length, outcomes.length, "the documented commands are others");
+      assert.equal(commands.length, outcomes.length, "the number of documented commands has changed");
       for (const [index, [pattern, outcome]] of outcomes.entries()) {
         const command = commands[index]!;
         const isDone = await t.step(command.split(" #")[0]!.trim(), async () => {
@@ -98,7 +102,7 @@ Deno.test({
           assert.equal(code, 0, stderr);
           await outcome(stdout);
         });
-        if (!isDone) throw new Error(`${command}: failed, and the rest builds on it`);
+        if (!isDone) throw new Error(`command "${command}" failed, and the remaining steps depend on it`);
       }
     } finally {
       await traffic?.stop();

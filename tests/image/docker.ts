@@ -1,5 +1,8 @@
-// Owns: a Docker daemon of the test's own - its data, its socket, no bridge, no firewall rules - and commands to it.
-// Must not: touch a daemon that is there already.
+/**
+ * Runs a private Docker daemon for a test, with its own data directory and socket, and no bridge or firewall rules.
+ *
+ * @module
+ */
 import { findMissingPackages } from "../../tools/test/requirements.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
@@ -16,7 +19,7 @@ export interface Ended {
 export async function dockerObstacle(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a Docker daemon needs root";
   const namespaces = await run("unshare", ["--mount", "--pid", "--net", "--fork", "true"]);
-  if (namespaces.code !== 0) return `namespaces are out of reach: ${namespaces.stderr.trim()}`;
+  if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
   const missing = await findMissingPackages(["docker.io", "busybox-static"]);
   return missing.length === 0 ? undefined : `missing Debian packages: ${missing.join(" ")}`;
 }
@@ -30,7 +33,7 @@ export class Docker implements AsyncDisposable {
 
   static async start(): Promise<Docker> {
     const directory = tempDir();
-    // In a mount namespace of its own: it leaves a mount behind.
+    // Run dockerd in its own mount namespace, because it leaves a mount behind.
     const daemon = new Deno.Command("unshare", {
       args: [
         ...["--mount", "/usr/sbin/dockerd"],
@@ -41,13 +44,13 @@ export class Docker implements AsyncDisposable {
       stdin: "null",
       stdout: "null",
       stderr: "piped",
-      // It sets up namespaces and cgroups: a Ctrl-C of the test run must reach the test alone.
+      // Detach dockerd so that Ctrl-C reaches only the test, since dockerd has namespaces and cgroups to clean up.
       detached: true,
     }).spawn();
     const log = new Response(daemon.stderr).text();
     const docker = new Docker(directory, daemon, log);
     try {
-      await until("the Docker daemon answers", async () => (await docker.try("version")).code === 0);
+      await until("the Docker daemon responds", async () => (await docker.try("version")).code === 0);
       return docker;
     } catch (error) {
       await docker[Symbol.asyncDispose]();
@@ -55,7 +58,7 @@ export class Docker implements AsyncDisposable {
     }
   }
 
-  /** Where a client's configuration and its plugins go. */
+  /** The directory for the Docker client's configuration and plugins. */
   get configDir(): string {
     return this.directory.at("config");
   }
@@ -64,9 +67,9 @@ export class Docker implements AsyncDisposable {
     return await run("/usr/bin/docker", args, this.#environment());
   }
 
-  /** A command line as a user types it. */
+  /** Runs a shell command line with the Docker client pointed at this daemon. */
   async shell(line: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<Ended> {
-    // Another client may come first on this machine.
+    // Put Debian's Docker client first, in case another one is on the PATH.
     const path = `/usr/bin:${Deno.env.get("PATH") ?? "/bin"}`;
     return await run("sh", ["-c", line], { ...this.#environment(), PATH: path, ...env }, cwd);
   }
@@ -75,7 +78,7 @@ export class Docker implements AsyncDisposable {
     return {
       DOCKER_HOST: `unix://${this.directory.at("docker.sock")}`,
       DOCKER_CONFIG: this.configDir,
-      // BuildKit is what people use; the daemon brings it, and Debian's client can speak to it.
+      // Build with BuildKit, as users do. Debian's daemon and client both support it.
       DOCKER_BUILDKIT: "1",
       BUILDKIT_PROGRESS: "plain",
     };
@@ -83,17 +86,17 @@ export class Docker implements AsyncDisposable {
 
   async must(...args: string[]): Promise<string> {
     const { code, stdout, stderr } = await this.try(...args);
-    if (code !== 0) throw new Error(`docker ${args.join(" ")} ended with ${code}: ${stderr || stdout}`);
+    if (code !== 0) throw new Error(`docker ${args.join(" ")} exited with code ${code}: ${stderr || stdout}`);
     return stdout;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     const containers = (await this.try("ps", "--all", "--quiet")).stdout.split("\n").filter((id) => id !== "");
     if (containers.length > 0) await this.try("rm", "--force", ...containers);
-    // Their bridges would outlive the daemon.
+    // Remove the networks, or their bridges would outlive the daemon.
     await this.try("network", "prune", "--force");
     this.daemon.kill("SIGTERM");
-    await within("the end of the Docker daemon", this.daemon.status).catch(() => this.daemon.kill("SIGKILL"));
+    await within("the Docker daemon exits", this.daemon.status).catch(() => this.daemon.kill("SIGKILL"));
     await this.log;
     await this.directory[Symbol.asyncDispose]();
   }

@@ -1,4 +1,9 @@
-/** The Dockerfile, built and used as in a cluster: epochd gets into Envoy's image and hands over there, with the least of rights. */
+/**
+ * Builds the Dockerfile and uses the image as a pod would: it installs epochd into Envoy's container and hot restarts
+ * there with minimal privileges.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { projectDir } from "../../tools/toolchain.ts";
 import { findToolchain } from "../../tools/compile_toolchain.ts";
@@ -25,27 +30,29 @@ const ALLOW_SUBSTITUTE = ["--build-arg", "ALLOW_SUBSTITUTE_RUNTIME=true"];
 const LEAST = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges", "--user", IMAGE_USER];
 
 Deno.test({
-  name: `the image of the Dockerfile brings epochd into Envoy's${obstacle === undefined ? "" : ` (${obstacle})`}`,
+  name: `the Dockerfile's image installs epochd into an Envoy container${
+    obstacle === undefined ? "" : ` (${obstacle})`
+  }`,
   ignore: obstacle !== undefined,
   async fn(t) {
     await using directory = tempDir();
     await using docker = await Docker.start();
     const step = async (name: string, act: () => Promise<void>) => {
-      if (!await t.step(name, act)) throw new Error(`${name}: failed, and the rest builds on it`);
+      if (!await t.step(name, act)) throw new Error(`step "${name}" failed, and the remaining steps depend on it`);
     };
-    // kubelet's emptyDir is open to every user of the pod.
+    // Make the directories world-writable, like a Kubernetes emptyDir.
     for (const name of ["programs", "run", "shm"]) {
       Deno.mkdirSync(directory.at(name));
       Deno.chmodSync(directory.at(name), 0o777);
     }
     Deno.chmodSync(directory.path, 0o755);
 
-    await step("it builds without a network, from images made here", async () => {
+    await step("the image builds offline from local base images", async () => {
       await makeBuildImage(docker, BUILD);
       await docker.must("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
     });
 
-    await step("without ALLOW_SUBSTITUTE_RUNTIME, it builds only with Deno's own runtime", async () => {
+    await step("without ALLOW_SUBSTITUTE_RUNTIME, the image builds only with Deno's own runtime", async () => {
       const { code, stdout, stderr } = await docker.try("build", ...BUILD_ARGS, projectDir);
       if ((await findToolchain(OWN_PROCESSOR)).runtime.substitutePin === undefined) {
         return assert.equal(code, 0, stderr);
@@ -54,7 +61,7 @@ Deno.test({
       assert.match(stdout + stderr, /has the substitute runtime .* pass --build-arg ALLOW_SUBSTITUTE_RUNTIME=true/);
     });
 
-    await step("it holds epochd, glibc and nothing else, and no shell starts in it", async () => {
+    await step("the image contains only epochd and glibc, and no shell", async () => {
       const container = (await docker.must("create", IMAGE)).trim();
       await docker.must("export", "--output", directory.at("image.tar"), container);
       const { stdout } = await new Deno.Command("tar", { args: ["tf", directory.at("image.tar")] }).output();
@@ -76,11 +83,11 @@ Deno.test({
       );
       assert.notEqual(shell.code, 0);
       const bytes = Number(await docker.must("image", "inspect", "--format", "{{.Size}}", IMAGE));
-      // What a node pulls is a third of it.
+      // This is the uncompressed size. A node pulls about a third of it.
       assert.ok(bytes < 110_000_000, `the image has ${bytes} bytes`);
     });
 
-    await step("it builds on a base of one's own as well, which then brings the C library", async () => {
+    await step("the image builds on a custom BASE_IMAGE that provides glibc", async () => {
       await docker.must(
         "load",
         "--input",
@@ -94,7 +101,7 @@ Deno.test({
       );
     });
 
-    await step("the operator has an image of its own", async () => {
+    await step("the operator target builds a separate image", async () => {
       const tag = `${IMAGE}-operator`;
       const build = ["build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--target", "operator"];
       await docker.must(...build, "--tag", tag, projectDir);
@@ -102,7 +109,7 @@ Deno.test({
       assert.match(await docker.must(...run, tag, "--version"), /^epochd-operator \d/);
     });
 
-    await step("its installation is complete, and a second one changes nothing", async () => {
+    await step("install copies all files, and a second run changes nothing", async () => {
       const mount = ["--volume", `${directory.at("programs")}:/opt/epochd`];
       const install = [
         "run",
@@ -123,7 +130,7 @@ Deno.test({
       assert.deepEqual(new Set(await actions()), new Set(["current"]));
     });
 
-    await step("Envoy hot restarts in its own image, read-only, without rights, without a failed request", async () => {
+    await step("Envoy hot restarts in a read-only, unprivileged container without a failed request", async () => {
       await docker.must(
         "load",
         "--input",
@@ -143,7 +150,7 @@ Deno.test({
           `${directory.at("etc")}:/etc/envoy:ro`,
         ],
         ...["--volume", `${directory.at("run")}:/run/epochd`, "--volume", `${directory.at("shm")}:/dev/shm`],
-        // In a pod alone the root of a volume may be open to all: who gets it is said by the pod.
+        // epochd accepts a world-writable volume root only inside a pod, where the pod spec controls access.
         ...["--env", "KUBERNETES_SERVICE_HOST=127.0.0.1"],
         ...["--env", "EPOCHD_API_SOCKET=/run/epochd/api/api.sock", "--entrypoint", "/opt/epochd/epochd", ENVOY, "run"],
         ...["--envoy-path", "/usr/local/bin/envoy", "--envoy-config", "/etc/envoy/envoy.yaml", "--concurrency", "1"],
@@ -165,7 +172,7 @@ Deno.test({
         const { stdout } = await exec("/opt/epochd/epochd", "status", "--json");
         return JSON.parse(stdout).services.envoy.epochs.map(({ epoch }: { epoch: number }) => epoch).join();
       };
-      await until("the second epoch serves alone", async () => await epochs() === "1");
+      await until("epoch 1 is the only running epoch", async () => await epochs() === "1");
       const report = await traffic.stop();
       assert.equal((await held.outcome).kind, "complete");
       assert.deepEqual([report.failed, report.generations], [0, ["first", "second"]], JSON.stringify(report.failures));
@@ -174,7 +181,7 @@ Deno.test({
       const state = JSON.parse(await docker.must("inspect", "--format", "{{json .State}}", "envoy"));
       const log = await docker.try("logs", "--tail", "20", "envoy");
       assert.deepEqual([state.ExitCode, state.OOMKilled], [0, false], log.stderr);
-      await until("nothing of it is left", () => domainSockets(baseId).length === 0);
+      await until("Envoy's hot restart sockets are closed", () => domainSockets(baseId).length === 0);
     });
   },
 });

@@ -1,4 +1,8 @@
-// Owns: a real API server with its etcd and nothing else: no node, no controller. Must not: know what is asked of it.
+/**
+ * Runs a real kube-apiserver with etcd for tests, without nodes or controllers.
+ *
+ * @module
+ */
 import { kubectlPath } from "../cluster/support/binaries.ts";
 import { type Certificate, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { freePorts } from "../support/ports.ts";
@@ -44,7 +48,7 @@ export class ApiServer implements AsyncDisposable {
       ...[`--tls-cert-file=${serving.certPath}`, `--tls-private-key-file=${serving.keyPath}`, `--client-ca-file=${ca}`],
       ...[`--service-account-key-file=${tokens.certPath}`, `--service-account-signing-key-file=${tokens.keyPath}`],
       ...["--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/16"],
-      // No controller makes the service accounts that pods would have.
+      // Disable ServiceAccount admission, because no controller creates the pods' default service account.
       ...["--authorization-mode=RBAC", "--allow-privileged", "--disable-admission-plugins=ServiceAccount"],
     ]);
     const client = clientOf(directory, admin);
@@ -63,7 +67,7 @@ export class ApiServer implements AsyncDisposable {
     }
   }
 
-  /** Of a user with a certificate of that name in the directory. Returns its path. */
+  /** Writes a kubeconfig for the user whose certificate is NAME.crt in the test directory, and returns its path. */
   kubeconfig(name: string): string {
     const file = (end: string) => this.directory.at(`${name}.${end}`);
     const authority = this.directory.at("ca.crt");
@@ -80,13 +84,13 @@ export class ApiServer implements AsyncDisposable {
     );
   }
 
-  /** By the admin. `type`: of a patch. */
+  /** Sends a request as the cluster admin and returns the JSON response. `type` is the content type, for patches. */
   // deno-lint-ignore no-explicit-any
   async ask(method: string, path: string, body?: unknown, type?: string): Promise<any> {
     return await request(this.client, method, `${this.url}${path}`, body, type);
   }
 
-  /** The refusal of a request by another user, or `allowed`; nothing is changed. */
+  /** Sends a dry-run request as `user`. Returns "allowed", or the error message if it is rejected. */
   async dryRun(user: Certificate, method: string, path: string, body?: unknown): Promise<string> {
     const client = clientOf(this.directory, user);
     try {
@@ -100,7 +104,7 @@ export class ApiServer implements AsyncDisposable {
     }
   }
 
-  /** As the user of a kubeconfig. */
+  /** Runs kubectl with the given kubeconfig file. */
   async kubectl(config: string, args: readonly string[], input?: string) {
     const child = new Deno.Command(kubectlPath, {
       args: ["--kubeconfig", config, "--cache-dir", this.directory.at("cache"), ...args],
@@ -116,7 +120,7 @@ export class ApiServer implements AsyncDisposable {
     return { code, stdout: text(stdout), stderr: text(stderr) };
   }
 
-  /** It answers nothing meanwhile. */
+  /** Runs `act` while the API server is frozen with SIGSTOP. */
   async silentDuring(act: () => Promise<void>): Promise<void> {
     const [{ pid }] = this.children as [Deno.ChildProcess];
     Deno.kill(pid, "SIGSTOP");
@@ -129,7 +133,7 @@ export class ApiServer implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const child of this.children) {
-      // Its graceful end takes a minute.
+      // Use SIGKILL, because a graceful shutdown of the API server takes a minute.
       child.kill("SIGKILL");
       await child.status;
     }

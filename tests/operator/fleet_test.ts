@@ -1,4 +1,8 @@
-/** The operator on a real API server, by the chart's own rights: simulated nodes take changes, or don't. */
+/**
+ * Tests the operator against a real API server and simulated nodes, with the chart's RBAC rules and admission policies.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { KubeConfig } from "@kubernetes/client-node";
 import { Kubernetes } from "../../lib/operator/kubernetes.ts";
@@ -13,7 +17,7 @@ const REPOSITORY = "envoyproxy/envoy";
 const NEW_IMAGE = `${REPOSITORY}:distroless-v1.41.0`;
 
 Deno.test({
-  name: `the operator brings changes to a fleet, node by node${suffix}`,
+  name: `the operator rolls out changes to a fleet node by node${suffix}`,
   ignore: obstacle !== undefined,
   async fn(t) {
     await using scene = await FleetScene.start(5, { bad: "bad_traffic" });
@@ -23,7 +27,7 @@ Deno.test({
     scene.operate("one");
     scene.operate("two");
 
-    await t.step("what all nodes have already is proven", async () => {
+    await t.step("the bootstrap that all nodes start with is recorded as proven", async () => {
       const { proven, nodes: count, updated } = await scene.phase(
         "Current",
         ({ proven }) => proven.bootstrap !== undefined,
@@ -33,10 +37,10 @@ Deno.test({
     });
 
     await t.step(
-      "each operator serves what epochd fleet status --json prints, and the leader alone counts nodes",
+      "every replica serves the fleet status, but only the leader exports node metrics",
       async () => {
         for (const port of scene.ports) {
-          await until("it serves the same", async () => {
+          await until("/fleets matches epochd fleet status --json", async () => {
             const served = await (await fetch(`http://127.0.0.1:${port}/fleets`)).json();
             const { stdout } = await scene.epochdFleet("status", "--json");
             assert.deepEqual(served, JSON.parse(stdout));
@@ -51,13 +55,13 @@ Deno.test({
       },
     );
 
-    await t.step("a good bootstrap goes through all", async () => {
+    await t.step("a good bootstrap rolls out to all nodes", async () => {
       await scene.editBootstrap("two");
       await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("two"));
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
     });
 
-    await t.step("a bad one is taken by one node, which goes back; the others never see it", async () => {
+    await t.step("a bad bootstrap is rolled back on the canary and reaches no other node", async () => {
       await scene.editBootstrap("bad");
       const { conditions, failed, failures } = await scene.phase("Stopped");
       assert.deepEqual([failed, failures.at(-1).reason], [1, "VerdictBad"]);
@@ -79,26 +83,26 @@ Deno.test({
       await scene.phase("Current");
     });
 
-    await t.step("another image comes by the slot that stands by, whoever leads meanwhile", async () => {
+    await t.step("a new image rolls out through the standby slots despite leader changes", async () => {
       await scene.editImages(NEW_IMAGE);
       const isDone = async () => (await scene.status()).proven?.images?.a === NEW_IMAGE;
-      // Each costs a Lease of 15 s.
+      // Each kill delays the rollout by the Lease duration of 15 s.
       for (let died = 0; died < 2; died++) {
         await scene.changeOfPods(died + 1);
         await scene.killLeader();
       }
-      await until("every node has it", isDone, { timeoutMs: 180_000, everyMs: 500 });
+      await until("every node has the new image", isDone, { timeoutMs: 180_000, everyMs: 500 });
       for (const { images } of nodes.world.nodes) assert.deepEqual(images, { a: NEW_IMAGE, b: NEW_IMAGE });
     });
 
-    await t.step("an API server that is silent in the middle holds the fleet, and no longer", async () => {
+    await t.step("a rollout continues after the API server was unresponsive", async () => {
       await scene.editBootstrap("three");
       await scene.phase("Rolling");
       await api.silentDuring(() => pause(5_000));
       await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("three"));
     });
 
-    await t.step("epochd fleet holds the fleet and lets it go on, and asks hosts by themselves", async () => {
+    await t.step("epochd fleet pauses and resumes a rollout, and queries hosts directly with --hosts", async () => {
       assert.equal((await scene.epochdFleet("pause", "edge")).code, 0);
       await scene.editBootstrap("four");
       await scene.phase("Paused");
@@ -112,26 +116,29 @@ Deno.test({
       assert.deepEqual(shown[0].status.members.map(({ state }: { state: string }) => state), ["current", "silent"]);
     });
 
-    await t.step("pods that no patch can change are told, and with recreate replaced in waves", async () => {
-      const containers = [{ name: "ready", args: ["--hold", "--more"] }];
-      const path = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
-      await api.ask(
-        "PATCH",
-        path,
-        { spec: { template: { spec: { containers } } } },
-        "application/strategic-merge-patch+json",
-      );
-      const needs = (expected: string) => ({ conditions }: { conditions: { type: string; status: string }[] }) =>
-        conditions.some(({ type, status }) => type === "NeedsNewPods" && status === expected);
-      await scene.phase("Current", needs("True"));
-      nodes.mostAway = 0;
-      await scene.change({ recreate: true });
-      await scene.phase("Current", needs("False"));
-      for (const { spec } of await nodes.pods()) assert.deepEqual(spec!.containers[2]!.args, ["--hold", "--more"]);
-      assert.ok(nodes.mostAway > 0 && nodes.mostAway <= 2, `${nodes.mostAway} nodes without a pod at once`);
-    });
+    await t.step(
+      "a template change that cannot be patched in is reported, and recreate replaces the pods in waves",
+      async () => {
+        const containers = [{ name: "ready", args: ["--hold", "--more"] }];
+        const path = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
+        await api.ask(
+          "PATCH",
+          path,
+          { spec: { template: { spec: { containers } } } },
+          "application/strategic-merge-patch+json",
+        );
+        const needs = (expected: string) => ({ conditions }: { conditions: { type: string; status: string }[] }) =>
+          conditions.some(({ type, status }) => type === "NeedsNewPods" && status === expected);
+        await scene.phase("Current", needs("True"));
+        nodes.mostAway = 0;
+        await scene.change({ recreate: true });
+        await scene.phase("Current", needs("False"));
+        for (const { spec } of await nodes.pods()) assert.deepEqual(spec!.containers[2]!.args, ["--hold", "--more"]);
+        assert.ok(nodes.mostAway > 0 && nodes.mostAway <= 2, `${nodes.mostAway} nodes had no pod at the same time`);
+      },
+    );
 
-    await t.step("the operator's account can do what it is for, and nothing else", async () => {
+    await t.step("the operator's service account has only the permissions that it needs", async () => {
       const pod = "/api/v1/namespaces/edge/pods/pod-node1";
       const patch = (body: unknown, path = pod) => api.dryRun(scene.account, "PATCH", path, body);
       const image = (name: string, image: string) => patch({ spec: { containers: [{ name, image }] } });
@@ -144,10 +151,13 @@ Deno.test({
       assert.equal(await patch({ metadata: { annotations: { "epochd.dev/x": "1" } } }), "allowed");
       assert.equal(await image("envoy-b", `${REPOSITORY}:x`), "allowed");
       assert.equal(await pull({}), "allowed");
-      assert.match(await patch({ metadata: { annotations: { "other.dev/x": "1" } } }), /no other annotation/);
+      assert.match(
+        await patch({ metadata: { annotations: { "other.dev/x": "1" } } }),
+        /only change epochd.dev annotations/,
+      );
       assert.match(await patch({ metadata: { labels: { more: "1" } } }), /labels, finalizers and owners/);
-      assert.match(await image("envoy-b", "attacker/envoy:1"), /no other image/);
-      assert.match(await image("ready", `${REPOSITORY}:x`), /no other image/);
+      assert.match(await image("envoy-b", "attacker/envoy:1"), /only change the image of a slot/);
+      assert.match(await image("ready", `${REPOSITORY}:x`), /only change the image of a slot/);
       assert.match(await pull({ command: ["sh"] }), /do nothing else/);
       assert.match(await pull({ image: "attacker/envoy:1" }), /do nothing else/);
       assert.match(await pull({ volumeMounts: [{ name: "run", mountPath: "/x" }] }), /do nothing else/);
@@ -156,14 +166,14 @@ Deno.test({
         assert.match(await pull(more), /do nothing else/, JSON.stringify(more));
       }
       assert.match(await pull({ terminationMessagePath: "/etc/passwd" }), /do nothing else/);
-      assert.match(await image("envoy-b", `${REPOSITORY}:5000/other`), /no other image/);
+      assert.match(await image("envoy-b", `${REPOSITORY}:5000/other`), /only change the image of a slot/);
       const { tolerations = [] } = (await api.ask("GET", pod)).spec;
       for (
         const spec of [{ activeDeadlineSeconds: 1 }, {
           tolerations: [...tolerations, { key: "more", operator: "Exists" }],
         }]
       ) {
-        assert.match(await patch({ spec }), /no other part of the pod's spec/, JSON.stringify(spec));
+        assert.match(await patch({ spec }), /only change images and ephemeral containers/, JSON.stringify(spec));
       }
       const containers = [{ name: "envoy-b", image: "other/thing:1" }];
       await api.ask("POST", "/api/v1/namespaces/edge/pods", { metadata: { name: "stranger" }, spec: { containers } });
@@ -189,13 +199,16 @@ Deno.test({
       assert.match(await handOn("bootstrap", "four"), /forbidden/i);
     });
 
-    await t.step("a pod with an impossible status is silent, and the others take a change", async () => {
+    await t.step("a pod with an invalid status is reported as silent and does not block the rollout", async () => {
       const epochs = [{ role: "newest", epoch: 0, bootstrapDigest: digestOf("five"), liveForMs: 1e300 }];
       nodes.forgedStatus = JSON.stringify({ services: { envoy: { phase: "serving", epochs } } });
       const { members } = await scene.phase("Current", ({ members }) => members[0].state === "silent");
       assert.match(members[0].problem, /its status is invalid: epochs\.0\.liveForMs/);
       await scene.editBootstrap("five");
-      await until("the others have it", () => served().slice(1).every((digest) => digest === digestOf("five")));
+      await until(
+        "the other nodes have the new bootstrap",
+        () => served().slice(1).every((digest) => digest === digestOf("five")),
+      );
       nodes.forgedStatus = undefined;
     });
 
@@ -225,17 +238,17 @@ Deno.test({
       assert.deepEqual(pods.map(({ metadata }) => metadata!.name), ["own"]);
     });
 
-    await t.step("an EnvoyFleet that makes no sense is refused, and says why", async () => {
+    await t.step("an invalid EnvoyFleet is rejected with a reason", async () => {
       for (
         const [spec, expected] of [
-          [{ abort: true, undo: true }, /exclude each other/],
+          [{ abort: true, undo: true }, /mutually exclusive/],
           [{ hold: "2h", deadline: "1h" }, /deadline must be longer than hold/],
           [{ wave: "0%" }, /wave/],
           [{ canary: 0 }, /canary/],
           [{ workload: { kind: "StatefulSet", name: "x" } }, /Unsupported value/],
         ] as const
       ) await assert.rejects(scene.ask(spec, "other"), expected);
-      await assert.rejects(scene.change({ workload: { name: "other" } }), /workload can't change/);
+      await assert.rejects(scene.change({ workload: { name: "other" } }), /workload is immutable/);
     });
   },
 });

@@ -1,5 +1,8 @@
-// Owns: a fleet of simulated nodes on a real API server, the chart's rights and policies for the operator, and operators as they are released.
-// Must not: judge.
+/**
+ * A test fixture with a real API server, simulated nodes, the chart's RBAC rules and policies, and compiled operators.
+ *
+ * @module
+ */
 import { dirname, join } from "node:path";
 import { parseAllDocuments } from "yaml";
 import { sha256 } from "../../lib/base/content.ts";
@@ -17,19 +20,21 @@ import { KEY, SERVER_NAME, SimulatedNodes } from "./simulated_nodes.ts";
 
 const FLEET = "/apis/epochd.dev/v1alpha1/namespaces/edge/envoyfleets/edge";
 const ACCOUNT = "/CN=system:serviceaccount:edge:edge-epochd-operator";
-/** The bootstrap that the nodes begin with, as the chart writes it. */
+/** The nodes' initial bootstrap, as the chart renders it. */
 export const FIRST = "one\n";
 const PATIENCE: UntilOptions = { timeoutMs: 120_000, everyMs: 200 };
 
 export class FleetScene implements AsyncDisposable {
-  /** By identity. */
+  /** The running operator processes, by leader election identity. */
   readonly #operators = new Map<string, Deno.ChildProcess>();
-  /** Where each operator listens, the killed ones too. */
+  /** The listen port of every operator started so far, including killed ones. */
   readonly ports: number[] = [];
 
   private constructor(readonly api: ApiServer, readonly nodes: SimulatedNodes, readonly account: Certificate) {}
 
-  /** `flaws`: by the text of a bootstrap, or by an image. */
+  /**
+   * Starts the API server and `count` simulated nodes. `flaws` maps a bootstrap text or an image name to how it fails.
+   */
   static async start(count: number, flaws: Readonly<Record<string, Flaw>> = {}): Promise<FleetScene> {
     await compile();
     const api = await ApiServer.start();
@@ -60,7 +65,7 @@ export class FleetScene implements AsyncDisposable {
         [what.includes("/") ? what : digestOf(what), flaw] as const
       );
       const nodes = await SimulatedNodes.start(api, port, count, set.spec.template, digestOf(FIRST), new Map(known));
-      // Once: an operator that starts must not find them half written.
+      // Write these files only once, so that a starting operator never reads them half written.
       api.directory.write("read.key", KEY);
       api.kubeconfig("operator");
       return new FleetScene(api, nodes, makeCertificate(api.directory, "operator", { subject: ACCOUNT }));
@@ -70,7 +75,7 @@ export class FleetScene implements AsyncDisposable {
     }
   }
 
-  /** A fleet as people write it. */
+  /** Creates an EnvoyFleet, with `spec` overriding the test defaults. */
   async ask(spec: Readonly<Record<string, unknown>> = {}, name = "edge"): Promise<void> {
     const wanted = { workload: { name: "edge-epochd" }, canary: 1, wave: 2, hold: "1s", deadline: "1m", ...spec };
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name }, spec: wanted };
@@ -121,10 +126,10 @@ export class FleetScene implements AsyncDisposable {
     return child;
   }
 
-  /** By SIGKILL, in the middle of whatever it does; another one starts in its place. */
+  /** Kills the leading operator with SIGKILL and starts a replacement. */
   async killLeader(): Promise<void> {
     const lease = "/apis/coordination.k8s.io/v1/namespaces/edge/leases/edge-epochd-operator";
-    const leader = await until("a living operator leads", async () => {
+    const leader = await until("a running operator is the leader", async () => {
       const { spec } = await this.api.ask("GET", lease);
       return this.#operators.get(spec.holderIdentity) && spec.holderIdentity;
     }, PATIENCE);
@@ -135,7 +140,7 @@ export class FleetScene implements AsyncDisposable {
     this.operate(`${leader}-next`);
   }
 
-  /** Until the operators have made so many more changes to pods. */
+  /** Waits until the pods have been modified `count` more times. */
   async changeOfPods(count: number): Promise<void> {
     const versions = async () =>
       (await this.nodes.pods()).map(({ spec, metadata }) => JSON.stringify([spec, metadata?.annotations]));
@@ -148,7 +153,7 @@ export class FleetScene implements AsyncDisposable {
     }
   }
 
-  /** `epochd fleet ...` of an administrator. */
+  /** Runs `epochd fleet ARGS` as the cluster admin. */
   async epochdFleet(...args: string[]): Promise<Pick<CommandResult, "code" | "stdout">> {
     const [program, ...first] = epochdCommand();
     const env = { KUBECONFIG: this.api.directory.at("admin.conf"), PATH: dirname(kubectlPath) };
@@ -174,7 +179,7 @@ export class FleetScene implements AsyncDisposable {
     for (const child of this.#operators.values()) {
       try {
         child.kill("SIGKILL");
-      } catch { /* It has ended. */ }
+      } catch { /* The operator has already exited. */ }
       await child.status;
     }
     await this.nodes[Symbol.asyncDispose]();

@@ -1,5 +1,9 @@
-// Owns: the pods of a fleet as objects of an API server, and what kubelet and epochd would make of them: their status, their API over TLS.
-// Must not: know the operator. How a node takes a change is tests/support/fleet_world.ts.
+/**
+ * Simulates kubelet and epochd for a fleet's pods on a real API server: it maintains the pods' status and serves
+ * epochd's API over TLS. tests/support/fleet_world.ts models how a node reacts to a change.
+ *
+ * @module
+ */
 import type { V1Pod, V1PodTemplateSpec } from "@kubernetes/client-node";
 import type { Reading, Slot } from "../../lib/fleet/model.ts";
 import { sha256 } from "../../lib/base/content.ts";
@@ -13,7 +17,7 @@ export const SERVER_NAME = "epochd.edge.test";
 export const KEY = "epochd_read_test";
 const PODS = "/api/v1/namespaces/edge/pods";
 const DAEMON_SET = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
-/** Nodes live so much faster. */
+/** Simulated time runs this many times faster than real time. */
 const HASTE = 10;
 const LOOK_MS = 200;
 
@@ -21,9 +25,9 @@ export class SimulatedNodes implements AsyncDisposable {
   readonly world: FleetWorld;
   readonly #listeners: readonly Deno.TlsListener[];
   #looks: Promise<void> = Promise.resolve();
-  /** Requests that epochds were asked. */
+  /** Number of requests that the simulated epochd APIs have received. */
   asked = 0;
-  /** Nodes that were without a pod at once. */
+  /** The largest number of nodes that had no pod at the same time. */
   mostAway = 0;
   /** Replaces the body of the status that the first node serves. */
   forgedStatus: string | undefined;
@@ -42,7 +46,7 @@ export class SimulatedNodes implements AsyncDisposable {
     });
   }
 
-  /** A pod on each of `count` nodes, by the template; `bootstrap`: the digest that they serve. */
+  /** Creates a pod from the template on each of `count` nodes. `bootstrap` is the digest that they initially serve. */
   static async start(
     api: ApiServer,
     port: number,
@@ -70,7 +74,9 @@ export class SimulatedNodes implements AsyncDisposable {
     await this.api.ask("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
   }
 
-  /** As a DaemonSet and epochd do: by the template of now, with what the operator has handed on. */
+  /**
+   * Creates a replacement pod from the current template, with the bootstrap that the operator published for new pods.
+   */
   async #makeNext(at: number): Promise<void> {
     const { spec } = await this.api.ask("GET", DAEMON_SET);
     const { data } = await this.api.ask("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted");
@@ -80,7 +86,7 @@ export class SimulatedNodes implements AsyncDisposable {
     await this.#makePod(at, spec.template);
   }
 
-  /** Of the first node. */
+  /** The IP address of the first node's pod. */
   get address(): string {
     return addressOf(0);
   }
@@ -89,17 +95,17 @@ export class SimulatedNodes implements AsyncDisposable {
     return (await this.api.ask("GET", PODS)).items;
   }
 
-  /** By `kubectl delete pod`: resolves when the next pod of that node is there. */
+  /** Deletes a pod and waits for its replacement. */
   async renew({ metadata }: V1Pod): Promise<void> {
     const path = `${PODS}/${metadata!.name}`;
     await this.api.ask("DELETE", path);
-    await until("the next pod", async () => {
+    await until("the replacement pod exists", async () => {
       const { metadata: now, status } = await this.api.ask("GET", path);
       return now.uid !== metadata!.uid && status.podIP !== undefined;
     });
   }
 
-  /** kubelet brings an edit, and epochd sees it. */
+  /** Simulates kubelet delivering an edited bootstrap, given by its digest, to all pods. */
   see(bootstrap: string): void {
     this.world.goal = { ...this.world.goal, bootstrap };
   }
@@ -132,7 +138,7 @@ export class SimulatedNodes implements AsyncDisposable {
     }
   }
 
-  /** kubelet ends what is deleted, and the DaemonSet makes another one. */
+  /** Simulates kubelet removing deleted pods and the DaemonSet controller replacing them. */
   async #replace(pods: readonly V1Pod[]): Promise<void> {
     const ending = pods.filter(({ metadata }) => metadata!.deletionTimestamp !== undefined);
     const podless = [...this.world.nodes.keys()].filter((at) =>
@@ -143,7 +149,7 @@ export class SimulatedNodes implements AsyncDisposable {
     for (const at of podless) await this.#makeNext(at);
   }
 
-  /** What kubelet tells of containers that were added. */
+  /** Simulates kubelet pulling the images of new ephemeral containers and reporting their status. */
   async #pull({ metadata, spec, status }: V1Pod): Promise<void> {
     const containers = spec!.ephemeralContainers ?? [];
     if (containers.length === (status?.ephemeralContainerStatuses ?? []).length) return;
@@ -188,7 +194,7 @@ export class SimulatedNodes implements AsyncDisposable {
   }
 }
 
-/** All of 127.0.0.0/8 leads here. */
+/** Returns the pod IP address of a node index. Every address in 127.0.0.0/8 reaches the local listener. */
 const addressOf = (at: number) => `127.20.${Math.floor(at / 250)}.${at % 250 + 1}`;
 
 function placeOf(address: string): number {
@@ -196,7 +202,7 @@ function placeOf(address: string): number {
   return high! * 250 + low! - 1;
 }
 
-/** As `GET /v1/status` has it. */
+/** Converts a simulated slot status into a service entry of epochd's `GET /v1/status` response. */
 function statusOf(reading: Exclude<Reading, { kind: "silent" }>): unknown {
   const refused = reading.refusals.map(({ detail, bootstrap, isVerdict, mark }) => ({
     refusal: { name: isVerdict ? "verdict_bad" : "bootstrap_invalid", detail },

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Owns: a machine of its own for one systemd and one package manager: this one's root, with every change in memory, so that it is gone
-# with the machine; /mnt/upper has all that differs. Network and /dev/shm are those of this one. What is in $1/put goes into its root.
+# Boots systemd on an in-memory overlay of this machine's root, for testing packages. /mnt/upper holds all changes. The
+# network and /dev/shm are shared with the host. The content of $1/put is copied into the new root.
 set -e
 dir=$1
 mount --make-rprivate /
@@ -17,7 +17,7 @@ mount --rbind /sys "$root/sys"
 for path in run tmp var/tmp; do mount -t tmpfs -o mode=1777 tmpfs "$root/$path"; done
 chmod 755 "$root/run"
 mkdir -p "$root/run/systemd" "$root/run/lock"
-# As far as this machine has it; systemd tracks a unit's processes by it.
+# systemd needs cgroups to track a unit's processes. Use cgroup v2 if the kernel allows it, otherwise v1.
 mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup" 2>/dev/null || {
   mount -t tmpfs tmpfs "$root/sys/fs/cgroup"
   mkdir -p "$root/sys/fs/cgroup/systemd"

@@ -1,4 +1,8 @@
-/** The deb and the rpm on a machine of their own with a real systemd: install, upgrade under traffic, remove. */
+/**
+ * Installs, upgrades under traffic and removes the deb and the rpm in an isolated system with a real systemd.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { digestOf } from "../../lib/install/file_copy.ts";
@@ -26,11 +30,11 @@ import { boot, type Booted, whyNoSystemd } from "../systemd/host.ts";
 interface Family {
   readonly program: string;
   readonly install: readonly string[];
-  /** Everything that a person has not written. */
+  /** The command that removes everything except files created or edited by the user. */
   readonly remove: readonly string[];
 }
 
-// On Debian, rpm asks for these flags; nothing there has come as an rpm that could be depended on.
+// rpm needs these flags on Debian, where none of the dependencies were installed as rpms.
 const rpm = ["--force-debian", "--nodeps", "--dbpath", "/var/lib/rpm"];
 const families: Readonly<Record<(typeof PACKAGERS)[number], Family>> = {
   deb: { program: "dpkg", install: ["dpkg", "--install"], remove: ["dpkg", "--purge", "epochd"] },
@@ -41,7 +45,7 @@ for (const packager of PACKAGERS) {
   const { program, install, remove } = families[packager];
   const why = whyNoSystemd() ?? debianProgram(program).obstacle;
   Deno.test({
-    name: `${packager}: install, upgrade under traffic, remove + no request fails, nothing is left${
+    name: `${packager}: an upgrade drops no request, and removal leaves only the user's files${
       why === undefined ? "" : ` (skipped: ${why})`
     }`,
     ignore: why !== undefined,
@@ -55,7 +59,11 @@ for (const packager of PACKAGERS) {
       await using here = await boot(join(projectDir, "tests/packages/host.sh"), directory, baseId);
 
       await must(here, ...install, `/packages/${version}.${packager}`);
-      assert.equal(await here.show("ActiveState"), "inactive", "there is no configuration of a person yet");
+      assert.equal(
+        await here.show("ActiveState"),
+        "inactive",
+        "the package must not start epochd before it is configured",
+      );
       await must(here, "sh", "-c", `sed -i 's/base_id: 1/base_id: ${baseId}\\n    ${TIMES}/' /etc/epochd/epochd.yaml`);
       await must(here, "systemctl", "enable", "--now", "epochd");
       assert.equal(await here.show("StatusText"), "epoch 0 (Envoy 1.40.0) serves");
@@ -64,7 +72,7 @@ for (const packager of PACKAGERS) {
       const traffic = startTraffic({ port: listenPort });
       await must(here, ...install, `/packages/${OTHER_VERSION}.${packager}`);
       await until(
-        "the new epochd is alone",
+        "only the new epochd's epoch is running",
         async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
       );
       assertNoFailures(await traffic.stop());
@@ -85,7 +93,7 @@ for (const packager of PACKAGERS) {
         "/etc/epochd/mine",
         ...(packager === "rpm" ? ["/etc/epochd/epochd.yaml.rpmsave"] : []),
       ];
-      // What this test itself has put there.
+      // Ignore the files that this test created itself.
       const own = /^\/(packages|etc\/systemd\/system\/epochd\.service\.d)(\/|$)/;
       const paths = left.map((path) => path.replace("/mnt/upper", "")).filter((path) => !own.test(path));
       assert.deepEqual(paths.sort(), expected.sort());
@@ -102,7 +110,9 @@ async function must(here: Booted, ...command: readonly string[]): Promise<string
   return stdout;
 }
 
-/** `put/`: Envoy, the packages of two versions, and what systemd needs where no other unit comes up. */
+/**
+ * Fills `put/`, which is copied into the test system, with Envoy, packages of two versions and minimal systemd units.
+ */
 async function pack(directory: TempDir, packager: string): Promise<void> {
   await compile();
   for (
@@ -127,7 +137,7 @@ async function pack(directory: TempDir, packager: string): Promise<void> {
   }
 }
 
-/** The same with another epochd, and the list of digests that belongs to it. */
+/** Returns the release files with epochd replaced by a build of another version, and the checksum manifest updated. */
 async function other(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
   const epochd = await writeOtherVersion(directory.at("epochd"));
   const digests = await Promise.all(

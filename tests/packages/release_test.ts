@@ -1,4 +1,8 @@
-/** `make release` as another person would do it: in two folders, the same bytes, which the programs of each family can read. */
+/**
+ * Builds the release in two directories and checks that the results are identical and readable by standard tools.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { version } from "../../lib/base/version.ts";
@@ -12,9 +16,7 @@ const why = ["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))
   .find(({ obstacle }) => obstacle !== undefined)?.obstacle;
 
 Deno.test({
-  name: `make release in two folders + the same bytes, signed, and readable by others${
-    why ? ` (skipped: ${why})` : ""
-  }`,
+  name: `make release is reproducible, signed, and readable by dpkg, rpm and skopeo${why ? ` (skipped: ${why})` : ""}`,
   ignore: why !== undefined,
   async fn() {
     await using first = tempDir();
@@ -47,7 +49,7 @@ Deno.test({
     ]);
     const { components } = JSON.parse(Deno.readTextFileSync(join(one, `epochd-${version}.cdx.json`)));
     const parts = components.map(({ name }: { name: string }) => name);
-    // One of each program.
+    // The SBOM must list a dependency of epochd and one of the operator.
     for (const name of ["hono", "@kubernetes/client-node"]) assert.ok(parts.includes(name), `${name} in ${parts}`);
     for (const [deb, rpm, image] of [["amd64", "x86_64", "amd64"], ["arm64", "aarch64", "arm64"]] as const) {
       const debian = await run("dpkg-deb", "--field", join(one, `epochd_${version}-1_${deb}.deb`), "Architecture");
@@ -68,7 +70,7 @@ Deno.test({
   },
 });
 
-/** Without a repository, as from a source archive. */
+/** Copies the sources into `folder` without .git, as in a source archive, and builds the release there. */
 async function release(folder: TempDir, secretKey: string): Promise<void> {
   const list = await run("git", "-C", projectDir, "ls-files", "--cached", "--others", "--exclude-standard");
   for (const path of list.trim().split("\n")) {

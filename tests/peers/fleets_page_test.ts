@@ -45,7 +45,7 @@ Deno.test({
       browser.value<string[]>("[...document.querySelectorAll('td:first-child')].map((one) => one.innerText)");
 
     await browser.go(`http://localhost:${listener.port}/`);
-    await shows(/has not told any fleet yet/);
+    await shows(/has not read the fleets from the API server yet/);
     operate();
     await shows(/edge\s+Current\s+200 of 200 nodes/);
     assert.equal((await rows()).length, NODES);
@@ -73,12 +73,12 @@ Deno.test({
     const { now } = Date;
     try {
       Date.now = () => now() + 60_000;
-      await shows(/hears nothing of the API server\. What is shown is of \d/);
+      await shows(/cannot reach the Kubernetes API server\. Showing data from \d/);
     } finally {
       Date.now = now;
     }
     await listener.close();
-    await shows(/The operator does not answer .* What is shown is of \d/);
+    await shows(/The operator is unreachable .* Showing data from \d/);
     assert.equal((await rows()).length, NODES, "what was seen last stays");
     assert.deepEqual(browser.complaints, []);
     const own = `http://localhost:${listener.port}/`;

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Owns: a machine of its own for one systemd: PID, mount, cgroup and IPC namespaces; network and /dev/shm are those of this one.
-# In $1: units/ (for /etc/systemd/system), bin/ (for /usr/local/bin), etc/ (for /etc). Becomes systemd.
+# Runs systemd as PID 1 in new PID, mount, cgroup and IPC namespaces. The network and /dev/shm are shared with the host.
+# $1 must contain units/ (for /etc/systemd/system), bin/ (for /usr/local/bin) and etc/ (for /etc).
 set -e
 dir=$1
 mount --make-rprivate /
@@ -15,7 +15,7 @@ mount --bind "$dir/bin" /usr/local/bin
 mount -t tmpfs -o mode=755 tmpfs /var/lib
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/systemd /run/lock
-# As far as this machine has it; systemd tracks a unit's processes by it.
+# systemd needs cgroups to track a unit's processes. Use cgroup v2 if the kernel allows it, otherwise v1.
 mount -t cgroup2 cgroup2 /sys/fs/cgroup 2>/dev/null || {
   mount -t tmpfs tmpfs /sys/fs/cgroup
   mkdir -p /sys/fs/cgroup/systemd

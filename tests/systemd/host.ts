@@ -1,5 +1,9 @@
-// Owns: a real systemd as PID 1 of its own namespaces, with epochd's unit installed as docs/operations.md says.
-// Must not: judge, or touch this machine's own systemd. Network and /dev/shm are shared with the test.
+/**
+ * Runs a real systemd as PID 1 in its own namespaces, with epochd's unit installed as docs/operations.md describes. The
+ * network and /dev/shm are shared with the test.
+ *
+ * @module
+ */
 
 import { copyFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,45 +22,45 @@ const NAMESPACES = ["--pid", "--mount", "--cgroup", "--ipc", "--uts"];
 const SYSTEMD = "/lib/systemd/systemd";
 export const unitDir: string = join(projectDir, "deploy/systemd");
 
-/** Why there can be no systemd of one's own here; undefined where there can. */
+/** Returns why a private systemd cannot run on this machine, or undefined if it can. */
 export function whyNoSystemd(): string | undefined {
   if (Deno.uid() !== 0) return "needs root";
   try {
     Deno.statSync(SYSTEMD);
     const { success } = new Deno.Command("unshare", { args: [...NAMESPACES, "--fork", "true"], stderr: "null" })
       .outputSync();
-    return success ? undefined : "no namespaces here";
+    return success ? undefined : "cannot create namespaces";
   } catch {
     return "no systemd on this machine";
   }
 }
 
 export interface HostOptions {
-  /** Envoy outlives epochd: the field of epochd.yaml, and deploy/systemd's drop-in for it. */
+  /** Lets Envoy outlive epochd, by setting `on_supervisor_death: serve` and installing outlive.conf. */
   readonly outlives?: boolean;
   readonly bootstrap: BootstrapOptions;
 }
 
 export interface Host extends Booted {
-  /** Of the host, seen from inside and outside alike. */
+  /** Path at which the test can edit the bootstrap that epochd reads inside the namespaces. */
   readonly bootstrapPath: string;
 }
 
 export interface Booted extends AsyncDisposable {
   readonly directory: TempDir;
   run(...command: readonly string[]): Promise<CommandResult>;
-  /** One property of the unit. */
+  /** Returns one property of the epochd unit from `systemctl show`. */
   show(property: string): Promise<string>;
-  /** What epochd and its Envoys wrote. */
+  /** Returns the output of epochd and its Envoys. */
   log(): string;
-  /** A pid of inside, as this side has it. */
+  /** Returns the PIDs, in the test's namespace, of the processes with this name that run under the test systemd. */
   pids(name: string): number[];
 }
 
 export async function startHost({ outlives = false, bootstrap }: HostOptions): Promise<Host> {
   await compile();
   const directory = tempDir();
-  // The unit's user looks for its executables there.
+  // The unit's user must be able to reach the executables in this directory.
   await Deno.chmod(directory.path, 0o755);
   const baseId = freeBaseId();
   await layOut(directory, baseId, outlives, bootstrap);
@@ -64,7 +68,10 @@ export async function startHost({ outlives = false, bootstrap }: HostOptions): P
   return { ...booted, bootstrapPath: directory.at("etc-copy/envoy/envoy.yaml") };
 }
 
-/** The script gets the directory, and becomes systemd; the directory goes with the host. */
+/**
+ * Runs `script DIRECTORY` in new namespaces, where it must exec systemd. Disposing the result also deletes the
+ * directory.
+ */
 export async function boot(script: string, directory: TempDir, baseId: number): Promise<Booted> {
   const child = new Deno.Command("unshare", {
     args: [...NAMESPACES, "--fork", "--kill-child=SIGKILL", script, directory.path],
@@ -92,7 +99,7 @@ export async function boot(script: string, directory: TempDir, baseId: number): 
     async [Symbol.asyncDispose]() {
       await run("systemctl", "stop", "epochd").catch(() => {});
       const pid = init();
-      // Its PID 1: the namespace goes with it.
+      // Killing PID 1 kills every process in its namespace.
       if (pid !== undefined) Deno.kill(pid, "SIGKILL");
       await child.status;
       await read;
@@ -102,7 +109,7 @@ export async function boot(script: string, directory: TempDir, baseId: number): 
     },
   };
   try {
-    await until("systemd answers", async () => (await run("systemctl", "is-active", "idle.target")).code === 0);
+    await until("systemd has started", async () => (await run("systemctl", "is-active", "idle.target")).code === 0);
   } catch (error) {
     await host[Symbol.asyncDispose]();
     throw new Error(`systemd did not come up: ${said}`, { cause: error });
@@ -124,7 +131,7 @@ async function layOut(
   for (const name of programFiles) await copyFile(join(distDir, name), dir.at("bin", name));
   await copyFile(envoyPath(), dir.at("bin/envoy"));
   dir.write("units/idle.target", "[Unit]\nDefaultDependencies=no\n");
-  // No other unit comes up here, the journal neither.
+  // Drop the unit's dependencies and log to a file, because no other unit runs here, not even journald.
   const here = ["[Unit]", "DefaultDependencies=no", "Wants=", "After=", "[Service]"];
   const output = ["Output", "Error"].map((stream) => `Standard${stream}=append:${dir.at("epochd.log")}`);
   dir.write("units/epochd.service.d/10-host.conf", `${[...here, ...output].join("\n")}\n`);
@@ -132,7 +139,7 @@ async function layOut(
   if (outlives) {
     await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
   }
-  // No test waits for the end of ten minutes: a predecessor ends when it is empty.
+  // The 10 m parent shutdown time is never reached, because with until_empty the old Envoy exits once it is idle.
   const [drain, boundTime] = outlives ? ["on_supervisor_death: serve", "4s"] : ["drain: until_empty", "10m"];
   const times = `drain_time: 2s\n    parent_shutdown_time: ${boundTime}\n    concurrency: 1\n    watch_config: false`;
   dir.write(

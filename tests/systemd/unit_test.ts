@@ -1,4 +1,8 @@
-/** deploy/systemd under a real systemd (PID 1 of namespaces of its own), with a real Envoy under traffic. */
+/**
+ * Tests deploy/systemd under a real systemd in its own namespaces, with a real Envoy under traffic.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { writeOtherVersion } from "../compiled/upgrade_fixture.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
@@ -35,7 +39,10 @@ async function host(outlives = false): Promise<{ here: Host; port: number; ports
 
 const EPOCHD = "/usr/local/bin/epochd";
 
-/** Only the one that hangs has a short watchdog: a busy machine may keep the others waiting for seconds. */
+/**
+ * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
+ * machine.
+ */
 async function hang(here: Host, pid: number): Promise<void> {
   Deno.kill(pid, "SIGSTOP");
   const asMain = ["systemd-notify", `--pid=${await here.show("MainPID")}`, "WATCHDOG_USEC=1000000"];
@@ -43,25 +50,31 @@ async function hang(here: Host, pid: number): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-test("start, reload, upgrade, back and stop as a unit + nothing failed, the main process follows, no restart", async () => {
+test("the unit starts, reloads, upgrades, rolls back and stops without a failed request or a restart", async () => {
   const { here, port } = await host();
   await using _ = here;
   const started = await here.run("systemctl", "start", "epochd");
   assert.equal(started.code, 0, started.stderr);
-  // One without CPU is "not ready" for a moment.
-  await until("it says so", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
+  // Poll, because an epochd that is starved of CPU briefly reports "not ready".
+  await until(
+    "the unit's status shows epoch 0 serving",
+    async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves",
+  );
   const traffic = startTraffic({ port });
 
   const reloaded = await here.run("systemctl", "reload", "epochd");
   assert.equal(reloaded.code, 0, reloaded.stderr);
-  await until("epoch 1 is alone", async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves");
+  await until(
+    "epoch 1 is the only running epoch",
+    async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
+  );
 
-  // A reload that is refused is a failed one, and nothing else.
+  // A refused bootstrap must fail `systemctl reload` and leave the unit active.
   const good = Deno.readTextFileSync(here.bootstrapPath);
   Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
   assert.equal((await here.run("systemctl", "reload", "epochd")).code, 1);
   const refused = /^epoch 1 \(Envoy 1\.40\.0\) serves; last refused: bootstrap_invalid: /;
-  await until("the refusal is told", async () => refused.test(await here.show("StatusText")));
+  await until("the unit's status shows the refusal", async () => refused.test(await here.show("StatusText")));
   assert.equal(await here.show("ActiveState"), "active");
   Deno.writeTextFileSync(here.bootstrapPath, good);
 
@@ -73,13 +86,16 @@ test("start, reload, upgrade, back and stop as a unit + nothing failed, the main
     const { from, to: { pid } } = JSON.parse(stdout);
     assert.equal(String(from.pid), before);
     assert.equal(await here.show("MainPID"), String(pid));
-    await until("it speaks", async () => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serves`);
+    await until(
+      "the new epochd reports its status",
+      async () => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serves`,
+    );
     assert.equal(here.pids("epochd").length, 1);
   }
   assert.equal(await here.show("NRestarts"), "0");
   assertNoFailures(await traffic.stop());
 
-  // A main process that systemd had not taken for its child would be killed in the middle of its drain.
+  // If systemd did not treat the upgraded epochd as its child, it would kill it during the drain and break this stream.
   const held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
   const stream = held.hold({ chunks: 10, everyMs: 50 });
   await stream.opened;
@@ -91,21 +107,21 @@ test("start, reload, upgrade, back and stop as a unit + nothing failed, the main
   await held.stop();
 });
 
-test("a start that fails at boot is tried again, ever less often, and is never given up", async () => {
+test("systemd keeps retrying a failed start until it succeeds", async () => {
   const { here } = await host();
   await using _ = here;
   const good = Deno.readTextFileSync(here.bootstrapPath);
-  // As a certificate that is not there yet: exit code 3 within milliseconds.
+  // An invalid bootstrap makes epochd exit with code 3 within milliseconds, as a missing certificate would.
   Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
   assert.notEqual((await here.run("systemctl", "start", "epochd")).code, 0);
-  // systemd's own limit is five starts in ten seconds.
-  await until("six more tries", async () => Number(await here.show("NRestarts")) >= 6);
-  await until("it is being tried", async () => await here.show("ActiveState") === "activating");
+  // Wait for more restarts than systemd's default limit of five starts in ten seconds.
+  await until("systemd has restarted the unit six times", async () => Number(await here.show("NRestarts")) >= 6);
+  await until("the unit is activating", async () => await here.show("ActiveState") === "activating");
   Deno.writeTextFileSync(here.bootstrapPath, good);
-  await until("it serves", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
+  await until("epoch 0 serves", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
 });
 
-test("a supervisor that hangs is found by the watchdog, one that is killed is started again", async () => {
+test("systemd restarts an epochd that hangs or is killed", async () => {
   const { here } = await host();
   await using _ = here;
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
@@ -116,12 +132,12 @@ test("a supervisor that hangs is found by the watchdog, one that is killed is st
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
     });
-    await until("it serves again", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
+    await until("epoch 0 serves again", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
     assert.equal(await here.show("ActiveState"), "active");
   }
 });
 
-test("the new supervisor is killed before it has taken over + the unit stays as it is, nothing failed", async () => {
+test("killing the new epochd before it takes over leaves the unit unchanged and drops no request", async () => {
   const { here, port, ports } = await host();
   await using _ = here;
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
@@ -134,7 +150,7 @@ test("the new supervisor is killed before it has taken over + the unit stays as 
   const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } as const;
   Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, xds }));
   const command = here.run(EPOCHD, "upgrade", "--to", other);
-  const next = await until("the new one is there", () => here.pids("epochd").find((pid) => isNext(pid)), {
+  const next = await until("the new epochd process has started", () => here.pids("epochd").find((pid) => isNext(pid)), {
     everyMs: 1,
   });
   Deno.kill(next, "SIGKILL");
@@ -142,14 +158,14 @@ test("the new supervisor is killed before it has taken over + the unit stays as 
   assert.equal(code, 1);
   assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL/);
   await until(
-    "the old one says so",
+    "the old epochd reports the failed upgrade",
     async () => /upgrade failed: it ended by SIGKILL/.test(await here.show("StatusText")),
   );
   assert.deepEqual([await here.show("MainPID"), await here.show("NRestarts")], [main, "0"]);
   assertNoFailures(await traffic.stop());
 });
 
-test("on_supervisor_death: serve with outlive.conf, kill -9, a hang, an upgrade, kill -9 again + nothing failed", async () => {
+test("with outlive.conf, no request fails when epochd is killed, hangs or is upgraded", async () => {
   const { here, port } = await host(true);
   await using _ = here;
   const started = await here.run("systemctl", "start", "epochd");
@@ -163,19 +179,19 @@ test("on_supervisor_death: serve with outlive.conf, kill -9, a hang, an upgrade,
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
     });
-    await until("it has taken over", () => isAlone(epoch));
+    await until("the restarted epochd has taken over", () => isAlone(epoch));
   }
   const other = await writeOtherVersion(here.directory.at("new/epochd"));
   const { code, stderr } = await here.run(EPOCHD, "upgrade", "--to", other);
   assert.equal(code, 0, stderr);
-  await until("the upgrade is over", () => isAlone(3));
-  // The launcher is found, although the new one was started from a copy elsewhere.
+  await until("the upgrade has finished", () => isAlone(3));
+  // The reload must find epochd-launch, although the upgraded epochd was started from a copy in another directory.
   const reloaded = await here.run("systemctl", "reload", "epochd");
   assert.equal(reloaded.code, 0, reloaded.stderr);
-  await until("the reload is over", () => isAlone(4));
+  await until("the reload has finished", () => isAlone(4));
   Deno.kill(main(), "SIGKILL");
   await until("restarted", async () => await here.show("NRestarts") === "3");
-  await until("it has taken over", () => isAlone(5));
+  await until("the restarted epochd has taken over", () => isAlone(5));
   assertNoFailures(await traffic.stop());
   assert.equal((await here.run("systemctl", "stop", "epochd")).code, 0);
   assert.equal(await here.show("ActiveState"), "inactive");
@@ -201,7 +217,7 @@ const analyze = (() => {
 })();
 
 Deno.test({
-  name: `the unit's exposure, by systemd-analyze security, is below 4${
+  name: `the unit's exposure score in systemd-analyze security is below 4${
     analyze ? "" : " (skipped: no systemd-analyze)"
   }`,
   ignore: !analyze,
@@ -212,6 +228,6 @@ Deno.test({
     const figure = Number(
       /Overall exposure level for epochd\.service: ([\d.]+)/.exec(new TextDecoder().decode(stdout))?.[1],
     );
-    await context.step(`it is ${figure}`, () => assert.ok(figure < 4));
+    await context.step(`the score is ${figure}`, () => assert.ok(figure < 4));
   },
 });

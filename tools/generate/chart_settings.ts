@@ -1,7 +1,11 @@
-/** The chart's `settings`: their names, and charts/epochd/files/settings.json, which tells those of epochd.yaml from the flags. */
+/**
+ * Derives the Helm chart's `settings` values and charts/epochd/files/settings.json from the flags of `epochd run`.
+ *
+ * @module
+ */
 import { type Flag, runFlags } from "../../lib/config/fields/flags.ts";
 
-/** What the chart decides itself, and what does nothing in a pod, by flag. */
+/** Flags that are not offered as chart settings, because the chart sets them itself or they have no effect in a pod. */
 const chartFlags: readonly string[] = [
   "envoy-path",
   "envoy-config",
@@ -19,12 +23,15 @@ const chartFlags: readonly string[] = [
   "upgrade-public-key",
 ];
 
-/** Named as the flags are, with _ for -. */
+/** The chart's settings as [name, flag] pairs. A name is the flag's name with `_` instead of `-`. */
 export const chartSettings: readonly (readonly [string, Flag])[] = runFlags
   .filter(({ field }) => !chartFlags.includes(field.flag))
   .map((flag) => [flag.field.flag.replaceAll("-", "_"), flag]);
 
-/** A static setting needs another supervisor, so it is a flag: its change replaces the pods. The others have their section and key here. */
+/**
+ * Generates settings.json, which maps each non-static setting to its section and key in epochd.yaml. The chart passes
+ * static settings as flags instead, so that changing one replaces the pods.
+ */
 export function settingsInFile(): string {
   const places = chartSettings
     .filter(([, { field }]) => field.lifecycle !== "static")

@@ -1,6 +1,8 @@
 /**
- * README's figures: lines of the last reports of `make bench` and `make soak`, and every line that misses its bound.
- * Owns which of them; what they say is the reports'.
+ * Generates the README's table of benchmark figures from the last reports of `make bench` and `make soak`. It lists the
+ * selected figures and every figure that missed its limit.
+ *
+ * @module
  */
 import { join } from "node:path";
 import { projectDir } from "../toolchain.ts";
@@ -23,7 +25,7 @@ interface Soak {
   readonly byTrigger: readonly { readonly asked: number; readonly done: number }[];
 }
 
-/** Each has to match a figure of the report; those that were measured compiled come first. */
+/** The figures to show, by name. Each pattern must match at least one figure in the report. */
 const CLAIMS: readonly RegExp[] = [
   /^dropped in /,
   /^failed of .* held open/,
@@ -54,7 +56,7 @@ export function figuresTable(): string {
   return table(["figure", "measured", "bound"], [soakRow(read<Soak>("bench/soak.json")), ...rows]);
 }
 
-/** What is measured from source as well as compiled is shown compiled. */
+/** Returns the other figures that missed their limit. If a figure has a compiled variant, only that one counts. */
 function missedOf(figures: readonly Figure[], claimed: readonly Figure[]): readonly Figure[] {
   const hasCompiled = ({ name }: Figure) => figures.some((other) => other.name === name + COMPILED);
   return figures.filter((figure) => !figure.passed && !claimed.includes(figure) && !hasCompiled(figure));

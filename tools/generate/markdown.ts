@@ -1,4 +1,4 @@
-/** Tables of Markdown. Owns what a cell must not hold. */
+/** Renders a Markdown table, escaping `|` in cells. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]) => `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |\n`;
   return line(head) + line(head.map(() => "---")) + rows.map(line).join("");

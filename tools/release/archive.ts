@@ -1,4 +1,8 @@
-/** The archives of a release: epochd with all that belongs to it, and the chart. Owns their form: tar.gz with one folder on top. */
+/**
+ * Writes the release's tar.gz archives, for epochd and for the Helm chart. Each has one top-level directory.
+ *
+ * @module
+ */
 import { globSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { projectDir } from "../toolchain.ts";
@@ -21,7 +25,7 @@ export async function writeArchive(folder: string, files: readonly ArchiveFile[]
   await Deno.remove(raw);
 }
 
-/** As `helm package` makes it, but for the times that it writes. */
+/** Packages the Helm chart like `helm package`, but with fixed timestamps. */
 export async function writeChart(out: string): Promise<void> {
   const chart = join(projectDir, "charts/epochd");
   const paths = globSync(`${chart}/**/*`, { withFileTypes: true }).filter((entry) => entry.isFile())
@@ -29,7 +33,7 @@ export async function writeChart(out: string): Promise<void> {
   await writeArchive("epochd", paths.map((from) => ({ path: relative(chart, from), from, mode: 0o644 })), out);
 }
 
-/** All above a file, the outermost first. */
+/** Returns all parent directories of a path, outermost first. */
 export function foldersOf(path: string): readonly string[] {
   const above = dirname(path);
   return above === "." || above === "/" ? [] : [...foldersOf(above), above];

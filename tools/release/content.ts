@@ -1,4 +1,8 @@
-/** What a release brings to a node, and where a package puts it. Owns both lists. Must not: pack anything. */
+/**
+ * Lists the files of a release, with their paths in the archive and in the deb and rpm packages.
+ *
+ * @module
+ */
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
 import { manifestName, modeOf, programFiles } from "../../lib/install/manifest.ts";
@@ -8,15 +12,15 @@ import { projectDir } from "../toolchain.ts";
 import { epochdPage, printed, probePage } from "./man.ts";
 
 export interface ReleaseFile {
-  /** In the archive; absent: it is in packages alone. */
+  /** Path in the tar.gz archive. Undefined if the file is only in the packages. */
   readonly path?: string;
-  /** Where a deb or an rpm puts it; absent: it is in the archive alone. */
+  /** Path at which the deb and the rpm install the file. Undefined if it is only in the archive. */
   readonly installed?: string;
   readonly from: string | Uint8Array;
   readonly mode: number;
 }
 
-/** The name of a signature beside what it signs. */
+/** File name suffix of a minisign signature. */
 export const SIGNATURE = ".minisig";
 
 const HOME = "/usr/lib/epochd";
@@ -85,5 +89,5 @@ function file(from: string, path: string, installed: string): ReleaseFile {
 
 function text(path: string | undefined, content: string, installed: string): ReleaseFile {
   const from = new TextEncoder().encode(content);
-  return { ...(path === undefined ? {} : { path }), from, mode: 0o644, installed };
+  return { path, from, mode: 0o644, installed };
 }

@@ -1,6 +1,8 @@
 /**
- * A container image for both processors, as an OCI layout in one tar, without a daemon or a registry.
- * Owns how an image is made of what tools/image_root.ts names, as the Dockerfile does, and the layout.
+ * Builds the release's multi-arch container images as OCI archives, without a Docker daemon or a registry. They have
+ * the same content as the Dockerfile's images.
+ *
+ * @module
  */
 import { createHash } from "node:crypto";
 import { createReadStream, createWriteStream, existsSync } from "node:fs";
@@ -17,12 +19,12 @@ import { IMAGE_FILES, imageHome, type ImageProgram } from "../image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "../processor.ts";
 import { writeTar } from "../tar.ts";
 
-/** The user of distroless images. */
+/** The non-root user of distroless images. */
 export const IMAGE_USER = "65532:65532";
 
 const TYPE = "application/vnd.oci.image";
 
-/** `name`: of the image, with its tag. */
+/** Describes the container image of one program for one CPU architecture. `name` includes the tag. */
 export async function programImage(program: ImageProgram, name: string, processor: Processor): Promise<ImageSpec> {
   const dist = distOf(processor);
   const programs = IMAGE_FILES[program].map((file): ImageFile => {
@@ -39,7 +41,7 @@ export async function programImage(program: ImageProgram, name: string, processo
   };
 }
 
-/** No loader of another processor can be asked here: all that glibc has for programs. */
+/** Returns a fixed list of glibc files for another CPU architecture, whose loader cannot be run here to list them. */
 async function otherGlibc(processor: Processor): Promise<readonly SystemFile[]> {
   const libraries = await bringOther(processor);
   const { triplet } = PROCESSORS[processor];
@@ -56,12 +58,12 @@ interface Descriptor {
   readonly size: number;
 }
 
-/** `skopeo copy --all oci-archive:OUT docker://...` brings it into a registry. */
+/** Writes a multi-arch OCI archive to `out`. Push it with `skopeo copy --all oci-archive:OUT docker://...`. */
 export async function writeOciArchive(specs: readonly ImageSpec[], work: string, out: string): Promise<void> {
   const blobs = new Map<string, string | Uint8Array>();
   const add = async (mediaType: string, from: string | Uint8Array): Promise<Descriptor> => {
     const hex = typeof from === "string" ? await digestOf(from) : createHash("sha256").update(from).digest("hex");
-    if (hex === undefined) throw new Error(`${from} has gone`);
+    if (hex === undefined) throw new Error(`${from} does not exist`);
     blobs.set(hex, from);
     const size = typeof from === "string" ? (await Deno.stat(from)).size : from.length;
     return { mediaType: `${TYPE}.${mediaType}`, digest: `sha256:${hex}`, size };
@@ -96,7 +98,7 @@ export async function writeOciArchive(specs: readonly ImageSpec[], work: string,
   await writeTar(out, files.map((file) => ({ ...file, mode: 0o644 })));
 }
 
-/** As gzip does, without a name or a time. */
+/** Gzips a file reproducibly, with no file name or timestamp in the header. */
 export async function compress(from: string, to: string): Promise<void> {
   if (!existsSync(from)) throw new Error(`${from} does not exist`);
   await pipeline(createReadStream(from), createGzip({ level: 6 }), createWriteStream(to));

@@ -1,15 +1,19 @@
-/** The manual pages, made of what `--help` says. Owns their form; the words are the commands' own. */
+/**
+ * Generates the man pages from the `--help` output of each command.
+ *
+ * @module
+ */
 import { main } from "../../lib/app/main.ts";
 import { openTerminal } from "../../lib/cli/output/terminal.ts";
 import { help as probeHelp } from "../../lib/native/probe/words.ts";
 import { version } from "../../lib/base/version.ts";
 
-/** What a command of epochd prints. */
+/** Runs an epochd command in this process and returns its standard output. */
 export async function printed(...args: string[]): Promise<string> {
   let text = "";
   const terminal = { ...openTerminal(), colour: false, out: (part: string) => void (text += part) };
   const code = await main(args, terminal);
-  if (code !== 0) throw new Error(`epochd ${args.join(" ")} ended with ${code}`);
+  if (code !== 0) throw new Error(`epochd ${args.join(" ")} exited with code ${code}`);
   return text;
 }
 
@@ -23,12 +27,12 @@ export async function epochdPage(): Promise<string> {
     ...sections,
     ".SH SEE ALSO",
     ".BR epochd\\-probe (1),",
-    "configuration.md, operations.md and the others beside README.md",
+    "configuration.md, operations.md and the other documents installed with README.md",
   ]);
 }
 
 export function probePage(): string {
-  return page("epochd-probe", "says whether an epochd is ready", [
+  return page("epochd-probe", "checks whether epochd is ready", [
     ".SH USAGE",
     verbatim(probeHelp),
     ".SH SEE ALSO",
@@ -36,7 +40,9 @@ export function probePage(): string {
   ]);
 }
 
-/** `epochd envoy --help` is Envoy's own, and asks for one. */
+/**
+ * Commands that get no section in the man page. `epochd envoy --help` prints Envoy's help and needs an Envoy binary.
+ */
 const WITHOUT_PAGE: readonly string[] = ["help", "envoy"];
 
 async function commandsBelow(path: string): Promise<readonly string[]> {
@@ -60,7 +66,7 @@ function page(name: string, purpose: string, lines: readonly string[]): string {
   return [title, ".SH NAME", `${escaped(name)} \\- ${escaped(purpose)}`, ...lines, ""].join("\n");
 }
 
-/** As it stands in the terminal. */
+/** Formats text as a roff block that keeps its line breaks and spacing. */
 function verbatim(text: string): string {
   return [".nf", ...text.trimEnd().split("\n").map((line) => `\\&${escaped(line)}`), ".fi"].join("\n");
 }

@@ -1,4 +1,8 @@
-/** The deb and the rpm, by nfpm. Owns what its configuration says. Must not: say what is in them. */
+/**
+ * Builds the deb and rpm packages with nfpm.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import config from "../../deno.json" with { type: "json" };
 import { type Processor, PROCESSORS } from "../processor.ts";
@@ -13,11 +17,11 @@ export interface PackageOptions {
   readonly processor: Processor;
   readonly content: readonly ReleaseFile[];
   readonly timeSeconds: number;
-  /** For what nfpm must find as files. */
+  /** Scratch directory for nfpm's configuration and for generated files. */
   readonly work: string;
-  /** A directory; nfpm names the files as each family does. */
+  /** Output directory. nfpm names the packages by the deb and rpm conventions. */
   readonly out: string;
-  /** Default: that of deno.json. */
+  /** Package version. Defaults to the version in deno.json. */
   readonly version?: string;
 }
 
@@ -67,14 +71,14 @@ async function contentsOf(content: readonly ReleaseFile[], work: string): Promis
       src = join(work, `file-${at}`);
       await Deno.writeFile(src, from as Uint8Array);
     }
-    // What a person has changed there is kept.
+    // Mark files in /etc as configuration, so that an upgrade keeps the user's edits.
     const type = installed.startsWith("/etc/") ? { type: "config|noreplace" } : {};
     return { src, dst: installed, ...type, file_info: { mode, owner: "root", group: "root" } };
   }));
   const links = ["epochd", "epochd-probe"].map((name) => {
     return { src: `../lib/epochd/${name}`, dst: `/usr/bin/${name}`, type: "symlink" };
   });
-  // Directories that no package owns would stay behind.
+  // List epochd's directories in the package, or they would be left behind on removal.
   const own = new Set(
     installed.flatMap(({ installed }) => foldersOf(installed)).filter((path) => /\/epochd(\/|$)/.test(path)),
   );

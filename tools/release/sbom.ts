@@ -1,6 +1,8 @@
 /**
- * What is in a release, with licences: CycloneDX, by its own library.
- * Owns the parts that no lock file knows: Deno, musl, GCC's runtime, glibc of the image.
+ * Generates the release's CycloneDX software bill of materials. It lists the npm dependencies and the components that
+ * are not in the lock file: Deno, musl, libgcc and glibc.
+ *
+ * @module
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -47,7 +49,7 @@ export async function sbom(runtime: Runtime, timeSeconds: number): Promise<strin
     {
       name: "libgcc",
       licence: "GPL-3.0-or-later WITH GCC-exception-3.1",
-      description: "libgcc_s.so.1, beside epochd",
+      description: "libgcc_s.so.1, installed next to epochd",
     },
     { name: "glibc", licence: "LGPL-2.1-or-later", description: "in the container images only" },
   ];
@@ -77,14 +79,17 @@ function substituteParts({ substitutePin }: Runtime): readonly Part[] {
 function component(type: Enums.ComponentType, { name, version, licence, purl, description }: Part): Models.Component {
   return new Models.Component(type, name, {
     bomRef: `${name}@${version ?? ""}`,
-    ...(version === undefined ? {} : { version }),
-    ...(purl === undefined ? {} : { purl }),
-    ...(description === undefined ? {} : { description }),
+    version,
+    purl,
+    description,
     licenses: new Models.LicenseRepository([new Models.LicenseExpression(licence)]),
   });
 }
 
-/** Those that the code of the executables imports, and theirs in turn: not the ones of tests and tools. */
+/**
+ * Lists the npm packages that the executables import, directly or transitively. Test and tool dependencies are
+ * excluded.
+ */
 async function npmParts(): Promise<readonly Part[]> {
   const found = new Map<string, NpmPackage>();
   for (const entry of ["main.ts", "operator.ts"]) {

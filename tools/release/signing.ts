@@ -1,15 +1,16 @@
 /**
- * Signatures by minisign, whose program must be installed. The secret key is the text of its file, in MINISIGN_SECRET_KEY, so that a
- * pipeline's secret will do; MINISIGN_PASSWORD opens it where it has a password.
- * Owns how the program is called. Must not: leave the key anywhere.
+ * Signs release files with the `minisign` program, which must be installed. MINISIGN_SECRET_KEY holds the content of
+ * the key file, so that a CI secret can supply it. MINISIGN_PASSWORD holds the key's password, if it has one.
+ *
+ * @module
  */
 
 export interface Signer {
-  /** The text of a .minisig file. */
+  /** Signs a file and returns the content of its .minisig signature. */
   sign(path: string, comment: string): Promise<string>;
 }
 
-/** Undefined where no key is given. */
+/** Creates a signer from the environment, or returns undefined if MINISIGN_SECRET_KEY is not set. */
 export function signerOf(environment: Pick<typeof Deno.env, "get">): Signer | undefined {
   const key = environment.get("MINISIGN_SECRET_KEY");
   if (key === undefined || key === "") return undefined;
@@ -27,11 +28,11 @@ export function signerOf(environment: Pick<typeof Deno.env, "get">): Signer | un
           stderr: "piped",
         }).spawn();
         const writer = child.stdin.getWriter();
-        // One that needs no password closes it.
+        // The write can fail, because minisign does not read stdin if the key has no password.
         await writer.write(new TextEncoder().encode(`${password}\n`)).catch(() => {});
         await writer.close().catch(() => {});
         const { success, stderr } = await child.output();
-        if (!success) throw new Error(`minisign can't sign ${path}: ${new TextDecoder().decode(stderr).trim()}`);
+        if (!success) throw new Error(`minisign cannot sign ${path}: ${new TextDecoder().decode(stderr).trim()}`);
         return await Deno.readTextFile(signature);
       } finally {
         await Deno.remove(folder, { recursive: true });

@@ -1,8 +1,12 @@
-// Owns: what `make check` asks beside tests: format, lint, types, documentation of the core, generated files. Must not: run tests.
+/**
+ * The static checks of `make check`: format, lint, types, import layers, JSDoc in lib/core and generated files.
+ *
+ * @module
+ */
 import { existsSync, globSync } from "node:fs";
 import { projectDir } from "../toolchain.ts";
 
-/** The names of the checks that failed. Each says its result when it ends. */
+/** Runs the static checks, printing each result, and returns the names of those that failed. */
 export async function runChecks(print: (line: string) => void): Promise<readonly string[]> {
   const checks: Record<string, () => Promise<Result>> = {
     "format": () => runDeno(["fmt", "--check"]),
@@ -31,7 +35,9 @@ interface Result {
   readonly text: string;
 }
 
-/** Each export of the core has a comment that says what it is. Deno asks the same of each field, which would be noise. */
+/**
+ * Checks that every export in lib/core has JSDoc. `deno doc --lint` also demands it on every field, which is ignored.
+ */
 async function lintDocumentation(): Promise<Result> {
   const files = globSync("lib/core/**/*.ts");
   if (files.length === 0) return { isOk: true, text: "" };

@@ -17,12 +17,17 @@ export interface FileOutcome extends Run {
 }
 
 const SLOWEST_FILES = 15;
-/** Enough to know a test of a file by. */
+/** Maximum length of the `--filter` value in a rerun command. It is enough to identify a test within its file. */
 const FILTER_LENGTH = 60;
-/** Of an error. CI may keep no more of the output than its end, so the reason stands there. */
+/**
+ * Maximum length of an error in the summary. Errors are repeated there because CI may keep only the end of the output.
+ */
 const ERROR_LENGTH = 1_000;
 
-/** `failedSteps` describes each static check or preparation step that failed. Each counts as one failure. */
+/**
+ * Prints the test summary and returns the totals. Each of `failedSteps` (static checks, preparation) counts as one
+ * failure.
+ */
 export function report(
   outcomes: readonly FileOutcome[],
   failedSteps: readonly string[],
@@ -56,14 +61,14 @@ export function report(
   };
 }
 
-const OUTSIDE = "it can't be loaded, failed outside of its tests, or took too long";
+const OUTSIDE = "the file failed to load, threw outside a test, or timed out";
 
 interface FailedTest {
-  /** What runs it. */
+  /** Path of the test file. */
   readonly path: string;
-  /** Absent: the file as a whole. */
+  /** Name of the test. Undefined if the whole file failed. */
   readonly name?: string;
-  readonly error?: string | undefined;
+  readonly error?: string;
 }
 
 function failures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
@@ -75,7 +80,10 @@ function failures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
   ];
 }
 
-/** Deno filters by a part of the name; the longest part that means nothing to make, to the shell or to Deno will do. */
+/**
+ * Returns the command that reruns one test. Its filter is the longest part of the name that has no character special to
+ * make, the shell or Deno.
+ */
 function commandFor(path: string, name: string | undefined): string {
   if (name === undefined) return `make test ARGS='${path}'`;
   const [test = name] = name.split(" > ");

@@ -6,18 +6,18 @@
 import { outputOf, run } from "../run.ts";
 
 export interface Requirements {
-  /** For any other user, the runner skips the whole suite. */
+  /** The suite needs root. The runner skips it for any other user. */
   readonly root?: true;
   readonly go?: true;
-  /** helm and Kubernetes, which the runner builds from Go modules into the user's cache folder. */
+  /** The suite needs helm and Kubernetes, which the runner builds from Go modules into the user's cache folder. */
   readonly kubernetes?: true;
-  /** aioquic, which the runner installs into .tools/. */
+  /** The suite needs the HTTP/3 client aioquic, which the runner installs into .tools/. */
   readonly http3?: true;
   /** Names of Debian packages. */
   readonly packages?: readonly string[];
 }
 
-/** The Debian packages that a node of the test cluster consists of. */
+/** The Debian packages needed to run a node of the test cluster. */
 export const CLUSTER_PACKAGES: readonly string[] = [
   "containerd",
   "containernetworking-plugins",

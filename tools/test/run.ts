@@ -7,27 +7,27 @@ import { GO_BUILD_TIMEOUT_MS } from "../../tests/support/system/go.ts";
 import { projectDir } from "../toolchain.ts";
 import type { TestFile } from "./suites.ts";
 
-/** A file that runs for longer counts as hung. The longest one takes ten minutes. */
+/** Timeout for one test file. The slowest file takes ten minutes. */
 const FILE_TIMEOUT_MS = 20 * 60_000;
 
 export interface TestCase {
   readonly name: string;
   readonly outcome: "passed" | "failed" | "skipped";
-  /** Why it failed, without the stack. */
+  /** The failure message, without the stack trace. */
   readonly error?: string;
 }
 
 export interface Run {
   readonly cases: readonly TestCase[];
-  /** It failed as a whole: a file can't be loaded, an error outside of any test, or the time limit. */
+  /** True if the whole file failed: it did not load, threw outside a test, or timed out. */
   readonly isBroken: boolean;
   readonly durationMs: number;
 }
 
 export interface RunOptions {
-  readonly filter?: string | undefined;
-  /** Gets what the tests print, when they have ended. Default: it is printed as it comes. */
-  readonly output?: ((text: Uint8Array) => void) | undefined;
+  readonly filter?: string;
+  /** Receives the file's output once it has finished. By default the output is streamed to the terminal. */
+  readonly output?: (text: Uint8Array) => void;
 }
 
 export async function denoTest({ path, suite }: TestFile, { filter, output }: RunOptions = {}): Promise<Run> {
@@ -48,7 +48,7 @@ export async function denoTest({ path, suite }: TestFile, { filter, output }: Ru
     });
     const isOk = output === undefined ? (await command.spawn().status).success : await collect(command, output);
     const text = await Deno.readTextFile(junit);
-    // To Deno, a test that the filter leaves out is a skipped one.
+    // Deno reports tests that `--filter` excludes as skipped, so drop them.
     const cases = casesIn(text).filter(({ outcome }) => filter === undefined || outcome !== "skipped");
     const isBroken = !isOk && !cases.some(({ outcome }) => outcome === "failed");
     return { cases, isBroken, durationMs: performance.now() - startMs };
@@ -78,7 +78,10 @@ async function collect(command: Deno.Command, output: (text: Uint8Array) => void
   return success;
 }
 
-/** A file that could not be loaded is not in the report. A step of a test is a case of its own, named `TEST > STEP`. */
+/**
+ * Parses the test cases in a JUnit report. A test step is a separate case named `TEST > STEP`, and a file that failed
+ * to load has no cases.
+ */
 function casesIn(junit: string): readonly TestCase[] {
   return junit.split("<testcase ").slice(1).map((text): TestCase => {
     const isFailed = /<(failure|error)\b/.test(text);
@@ -90,7 +93,7 @@ function casesIn(junit: string): readonly TestCase[] {
   });
 }
 
-/** The first one of this name. */
+/** Returns the value of the first XML attribute with this name, or "" if there is none. */
 function attribute(text: string, name: string): string {
   return unescape(text.match(new RegExp(`\\b${name}="([^"]*)"`))?.[1] ?? "");
 }

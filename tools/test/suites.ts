@@ -23,7 +23,9 @@ export interface Suite {
 
 const CLUSTER: Requirements = { root: true, go: true, kubernetes: true, packages: CLUSTER_PACKAGES };
 
-/** In the order in which they start: suites with long files come early, so that no long file runs alone at the end. */
+/**
+ * The suites in start order. Those with slow files come early, so that no slow file is left running alone at the end.
+ */
 export const SUITES: readonly Suite[] = [
   { name: "unit", group: "default", isCpuBound: true },
   { name: "transcripts", group: "default", isCpuBound: true },

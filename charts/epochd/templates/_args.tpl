@@ -1,4 +1,6 @@
-{{- /* Takes {root, slot}. Arguments of `epochd run`: what the chart decides, then the settings that belong to the pod, sorted by name. */ -}}
+{{- /*
+ * Renders the arguments of `epochd run`: the chart's own flags, then the static settings by name. Takes {root, slot}.
+ */ -}}
 {{- define "epochd.runArgs" -}}
 {{- $port := include "epochd.metricsPort" . -}}
 {{- with .root -}}
@@ -57,18 +59,18 @@
 {{- end }}
 {{- end }}
 {{- range .Values.envoy.args }}
-{{- /* One word, so that a value that begins with a dash is no flag of epochd. */}}
+{{- /* Use the --flag=value form, so that epochd does not parse a value with a leading dash as a flag. */}}
 - {{ printf "--envoy-arg=%s" (toString .) | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{- /* Takes {root, slot}. The containers of a pod share its ports: slot b answers on the next one. */ -}}
+{{- /* Renders a slot's metrics port. Containers share the pod's ports, so slot b uses the next one. Takes {root, slot}. */ -}}
 {{- define "epochd.metricsPort" -}}
 {{- add .root.Values.metrics.port (eq .slot "b" | ternary 1 0) -}}
 {{- end }}
 
-{{- /* Arguments of Envoy itself, where it runs alone. */ -}}
+{{- /* Renders Envoy's arguments for running without epochd. */ -}}
 {{- define "epochd.envoyArgs" -}}
 - -c
 - {{ printf "/etc/envoy/%s" .Values.envoy.configMapKey | quote }}

@@ -1,67 +1,67 @@
-{{- /* Refuses what Kubernetes would accept and users would regret. Prints nothing. */ -}}
+{{- /* Fails on combinations of values that Kubernetes would accept but that cannot work. Renders nothing. */ -}}
 {{- define "epochd.checks" -}}
 {{- $hot := .Values.hotRestart -}}
 {{- $marginMs := 5000 -}}
 {{- if and $hot.surge (not $hot.crossPod) -}}
-{{- fail "hotRestart.surge true: expected hotRestart.crossPod true too, two pods of a node can't take over from each other without it" -}}
+{{- fail "hotRestart.surge requires hotRestart.crossPod: without it, the new pod on a node cannot take over from the old one" -}}
 {{- end -}}
 {{- if and $hot.crossPod (not $hot.enabled) -}}
-{{- fail "hotRestart.crossPod true: expected hotRestart.enabled true too" -}}
+{{- fail "hotRestart.crossPod requires hotRestart.enabled" -}}
 {{- end -}}
 {{- if and $hot.crossPod (not .Values.hostNetwork) -}}
-{{- fail "hotRestart.crossPod true: expected hostNetwork true too, epochs hand over through sockets of one network namespace" -}}
+{{- fail "hotRestart.crossPod requires hostNetwork: a hot restart needs both Envoys in the same network namespace" -}}
 {{- end -}}
 {{- if $hot.slots -}}
 {{- if not $hot.enabled -}}
-{{- fail "hotRestart.slots true: expected hotRestart.enabled true too" -}}
+{{- fail "hotRestart.slots requires hotRestart.enabled" -}}
 {{- end -}}
 {{- if or $hot.crossPod $hot.surge -}}
-{{- fail "hotRestart.slots true: expected crossPod and surge false, a pod hands over between its own containers or to another pod" -}}
+{{- fail "hotRestart.slots cannot be combined with crossPod or surge: a pod hands over either between its own containers or to another pod" -}}
 {{- end -}}
 {{- if .Values.hostNetwork -}}
-{{- fail "hotRestart.slots true: expected hostNetwork false, a pod that is replaced would meet the old one on the node's network" -}}
+{{- fail "hotRestart.slots cannot be combined with hostNetwork: a replacement pod would conflict with the old one on the node's network" -}}
 {{- end -}}
 {{- if .Values.ports -}}
-{{- fail "ports: expected none with hotRestart.slots, two containers of a pod can't declare the same; listeners need no declaration" -}}
+{{- fail "ports must be empty with hotRestart.slots: two containers of a pod cannot declare the same port, and listeners work without a declaration" -}}
 {{- end -}}
 {{- if and .Values.metrics.enabled (eq (int .Values.metrics.port) 65535) -}}
-{{- fail "metrics.port 65535: expected less with hotRestart.slots, slot b listens on the next port" -}}
+{{- fail "metrics.port must be below 65535 with hotRestart.slots: slot b listens on the next port" -}}
 {{- end -}}
 {{- else if or .Values.envoy.slots.a .Values.envoy.slots.b -}}
-{{- fail "envoy.slots: expected hotRestart.slots true too, a pod with one container has envoy.image" -}}
+{{- fail "envoy.slots requires hotRestart.slots: use envoy.image for a pod with one Envoy container" -}}
 {{- end -}}
 {{- if and (eq .Values.kind "Deployment") (or $hot.crossPod .Values.hostNetwork) -}}
-{{- fail "kind Deployment: expected hostNetwork and hotRestart.crossPod false, two of its pods may come to one node" -}}
+{{- fail "kind Deployment cannot be combined with hostNetwork or hotRestart.crossPod: two of its pods may be scheduled on the same node" -}}
 {{- end -}}
 {{- if and .Values.hostNetwork .Values.ports -}}
-{{- fail "ports: expected none with hostNetwork, a surge pod would stay Pending for want of free ports; listeners need no declaration" -}}
+{{- fail "ports must be empty with hostNetwork: a surge pod would stay Pending because the ports are taken, and listeners work without a declaration" -}}
 {{- end -}}
 {{- if and .Values.hostNetwork .Values.networkPolicy.enabled -}}
-{{- fail "networkPolicy.enabled true: expected hostNetwork false, network policies don't apply to pods on the node's network" -}}
+{{- fail "networkPolicy.enabled cannot be combined with hostNetwork: network policies do not apply to pods on the node's network" -}}
 {{- end -}}
 {{- if .Values.operator.enabled -}}
 {{- if not (and $hot.enabled .Values.metrics.enabled (eq .Values.metrics.scheme "https")) -}}
-{{- fail "operator.enabled true: expected hotRestart.enabled, and metrics.enabled with scheme https: the operator asks the pods' API" -}}
+{{- fail "operator.enabled requires hotRestart.enabled, and metrics.enabled with scheme https: the operator queries the pods' API" -}}
 {{- end -}}
 {{- if eq .Values.rollout.onConfigChange "roll" -}}
-{{- fail "operator.enabled true: expected rollout.onConfigChange hotRestart, with roll Kubernetes replaces the pods by itself" -}}
+{{- fail "operator.enabled requires rollout.onConfigChange=hotRestart: with roll, Kubernetes itself replaces the pods" -}}
 {{- end -}}
 {{- if not .Values.operator.api.serverName -}}
-{{- fail "operator.api.serverName: expected a name in the certificate of metrics.tls, the operator verifies it" -}}
+{{- fail "operator.api.serverName is required: the operator verifies this name in the metrics.tls certificate" -}}
 {{- end -}}
 {{- if not .Values.operator.api.key.secretName -}}
-{{- fail "operator.api.key.secretName: expected a Secret with a key of role read" -}}
+{{- fail "operator.api.key.secretName is required: a Secret with an API key that has the read role" -}}
 {{- end -}}
 {{- end -}}
 {{- if not .Values.podSecurityContext.runAsUser -}}
-{{- fail "podSecurityContext.runAsUser: expected a number over 0, Envoy runs as a user other than root" -}}
+{{- fail "podSecurityContext.runAsUser must be greater than 0: Envoy must not run as root" -}}
 {{- end -}}
 {{- if eq .Values.rollout.onConfigChange "roll" -}}
 {{- if .Values.envoy.existingConfigMap -}}
-{{- fail "rollout.onConfigChange roll: expected no envoy.existingConfigMap, the chart sees no edit of a ConfigMap that it does not manage" -}}
+{{- fail "rollout.onConfigChange=roll cannot be combined with envoy.existingConfigMap: the chart cannot detect edits to a ConfigMap that it does not manage" -}}
 {{- end -}}
 {{- if hasKey .Values.settings "watch_config" -}}
-{{- fail "settings.watch_config: expected none with rollout.onConfigChange roll, which turns it off" -}}
+{{- fail "settings.watch_config must not be set with rollout.onConfigChange=roll, which turns it off" -}}
 {{- end -}}
 {{- end -}}
 {{- if $hot.enabled -}}
@@ -74,7 +74,7 @@
 {{- $grace := int .Values.terminationGracePeriodSeconds -}}
 {{- $graceMs := sub (mul 1000 $grace) $marginMs -}}
 {{- if ge $drainMs $parentMs -}}
-{{- fail (printf "settings.drain_time %s: must be less than settings.parent_shutdown_time (%s), or a predecessor ends before it has drained" $drain $parent) -}}
+{{- fail (printf "settings.drain_time %s: must be less than settings.parent_shutdown_time (%s), or the old Envoy is shut down before it has drained" $drain $parent) -}}
 {{- end -}}
 {{- if ge $parentMs $graceMs -}}
 {{- fail (printf "settings.parent_shutdown_time %s: must be less than terminationGracePeriodSeconds (%d) minus 5 s, or kubelet kills a predecessor that still drains" $parent $grace) -}}
@@ -93,42 +93,42 @@
 {{- $metrics := .Values.metrics -}}
 {{- range $gate := list "podMonitor" "prometheusRule" "dashboard" -}}
 {{- if and (get $metrics $gate).enabled (not $metrics.enabled) -}}
-{{- fail (printf "metrics.%s.enabled true: expected metrics.enabled true too, without it epochd answers only inside its pod" $gate) -}}
+{{- fail (printf "metrics.%s.enabled requires metrics.enabled: without it, epochd's metrics are only reachable inside its pod" $gate) -}}
 {{- end -}}
 {{- end -}}
 {{- if $metrics.enabled -}}
 {{- if not .Values.hotRestart.enabled -}}
-{{- fail "metrics.enabled true: expected hotRestart.enabled true too, the metrics are epochd's" -}}
+{{- fail "metrics.enabled requires hotRestart.enabled: the metrics come from epochd" -}}
 {{- end -}}
 {{- if hasKey .Values.settings "metrics_listen" -}}
-{{- fail "settings.metrics_listen: expected none with metrics.enabled, metrics.scheme http sets it" -}}
+{{- fail "settings.metrics_listen must not be set with metrics.enabled: use metrics.scheme=http instead" -}}
 {{- end -}}
 {{- if eq $metrics.scheme "http" -}}
 {{- if or $metrics.tls.secretName $metrics.keys.secretName $metrics.podMonitor.authorization.secretName $metrics.podMonitor.tlsConfig -}}
-{{- fail "metrics.scheme http: expected no Secrets and no podMonitor.tlsConfig, it is plain and asks for no key; https does" -}}
+{{- fail "metrics.scheme=http uses neither TLS nor API keys: remove the Secrets and podMonitor.tlsConfig, or use https" -}}
 {{- end -}}
 {{- else -}}
 {{- if not $metrics.tls.secretName -}}
-{{- fail "metrics.tls.secretName: expected a Secret with certificate and private key for metrics.scheme https; http needs none, and shows the metrics to every client that reaches the port" -}}
+{{- fail "metrics.tls.secretName is required with metrics.scheme=https: a Secret with the certificate and private key. http needs none, but exposes the metrics to any client that can reach the port" -}}
 {{- end -}}
 {{- if not $metrics.keys.secretName -}}
-{{- fail "metrics.keys.secretName: expected a Secret with a keys file, every client needs a key: epochd key create prometheus --role read --file keys" -}}
+{{- fail "metrics.keys.secretName is required with metrics.scheme=https: a Secret with a keys file. Create one with: epochd key create prometheus --role read --file keys" -}}
 {{- end -}}
 {{- range $key := list "api_listen" "api_tls_cert" "api_tls_key" "api_keys_file" -}}
 {{- if hasKey $.Values.settings $key -}}
-{{- fail (printf "settings.%s: expected none with metrics.enabled, which sets it" $key) -}}
+{{- fail (printf "settings.%s must not be set with metrics.enabled, which sets it" $key) -}}
 {{- end -}}
 {{- end -}}
 {{- with $metrics.podMonitor -}}
 {{- if .enabled -}}
 {{- if not .authorization.secretName -}}
-{{- fail "metrics.podMonitor.authorization.secretName: expected a Secret with the key that Prometheus sends" -}}
+{{- fail "metrics.podMonitor.authorization.secretName is required: a Secret with the API key that Prometheus sends" -}}
 {{- end -}}
 {{- if not (or .tlsConfig.ca .tlsConfig.serverName .tlsConfig.insecureSkipVerify) -}}
-{{- fail "metrics.podMonitor.tlsConfig: expected ca, serverName or insecureSkipVerify, pods are scraped by an IP that no public certificate names" -}}
+{{- fail "metrics.podMonitor.tlsConfig needs ca, serverName or insecureSkipVerify: pods are scraped by IP address, which no public certificate covers" -}}
 {{- end -}}
 {{- if and $.Values.settings.api_client_ca (not (and .tlsConfig.cert .tlsConfig.keySecret)) -}}
-{{- fail "metrics.podMonitor.tlsConfig: expected cert and keySecret with settings.api_client_ca, which requires a client certificate" -}}
+{{- fail "metrics.podMonitor.tlsConfig needs cert and keySecret: settings.api_client_ca requires a client certificate" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -136,8 +136,10 @@
 {{- end -}}
 {{- end }}
 
-{{- /* A surge pod beside one that can't hand over to it would be a second Envoy on the same ports. Sees the cluster on install and
-       upgrade; `helm template` has none, so the user who applies its output has to keep this rule. */ -}}
+{{- /*
+ * Fails if surge is enabled while a running pod cannot hand over, which would put two Envoys on the same ports. `helm
+ * template` cannot query the cluster, so its users must follow this rule themselves.
+ */ -}}
 {{- define "epochd.checkTransition" -}}
 {{- $identity := include "epochd.identity" . -}}
 {{- $selector := include "epochd.selectorLabels" . | fromYaml -}}
@@ -153,6 +155,6 @@
 {{- end -}}
 {{- end -}}
 {{- if $others -}}
-{{- fail (printf "hotRestart.surge true: expected every pod to hand over already, %d can't (%s): upgrade with hotRestart.surge=false first, wait until that roll has ended, then set surge. Expected of each pod: %s" (len $others) (join ", " $others) $identity) -}}
+{{- fail (printf "hotRestart.surge requires that every running pod can hand over, but %d cannot (%s). Upgrade with hotRestart.surge=false first, wait for that rollout to finish, then enable surge. Required epochd/identity annotation: %s" (len $others) (join ", " $others) $identity) -}}
 {{- end -}}
 {{- end }}

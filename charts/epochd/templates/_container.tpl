@@ -1,5 +1,7 @@
-{{- /* Envoy's container; with slots two of them, and one that is there for its readiness probe alone: a patch of a slot's image restarts
-       that slot's container, and one with a probe is not ready until the probe has run. */ -}}
+{{- /*
+ * Renders the Envoy container, or with slots two of them plus a container that only carries the readiness probe. A
+ * probe on a slot would make the pod not Ready whenever that slot restarts for a new image.
+ */ -}}
 {{- define "epochd.containers" -}}
 {{- if .Values.hotRestart.slots -}}
 {{ include "epochd.container" (dict "root" . "slot" "a") }}
@@ -41,7 +43,9 @@ timeoutSeconds: {{ .readinessProbe.timeoutSeconds }}
 failureThreshold: {{ .readinessProbe.failureThreshold }}
 {{- end }}
 
-{{- /* Takes {root, slot}. A slot that names a tag does not mean the digest of all. */ -}}
+{{- /*
+ * Renders a slot's image values. A slot with its own tag or repository does not inherit the digest. Takes {root, slot}.
+ */ -}}
 {{- define "epochd.slotImage" -}}
 {{- $own := get .root.Values.envoy.slots .slot | default dict -}}
 {{- $all := deepCopy .root.Values.envoy.image -}}
@@ -49,12 +53,12 @@ failureThreshold: {{ .readinessProbe.failureThreshold }}
 {{- toYaml (mergeOverwrite $all $own) -}}
 {{- end }}
 
-{{- /* Takes a slot, or "" where the pod has none. */ -}}
+{{- /* Renders the name of an Envoy container. Takes the slot, or "" for a pod without slots. */ -}}
 {{- define "epochd.containerName" -}}
 envoy{{ with . }}-{{ . }}{{ end }}
 {{- end }}
 
-{{- /* Takes {root, slot}; slot is empty where the pod has none. */ -}}
+{{- /* Renders one Envoy container. Takes {root, slot}, where slot is "" for a pod without slots. */ -}}
 {{- define "epochd.container" -}}
 {{- $values := .root.Values -}}
 {{- $hot := $values.hotRestart -}}
@@ -62,7 +66,7 @@ envoy{{ with . }}-{{ . }}{{ end }}
 - name: {{ include "epochd.containerName" .slot }}
   image: {{ include "epochd.imageRef" (dict "image" $image "tag" $image.tag) }}
   imagePullPolicy: {{ $image.pullPolicy }}
-  # `kubectl describe pod` then says why a start was refused.
+  # Makes `kubectl describe pod` show why a start failed.
   terminationMessagePolicy: FallbackToLogsOnError
   {{- if $hot.enabled }}
   command: [/opt/epochd/epochd]
@@ -88,7 +92,7 @@ envoy{{ with . }}-{{ . }}{{ end }}
     - name: POD_NAMESPACE
       valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
     {{- if $hot.enabled }}
-    # So that `kubectl exec` finds epochd by its name, and epochd its socket, in a directory of its own.
+    # These let `kubectl exec ... -- epochd` find the executable and the API socket, which needs a private directory.
     - name: PATH
       value: /opt/epochd:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
     - name: EPOCHD_API_SOCKET
@@ -103,7 +107,7 @@ envoy{{ with . }}-{{ . }}{{ end }}
   {{- end }}
   {{- if .slot }}
   {{- else if $hot.enabled }}
-  # The marker is this pod's own: whether this pod serves, not whether another pod on this node does.
+  # The ready marker is per pod, so the probe cannot be satisfied by another pod that serves on the same node.
   readinessProbe:
     {{- include "epochd.probe" $values | nindent 4 }}
   {{- else }}
@@ -119,7 +123,7 @@ envoy{{ with . }}-{{ . }}{{ end }}
   securityContext:
     {{- include "epochd.containerSecurityContext" . | nindent 4 }}
   volumeMounts:
-    # The directory, never the file by subPath: that would not follow an edit.
+    # Mount the whole directory. A subPath mount would not receive ConfigMap updates.
     - name: bootstrap
       mountPath: /etc/envoy
       readOnly: true

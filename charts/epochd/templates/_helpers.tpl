@@ -41,7 +41,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- .Values.hotRestart.shmHostPath | default (printf "/dev/shm/epochd/%s-%s" .Release.Namespace (include "epochd.fullname" .)) -}}
 {{- end }}
 
-{{- /* Takes {image, tag}. */ -}}
+{{- /* Renders an image reference, by digest if one is set. Takes {image, tag}. */ -}}
 {{- define "epochd.imageRef" -}}
 {{- if .image.digest -}}
 {{ .image.repository }}@{{ .image.digest }}
@@ -54,13 +54,13 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- include "epochd.imageRef" (dict "image" .Values.epochd.image "tag" (.Values.epochd.image.tag | default .Chart.AppVersion)) -}}
 {{- end }}
 
-{{- /* What two pods must have in common to hand over to each other. */ -}}
+{{- /* Renders the values that must be equal in two pods for one to hand over to the other. */ -}}
 {{- define "epochd.identity" -}}
 {{- $user := printf "%d:%d" (int .Values.podSecurityContext.runAsUser) (int .Values.podSecurityContext.runAsGroup) -}}
 {{- printf "base-id=%d user=%s state=%s shm=%s" (int .Values.settings.base_id) $user (include "epochd.stateHostPath" .) (include "epochd.shmHostPath" .) -}}
 {{- end }}
 
-{{- /* Milliseconds of a duration such as 1m30s. */ -}}
+{{- /* Converts a duration such as 1m30s to milliseconds. */ -}}
 {{- define "epochd.ms" -}}
 {{- $ms := 0 -}}
 {{- range regexFindAll "[0-9]+(\\.[0-9]+)?(ms|s|m|h)" (toString .) -1 -}}
@@ -70,7 +70,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- int64 $ms -}}
 {{- end }}
 
-{{- /* The part of the container's security context that values can't loosen. */ -}}
+{{- /* The container security settings that values cannot override. */ -}}
 {{- define "epochd.containerSecurityContext" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
@@ -78,7 +78,10 @@ capabilities:
   drop: [ALL]
 {{- end }}
 
-{{- /* This release's series: Kubernetes names a pod of a DaemonSet by at most 58 characters of it and five of its own. */ -}}
+{{- /*
+ * Renders the label matchers for this release's metrics. A DaemonSet pod's name is a prefix of at most 58 characters
+ * plus 5 random ones.
+ */ -}}
 {{- define "epochd.seriesSelector" -}}
 {{- $own := printf "namespace=\"%s\",pod=~\"%s[a-z0-9]{5}\"" .Release.Namespace (printf "%s-" (include "epochd.fullname" .) | trunc 58) -}}
 {{- .Values.metrics.prometheusRule.selector | default $own -}}

@@ -1,9 +1,9 @@
-{{- /* epochd.yaml: the settings whose change a running epochd takes. Of the others, whose change needs another pod, _args.tpl makes flags. */ -}}
+{{- /* Renders epochd.yaml with the settings that can change at runtime. _args.tpl passes static settings as flags. */ -}}
 {{- define "epochd.settingsFile" -}}
 {{- $places := .Files.Get "files/settings.json" | fromJson -}}
-{{- /* A ConfigMap's mount is read-only: a change by the API lasts until the file is read again. */ -}}
+{{- /* ConfigMap mounts are read-only, so a change made through the API lasts only until the file is reloaded. */ -}}
 {{- $sections := dict "service" dict "api" (dict "persist" false) "log" dict -}}
-{{- /* The way back to the other slot waits for the end of the old epoch there. */ -}}
+{{- /* A rollback to the other slot must wait for that slot's old epoch to exit, so let it exit as soon as it is idle. */ -}}
 {{- if .Values.hotRestart.slots -}}
 {{- $_ := set $sections.service "drain" "until_empty" -}}
 {{- end -}}

@@ -15,14 +15,14 @@ spec:
   minReadySeconds: {{ .Values.rollout.minReadySeconds }}
   {{- if eq .Values.kind "Deployment" }}
   replicas: {{ .Values.replicas }}
-  # The new pod is there before an old one goes.
+  # Start a new pod before stopping an old one.
   strategy:
     type: RollingUpdate
     rollingUpdate:
       maxSurge: {{ .Values.rollout.maxSurge }}
       maxUnavailable: 0
   {{- else if $hot.slots }}
-  # A pod gets another image in place, by its other slot; one that is made anew has the images of the template.
+  # Running pods change images in place through the standby slot. Only new pods use the template's images.
   updateStrategy:
     type: OnDelete
   {{- else }}
@@ -51,7 +51,8 @@ spec:
         {{- end }}
         {{- $rolls := eq .Values.rollout.onConfigChange "roll" }}
         {{- if and (not .Values.envoy.existingConfigMap) (or (not $hot.enabled) $rolls) }}
-        # A plain Envoy reads its bootstrap once; with hot restart an edit needs no new pod, unless one is asked for.
+        # Replaces the pods when the bootstrap changes. Only set without hot restart, or with
+        # rollout.onConfigChange=roll.
         checksum/bootstrap: {{ .Values.envoy.bootstrap | sha256sum }}
         {{- end }}
         {{- if and $hot.enabled $rolls }}
@@ -108,7 +109,8 @@ spec:
             - name: programs
               mountPath: /opt/epochd
         {{- if $hot.crossPod }}
-        # kubelet makes directories of the node for root: this hands the two to the pod's user, and touches nothing in them.
+        # kubelet creates hostPath directories as root. This gives both to the pod's user, without touching their
+        # contents.
         - name: host-dirs
           image: {{ include "epochd.ownImage" . }}
           imagePullPolicy: {{ .Values.epochd.image.pullPolicy }}
@@ -158,9 +160,9 @@ spec:
         - name: programs
           emptyDir:
             sizeLimit: {{ .Values.epochd.volumeSizeLimit }}
-        # What is this pod's alone: the API's socket, the marker, and without crossPod the state.
+        # Private to this pod: the API socket, the ready marker and, without crossPod, the state directory.
         {{- if $hot.slots }}
-        # Both slots' as well: they hand over through it, and it outlives their containers.
+        # Both slots share this volume for handoffs, and it survives container restarts.
         - name: run
           emptyDir:
             medium: Memory
@@ -183,7 +185,7 @@ spec:
               {{- end }}
         {{- end }}
         {{- if .Values.operator.enabled }}
-        # A new pod must come up without it, too.
+        # Optional, so that a new pod can start even if this ConfigMap is missing.
         - name: admitted
           configMap:
             name: {{ include "epochd.admittedName" . }}
@@ -206,7 +208,7 @@ spec:
         {{- end }}
         {{- with .Values.metrics }}
         {{- if and .enabled (eq .scheme "https") }}
-        # 288 is 0440: the pod's user reads them by its fsGroup.
+        # 288 is mode 0440, which lets the pod's user read the files through fsGroup.
         - name: api-tls
           secret:
             secretName: {{ .tls.secretName }}
@@ -226,7 +228,7 @@ spec:
         {{- range $at, $mount := .Values.mounts }}
         - name: mount-{{ $at }}
           {{- if $mount.secret }}
-          # 288 is 0440: the pod's user reads it by its fsGroup.
+          # 288 is mode 0440, which lets the pod's user read the files through fsGroup.
           secret:
             secretName: {{ $mount.secret | quote }}
             defaultMode: 288

@@ -30,8 +30,8 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- end }}
-      # The pod declares no port (a surge pod would wait for it for ever), so the operator can't find one: the address is made here.
-      # Prometheus sees a target per container and port; Envoy's are kept, and equal addresses are one target.
+      # The pod declares no port, because a surge pod would stay Pending, so these rules build the scrape address.
+      # Prometheus discovers one target per container and port. Only Envoy containers are kept, and duplicates merge.
       relabelings:
         - {action: keep, sourceLabels: [__meta_kubernetes_pod_container_name], regex: '{{ $hot.slots | ternary "envoy-[ab]" "envoy" }}'}
         - {action: drop, sourceLabels: [__meta_kubernetes_pod_phase], regex: (Failed|Succeeded)}

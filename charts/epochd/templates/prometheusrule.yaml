@@ -1,7 +1,9 @@
 {{- if .Values.metrics.prometheusRule.enabled }}
 {{- $rule := .Values.metrics.prometheusRule }}
-{{- /* On the node's network, one name of a pod may show two supervisors in turn: the old pod's, then its own. A slot that gets another image
-       is started anew. */}}
+{{- /*
+ * Allow one change of the process start time where it is normal. With crossPod, a new pod's target first shows the old
+ * pod's epochd. With slots, a slot restarts when it gets a new image.
+ */}}
 {{- $starts := or .Values.hotRestart.crossPod .Values.hotRestart.slots | ternary "1" "0" }}
 {{- $alerts := .Files.Get "files/alerts.yaml" }}
 {{- if .Values.operator.enabled }}

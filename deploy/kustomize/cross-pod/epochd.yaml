@@ -12,5 +12,5 @@ services:
     when_superseded: wait
 api:
   socket: /run/epochd/api/api.sock
-  # The ConfigMap's mount is read-only: a change by the API lasts until the file is read again.
+  # ConfigMap mounts are read-only, so a change made through the API lasts only until the file is reloaded.
   persist: false

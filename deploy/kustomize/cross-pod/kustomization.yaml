@@ -1,5 +1,5 @@
-# Beside the component `epochd`: the pods of one node hand over to each other. For DaemonSets with the label epochd/inject=true; the
-# first roll is delete first, then component `surge`.
+# Add this after the `epochd` component to let a new pod take over from the old pod on the same node. It patches
+# DaemonSets labelled epochd/inject=true. Finish one normal rollout with it before you add the `surge` component.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 
@@ -8,7 +8,7 @@ configMapGenerator:
     behavior: merge
     files: [epochd.yaml]
 
-# As in the component `epochd`.
+# Rename Envoy's container temporarily so that workload.yaml can match it, as the `epochd` component does.
 patches:
   - patch: |
       - { op: move, from: /spec/template/spec/containers/0/name, path: /spec/template/spec/epochdContainer }

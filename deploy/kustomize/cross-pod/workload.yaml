@@ -31,7 +31,7 @@ spec:
               mountPath: /host/shm
       containers:
         - name: epochd-envoy
-          # Under hostNetwork a declared port is the node's: a surge pod would wait for it for ever.
+          # With hostNetwork a declared port is a host port, which would leave a surge pod Pending.
           ports: null
           volumeMounts:
             - name: epochd-state

@@ -1,15 +1,15 @@
-# Puts epochd in front of an Envoy that you run already, in the first container of each DaemonSet and Deployment with the label
-# epochd/inject=true. docs/kubernetes.md tells how to use it and what it changes.
+# Runs an existing Envoy under epochd. It patches the first container of every DaemonSet and Deployment labelled
+# epochd/inject=true. See docs/kubernetes.md for usage and for what it changes.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 
-# The settings; a patch of this ConfigMap replaces them. A change of it rolls the pods.
+# epochd's settings. Patch this ConfigMap to override them. A change rolls the pods.
 configMapGenerator:
   - name: epochd
     files: [epochd.yaml]
 
 patches:
-  # workload.yaml finds a container by its name alone: Envoy's has another one meanwhile.
+  # A strategic merge matches containers by name, so rename Envoy's container while workload.yaml is applied.
   - patch: |
       - { op: move, from: /spec/template/spec/containers/0/name, path: /spec/template/spec/epochdContainer }
       - { op: add, path: /spec/template/spec/containers/0/name, value: epochd-envoy }
@@ -28,7 +28,7 @@ patches:
       group: apps
       kind: (DaemonSet|Deployment)
       labelSelector: epochd/inject=true
-  # Its probe counts beside the workload's own: a pod is ready when all of its containers are.
+  # Add a container for epochd's readiness probe. The workload's own probe still applies too.
   - path: ready.yaml
     target:
       group: apps

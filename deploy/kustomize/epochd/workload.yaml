@@ -21,21 +21,24 @@ spec:
               mountPath: /opt/epochd
       containers:
         - name: epochd-envoy
-          # Its args stay: they are Envoy's, and win over the settings.
+          # The container's args are kept. They are Envoy's arguments and override epochd's settings.
           command: [/opt/epochd/epochd, envoy]
           terminationMessagePolicy: FallbackToLogsOnError
           env:
-            # So that `kubectl exec` finds epochd by its name, and epochd its socket, in a directory of its own.
+            # These let `kubectl exec ... -- epochd` find the executable and the API socket, which needs a private
+            # directory.
             - name: PATH
               value: /opt/epochd:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
             - name: EPOCHD_CONFIG
               value: /etc/epochd/epochd.yaml
-            # `epochd envoy` leaves the drain to its launcher; kubelet has none.
+            # By default `epochd envoy` expects its launcher to drain Envoy before stopping it, which kubelet does not
+            # do.
             - name: EPOCHD_ON_STOP
               value: drain
             - name: EPOCHD_API_SOCKET
               value: /run/epochd/api/api.sock
-          # Between two epochs admin does not answer for a moment: a liveness probe on it would restart what is well.
+          # The admin port is briefly unavailable during a handoff, so a liveness probe on it could restart a healthy
+          # pod.
           livenessProbe: null
           startupProbe: null
           volumeMounts:

@@ -1,5 +1,5 @@
-# Envoy's container is slot a, whatever its name. It has no readiness probe of its own: while it gets another image, that would take the pod
-# out of its Service, although the other slot serves. `epochd-ready` speaks for both.
+# The first container becomes slot a. Its readiness probe is removed, because it would take the pod out of its Service
+# during an image change even though the other slot serves. `epochd-ready` reports readiness for both slots.
 - { op: add, path: /spec/template/spec/containers/0/readinessProbe, value: {} }
 - { op: remove, path: /spec/template/spec/containers/0/readinessProbe }
 - op: add

@@ -1,5 +1,5 @@
-# Beside the component `epochd`: two containers of each pod can serve, so that a pod gets another image without being replaced.
-# docs/kubernetes.md tells how ("Two slots in one pod"). Not together with `cross-pod`.
+# Add this after the `epochd` component to give each pod two Envoy containers, so that it can change images without
+# being replaced. See "Two slots in one pod" in docs/kubernetes.md. It cannot be combined with `cross-pod`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 
@@ -19,14 +19,14 @@ patches:
       group: apps
       kind: (DaemonSet|Deployment)
       labelSelector: epochd/inject=true
-  # A container that a patch names comes first: slot a is the first one.
+  # The previous patch moved slot b to the front of the container list. Make slot a the first container again.
   - patch: |
       - { op: move, from: /spec/template/spec/containers/0, path: /spec/template/spec/containers/1 }
     target:
       group: apps
       kind: (DaemonSet|Deployment)
       labelSelector: epochd/inject=true
-  # A pod gets another image in place; one that is made anew has that of the template.
+  # Running pods change images in place. Only new pods use the template's image.
   - patch: |
       - { op: add, path: /spec/updateStrategy, value: { type: OnDelete } }
     target:

@@ -7,7 +7,7 @@ spec:
     spec:
       containers:
         - name: epochd-slot-b
-          # Declared by slot a; the pod has one network.
+          # Slot a already declares the ports, and both slots share the pod's network.
           ports: null
           env:
             - name: EPOCHD_API_SOCKET

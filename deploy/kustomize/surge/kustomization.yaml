@@ -1,4 +1,4 @@
-# Beside `epochd` and `cross-pod`, and only when every pod runs with these: the new pod of a node starts beside the old one.
+# Starts a node's new pod while the old one still runs. Add it only once every pod runs with `epochd` and `cross-pod`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

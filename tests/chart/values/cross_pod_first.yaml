@@ -1,4 +1,4 @@
-# The way into surge rolls: this one is delete first.
+# The first rollout with crossPod, which must run without surge.
 hostNetwork: true
 hotRestart:
   crossPod: true

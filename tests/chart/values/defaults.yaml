@@ -1,2 +1,2 @@
-# The chart as it comes.
+# The chart's default values.
 {}

@@ -1,4 +1,4 @@
-# On the node's network, pods replaced delete first.
+# hostNetwork without crossPod: each pod is deleted before its replacement starts.
 hostNetwork: true
 envoy:
   args: [--service-node, $(NODE_NAME), --service-cluster, edge]

@@ -1,4 +1,4 @@
-# epochd listens, and nothing of Prometheus' operator is there.
+# Metrics over https, without any Prometheus Operator resources.
 metrics:
   enabled: true
   tls: { secretName: edge-api-tls }

@@ -1,4 +1,4 @@
-# Metrics in the clear, on the pod's own address: no Secret, and the monitor asks without a key.
+# Metrics over plain HTTP, which needs no Secret and no API key in the PodMonitor.
 metrics:
   enabled: true
   scheme: http

@@ -1,4 +1,4 @@
-# A fleet under the operator, with two slots in each pod.
+# A fleet managed by the operator, with two slots in each pod.
 hotRestart: { slots: true }
 metrics:
   enabled: true

@@ -1,4 +1,4 @@
-# On the node's network, with surge: no port is declared.
+# A PodMonitor with hostNetwork and surge, where the pod declares no port.
 hostNetwork: true
 hotRestart: { crossPod: true, surge: true }
 metrics:

@@ -1,3 +1,3 @@
-# An edit of bootstrap or settings replaces the pods instead of being taken in place.
+# An edit of the bootstrap or the settings replaces the pods instead of causing a hot restart.
 rollout:
   onConfigChange: roll

@@ -1,4 +1,4 @@
-# Beside a supervisor of another make that uses the node's own /dev/shm.
+# Shares the node's /dev/shm with a supervisor other than epochd.
 hostNetwork: true
 hotRestart:
   crossPod: true

@@ -1,4 +1,4 @@
-# The two slots of a pod begin with different images.
+# The two slots of a pod start with different images.
 hotRestart: { slots: true }
 envoy:
   slots:

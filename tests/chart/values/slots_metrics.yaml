@@ -1,4 +1,4 @@
-# Each slot has a port of its own, and the monitor asks both.
+# Each slot has its own metrics port, and the PodMonitor scrapes both.
 hotRestart: { slots: true }
 metrics:
   enabled: true

@@ -36,21 +36,21 @@ Deno.test("a bootstrap: one node, its verdict and the hold, then two at once", (
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(play(world), [
     "pod-node1 admit two,one",
-    "wait for epochd to take the bootstrap (pod-node1)",
+    "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
-    "wait for the hold to be over (pod-node1)",
+    "wait for the hold period to end (pod-node1)",
     "pod-node1 arrive",
     "pod-node2 admit two,one",
     "pod-node3 admit two,one",
-    "wait for epochd to take the bootstrap (pod-node2)",
+    "wait for epochd to load the bootstrap (pod-node2)",
     "wait for the verdict (pod-node2)",
-    "wait for the hold to be over (pod-node2)",
+    "wait for the hold period to end (pod-node2)",
     "pod-node2 arrive",
     "pod-node3 arrive",
     "pod-node4 admit two,one",
-    "wait for epochd to take the bootstrap (pod-node4)",
+    "wait for epochd to load the bootstrap (pod-node4)",
     "wait for the verdict (pod-node4)",
-    "wait for the hold to be over (pod-node4)",
+    "wait for the hold period to end (pod-node4)",
     "pod-node4 arrive",
     "new pods start with two",
     "proven",
@@ -63,12 +63,12 @@ Deno.test("a bootstrap with a bad verdict: the first node goes back, the others 
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(play(world), [
     "pod-node1 admit two,one",
-    "wait for epochd to take the bootstrap (pod-node1)",
+    "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
     "pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before",
     "pod-node1 admit one",
     "pod-node1 forget bootstrap",
-    "wait for another target, or to be resumed",
+    "wait for a new target or a resume",
   ]);
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
   world.goal = OLD;
@@ -106,7 +106,7 @@ Deno.test("a new pod starts with what the fleet had last, whatever is asked for 
   assert.deepEqual(play(world), [
     "pod-node1 admit one",
     "pod-node4 admit one",
-    "wait for another target, or to be resumed",
+    "wait for a new target or a resume",
   ]);
   assert.deepEqual([...world.exposed.get("bad")!], ["node1"]);
   world.goal = { ...OLD, bootstrap: "two" };
@@ -125,7 +125,7 @@ Deno.test("an image: into the slot that stands by, over to it, and into the othe
     "pod-node1 activate b",
     "wait for slot b to take over (pod-node1)",
     "wait for the verdict (pod-node1)",
-    "wait for the hold to be over (pod-node1)",
+    "wait for the hold period to end (pod-node1)",
     "pod-node1 set_image a envoy:2",
     "pod-node1 arrive",
     "proven",
@@ -136,12 +136,12 @@ Deno.test("an image: into the slot that stands by, over to it, and into the othe
 for (
   const [flaw, failure, back] of [
     ["no_image", "ImageNotPulled: ErrImagePull", []],
-    ["unable", "SlotUnable: slot b can't take over: epochd status of that container says why", [
+    ["unable", "SlotUnable: slot b cannot take over: run epochd status in that container for the reason", [
       "pod-node1 set_image b envoy:1",
     ]],
     ["bad_traffic", "VerdictBad: 40 % 5xx", [
       "pod-node1 activate a",
-      "wait for another target, or to be resumed",
+      "wait for a new target or a resume",
       "pod-node1 set_image b envoy:1",
     ]],
   ] as const
@@ -155,7 +155,7 @@ for (
     assert.deepEqual(lines.slice(at + 1), [
       ...back,
       "pod-node1 forget images",
-      "wait for another target, or to be resumed",
+      "wait for a new target or a resume",
     ]);
     assert.deepEqual(world.nodes.map(({ images }) => images), [OLD.images, OLD.images, OLD.images]);
     assert.equal(world.nodes[0]!.serving, "a");
@@ -177,7 +177,7 @@ Deno.test("recreate: pods are deleted in waves, and one that is not there yet co
   };
   const old = { "pod-node2": "old", "pod-node3": "old", "pod-node4": "old" } as const;
   assert.equal(look({ "pod-node1": "old", ...old }), "pod-node1 delete");
-  assert.equal(look({ "pod-node1": "ends", ...old }), "wait for the old pod to end (pod-node1)");
+  assert.equal(look({ "pod-node1": "ends", ...old }), "wait for the old pod to terminate (pod-node1)");
   assert.match(look(old), /^wait/);
   assert.equal(look({ "pod-node1": "starts", ...old }), "wait for the new pod to be Ready (pod-node1)");
   assert.equal(look({ "pod-node1": "new", ...old }), "pod-node2 delete");
@@ -215,7 +215,7 @@ Deno.test("paused: what has begun goes on, nothing else begins; resumed, it does
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
   world.spec = { ...SPEC, paused: true };
-  assert.deepEqual(play(world).slice(-2), ["pod-node1 arrive", "wait for to be resumed"]);
+  assert.deepEqual(play(world).slice(-2), ["pod-node1 arrive", "wait for a resume"]);
   world.spec = SPEC;
   assert.equal(play(world).at(-2), "proven");
 });
@@ -242,7 +242,7 @@ Deno.test("a node that falls silent on its way stops the fleet at the deadline; 
   world.goal = { ...OLD, bootstrap: "two" };
   assert.ok(play(world).includes("proven"));
   world.nodes[2]!.silent = false;
-  assert.deepEqual(play(world).slice(0, 1), ["wait for epochd to take the bootstrap (pod-node3)"]);
+  assert.deepEqual(play(world).slice(0, 1), ["wait for epochd to load the bootstrap (pod-node3)"]);
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);
   world.goal = { ...OLD, bootstrap: "three" };
   world.apply(nextStep(world.fleet));
@@ -261,7 +261,9 @@ Deno.test("a node that is gone on its way stops the fleet; resumed, the others g
   world.apply(nextStep(world.fleet));
   const [gone] = world.nodes as [typeof world.nodes[number]];
   gone.silent = true;
-  assert.ok(play(world).includes("pod-node1 failed: DeadlineExceeded: waited in vain for an answer of its epochd"));
+  assert.ok(
+    play(world).includes("pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd"),
+  );
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
   const lines = play(world);
   assert.equal(lines[0], "pod-node1 forget bootstrap");
@@ -275,9 +277,9 @@ Deno.test("a node that is gone on its way stops the fleet; resumed, the others g
 Deno.test("what no epochd confirms is not proven: an operator that can ask nobody changes nothing", () => {
   const world = new FleetWorld(2, OLD, new Map());
   for (const node of world.nodes) Object.assign(node, { silent: true, isReady: true });
-  assert.deepEqual(play(world), ["wait for epochds that don't answer"]);
+  assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
   for (const node of world.nodes) node.isReady = false;
-  assert.deepEqual(play(world), ["wait for epochds that don't answer"]);
+  assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
 });
 
 Deno.test("a bootstrap that is edited while images change comes first: no slot takes over with one that is not proven", () => {
@@ -316,7 +318,7 @@ Deno.test("a standby that can't take over, in a pod that no change has touched, 
   const b = { kind: "stands_by", able: "no", refusals: [{ detail: "a typo" }] } as const;
   // The ConfigMap is good again, and kubelet has not told the pods yet.
   const step = nextStep({ ...fleet, pods: fleet.pods.map((pod) => ({ ...pod, readings: { ...pod.readings, b } })) });
-  assert.equal(stepText(step), "wait for a usable standby: slot b can't take over: a typo (pod-node1)");
+  assert.equal(stepText(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
   world.apply(step);
   assert.deepEqual(play(world), ["wait for a change"]);
 });
@@ -341,7 +343,7 @@ Deno.test("a named canary that has the change out of turn must still pass its ch
   assert.deepEqual(play(world).slice(0, 6), [
     "pod-node3 check",
     "wait for the verdict (pod-node3)",
-    "wait for the hold to be over (pod-node3)",
+    "wait for the hold period to end (pod-node3)",
     "pod-node3 arrive",
     "pod-node1 admit two,one",
     "pod-node2 admit two,one",

@@ -71,6 +71,7 @@ Deno.test("what epochd says of a container: serves, stands by, is busy; a verdic
     detail: "5xx",
     isVerdict: true,
     bootstrap: "x",
+    mark: undefined,
   }]);
   const standby = service({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
   assert.deepEqual(standby, { kind: "stands_by", able: "no", refusals: [{ detail: "why" }] });

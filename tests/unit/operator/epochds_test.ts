@@ -21,7 +21,7 @@ Deno.test("Epochds + a pod that was asked before it was Ready is asked again onc
     const { a } = (await epochds.read([one], () => false))(one);
     reads.push(a?.kind === "silent" ? a.problem : "no silence");
   }
-  assert.deepEqual(reads, ["the pod has no address yet", "the pod has no address yet", "asked 2", "asked 2"]);
+  assert.deepEqual(reads, ["the pod has no IP address yet", "the pod has no IP address yet", "asked 2", "asked 2"]);
 });
 
 Deno.test("reading one fleet keeps the cached readings of another", async () => {

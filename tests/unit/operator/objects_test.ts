@@ -24,7 +24,12 @@ const spec: V1PodSpec = {
 };
 
 Deno.test("the bootstrap's ConfigMap and key are found by epochd's arguments, also where the volume renames the key", () => {
-  assert.deepEqual(bootstrapPlace(spec), { configMap: "edge-bootstrap", key: "envoy.yaml", isGated: true });
+  assert.deepEqual(bootstrapPlace(spec), {
+    configMap: "edge-bootstrap",
+    key: "envoy.yaml",
+    isGated: true,
+    forNewPods: undefined,
+  });
   const items = [{ key: "main", path: "envoy.yaml" }];
   const renamed = { ...spec, volumes: [{ name: "boot", configMap: { name: "edge", items } }] };
   assert.equal(bootstrapPlace(renamed)?.key, "main");

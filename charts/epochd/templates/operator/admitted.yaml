@@ -1,5 +1,6 @@
 {{- if .Values.operator.enabled }}
-# The operator fills it with the bootstrap that all pods had last, so that a new pod is not the first to take a change. Helm leaves what is in it.
+# The operator stores the last bootstrap that all pods reached here, so that a new pod is never the first to load a
+# change. Helm does not manage the data.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -9,7 +9,7 @@ metadata:
   labels:
     {{- include "epochd.operatorSelector" $ | nindent 4 }}
 spec:
-  # One leads, the others wait for its end.
+  # One replica is elected leader, and the others are on standby.
   replicas: {{ .replicas }}
   selector:
     matchLabels:
@@ -79,7 +79,7 @@ spec:
             - {name: key, mountPath: /etc/epochd/key, readOnly: true}
       volumes:
         {{- if .api.caKey }}
-        # Of that Secret the certificate of the authority alone, not the pods' key.
+        # Mount only the CA certificate from this Secret, not the pods' private key.
         - name: ca
           secret:
             secretName: {{ $.Values.metrics.tls.secretName }}

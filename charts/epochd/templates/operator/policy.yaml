@@ -33,35 +33,35 @@ spec:
     - name: after
       expression: "variables.isUpdate && has(object.metadata.annotations) ? object.metadata.annotations : {}"
   validations:
-    - message: expected a pod of this release
+    - message: the operator may only change a pod of this release
       expression: >-
         has(oldObject.metadata.labels) &&
         {{- range $key, $value := include "epochd.selectorLabels" . | fromYaml }}
         {{ $key | quote }} in oldObject.metadata.labels && oldObject.metadata.labels[{{ $key | quote }}] == {{ $value | quote }} &&
         {{- end }}
         true
-    - message: expected no other annotation to change than those of epochd.dev
+    - message: the operator may only change epochd.dev annotations
       expression: >-
         !variables.isUpdate ||
         (variables.after.all(key, key.startsWith("epochd.dev/") || (key in variables.before && variables.before[key] == variables.after[key])) &&
         variables.before.all(key, key.startsWith("epochd.dev/") || key in variables.after))
-    - message: expected labels, finalizers and owners to stay, and all other metadata
+    - message: the operator may not change labels, finalizers and owners, or any other metadata
       expression: >-
         !variables.isUpdate ||
         {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "annotations" "generation" "managedFields")) }}
-    - message: expected no other part of the pod's spec to change than images and ephemeral containers
+    - message: the operator may only change images and ephemeral containers in a pod's spec
       expression: >-
         !variables.isUpdate ||
         ({{ include "epochd.celEqualExcept" (list "object.spec" "oldObject.spec" (list "containers" "initContainers" "ephemeralContainers")) }} &&
         object.spec.containers.all(one, oldObject.spec.containers.exists(old,
         {{ include "epochd.celEqualExcept" (list "one" "old" (list "image")) }})))
-    - message: expected no other image to change than that of a slot, and that to one of its repository
+    - message: the operator may only change the image of a slot, and only within the same repository
       expression: >-
         !variables.isUpdate ||
         (object.spec.containers.all(one, oldObject.spec.containers.exists(old, old.name == one.name && old.image == one.image) ||
         (one.name in variables.slots && {{ include "epochd.celIsImageOf" (list "one.image" "variables.slots[one.name]") }})) &&
         (!has(object.spec.initContainers) || object.spec.initContainers == oldObject.spec.initContainers))
-    - message: expected ephemeral containers that bring the image of a slot and do nothing else, with the securityContext of envoy-a
+    - message: the operator may only add ephemeral containers that pull a slot's image and do nothing else, with the securityContext of envoy-a
       expression: >-
         !variables.isUpdate || !has(object.spec.ephemeralContainers) ||
         object.spec.ephemeralContainers.all(one,
@@ -102,11 +102,11 @@ spec:
     - name: the-operator
       expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:{{ include "epochd.operatorName" . }}"
   validations:
-    - message: expected a copy of the bootstrap that the pods are to have
+    - message: the operator may only write a copy of the bootstrap ConfigMap
       expression: >-
         has(object.data) && has(params.data) &&
         object.data.all(key, key in params.data && object.data[key] == params.data[key])
-    - message: expected nothing but data to change
+    - message: the operator may change nothing but data in this ConfigMap
       expression: >-
         {{ include "epochd.celEqualExcept" (list "object" "oldObject" (list "data" "metadata")) }} &&
         {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "managedFields")) }}

@@ -16,14 +16,14 @@ metadata:
   labels:
     {{- include "epochd.operatorSelector" . | nindent 4 }}
 rules:
-  # What is asked for, and telling how far it is.
+  # Read the fleets and report their progress.
   - apiGroups: [epochd.dev]
     resources: [envoyfleets]
     verbs: [list]
   - apiGroups: [epochd.dev]
     resources: [envoyfleets/status]
     verbs: [update]
-  # The template and the bootstrap that the pods are brought to.
+  # Read the desired pod template and bootstrap.
   - apiGroups: [apps]
     resources: [{{ eq .Values.kind "DaemonSet" | ternary "daemonsets" "deployments" }}]
     resourceNames: [{{ include "epochd.fullname" . }}]
@@ -32,26 +32,26 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ include "epochd.bootstrapName" . }}]
     verbs: [get]
-  # The bootstrap that new pods start with: the admission policy beside this lets it be a copy of the one above, and nothing else.
+  # Publish the bootstrap for new pods. The admission policy only allows a copy of the desired bootstrap.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "epochd.admittedName" . }}]
     verbs: [get, patch]
-  # The pods, their annotations, and the images of their slots; the admission policy beside this narrows `patch` down to these.
+  # Set pod annotations and slot images. The admission policy restricts `patch` to those fields.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch{{ if .Values.operator.mayDeletePods }}, delete{{ end }}]
   {{- if .Values.hotRestart.slots }}
-  # Brings an image to the node of a pod before a slot needs it.
+  # Pull an image to a pod's node before a slot switches to it.
   - apiGroups: [""]
     resources: [pods/ephemeralcontainers]
     verbs: [patch]
   {{- end }}
-  # `kubectl describe pod` then says what was done to it.
+  # Record the operator's changes as events, for `kubectl describe pod`.
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
-  # Who leads. `create` can't be bound to a name.
+  # Leader election. RBAC cannot restrict `create` to a resource name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
