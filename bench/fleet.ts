@@ -2,7 +2,7 @@
  * What the operator costs in a fleet of simulated nodes on a real API server: `fleet.ts [NODES]`, default 200. Prints JSON.
  * Owns the measurement. Must not: judge it.
  */
-import { digestOf, FleetScene } from "../tests/operator/scene.ts";
+import { digestOf, OperatorFixture } from "../tests/operator/scene.ts";
 import { pause } from "../tests/support/until.ts";
 
 const count = Number(Deno.args[0] ?? 200);
@@ -18,26 +18,26 @@ function residentMb(pid: number): number {
   return Math.round(Number(/^VmRSS:\s+(\d+)/m.exec(Deno.readTextFileSync(`/proc/${pid}/status`))![1]) / 1024);
 }
 
-const scene = await FleetScene.start(count);
+const scene = await OperatorFixture.start(count);
 try {
-  await scene.ask({ canary: 1, wave: "25%" });
-  const { pid } = scene.operate("one");
-  await scene.phase("Current", ({ proven }) => proven.bootstrap !== undefined);
+  await scene.createFleet({ canary: 1, wave: "25%" });
+  const { pid } = scene.startOperator("one");
+  await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap !== undefined);
   await pause(5_000);
   const measured = async (act: () => Promise<unknown>) => {
-    const [cpu, asked, atMs] = [cpuMs(pid), scene.nodes.asked, performance.now()];
+    const [cpu, asked, atMs] = [cpuMs(pid), scene.nodes.requestCount, performance.now()];
     await act();
     const seconds = (performance.now() - atMs) / 1_000;
     return {
       seconds: Math.round(seconds),
       cpuPercent: Math.round((cpuMs(pid) - cpu) / seconds) / 10,
-      epochdsAsked: scene.nodes.asked - asked,
+      epochdsAsked: scene.nodes.requestCount - asked,
     };
   };
   const idle = await measured(() => pause(IDLE_MS));
   const roll = await measured(async () => {
     await scene.editBootstrap("two");
-    await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
+    await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
   });
   const statusBytes = JSON.stringify(await scene.status()).length;
   const text = JSON.stringify({ nodes: count, idle, roll, residentMb: residentMb(pid), statusBytes });

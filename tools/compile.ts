@@ -15,8 +15,8 @@ import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
 import { buildLauncher } from "./native/launcher.ts";
 import { buildNativeProbe, zig } from "./native/probe.ts";
 import { buildStandIn } from "./native/stand_in.ts";
-import { OWN_PROCESSOR, type Processor, processorNamed, PROCESSORS } from "./processor.ts";
-import { outputOf, run } from "./run.ts";
+import { OWN_PROCESSOR, parseProcessor, type Processor, PROCESSORS } from "./processor.ts";
+import { captureStdout, run } from "./run.ts";
 import { projectDir, toolsDir } from "./toolchain.ts";
 
 export const distDir: string = join(projectDir, "dist");
@@ -169,7 +169,8 @@ async function digestOf({ compiler, denort, library }: Toolchain, built: Build):
 
 /** Of the last commit that changed one of these; EPOCHD_COMMIT says it where there is no repository (an image's build). */
 async function commitOf(inputs: readonly string[]): Promise<string> {
-  const git = async (...args: string[]) => (await outputOf("git", ["-C", projectDir, ...args, "--", ...inputs])).trim();
+  const git = async (...args: string[]) =>
+    (await captureStdout("git", ["-C", projectDir, ...args, "--", ...inputs])).trim();
   const commit = await git("log", "-1", "--format=%H");
   if (commit === "") return Deno.env.get("EPOCHD_COMMIT") || "unknown";
   return await git("status", "--porcelain") === "" ? commit : `${commit}+changes`;
@@ -211,7 +212,7 @@ function substituteWarning({ runtime }: Toolchain): string {
 if (import.meta.main) Deno.exit(await main(Deno.args));
 
 async function main([flag, name = "", ...rest]: readonly string[]): Promise<number> {
-  const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? processorNamed(name) : undefined;
+  const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? parseProcessor(name) : undefined;
   if (processor === undefined || rest.length > 0) {
     say(`${[flag, name, ...rest].join(" ")}: expected nothing, or --arch with amd64 or arm64`);
     return 2;

@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { zig } from "./native/probe.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
-import { outputOf, runPython } from "./run.ts";
+import { captureStdout, runPython } from "./run.ts";
 import { toolsDir } from "./toolchain.ts";
 
 export interface Toolchain {
@@ -66,8 +66,8 @@ function readRuntimeRecord(): Runtime & { readonly compiler: string } {
 async function findLibrary(): Promise<string> {
   const { triplet } = PROCESSORS[OWN_PROCESSOR];
   const dirs = [`/lib/${triplet}`, `/usr/lib/${triplet}`, "/lib64", "/usr/lib64", "/usr/lib", "/lib"];
-  const asked = await outputOf("gcc", [`-print-file-name=${LIBRARY}`]);
-  const cached = await outputOf("ldconfig", ["-p"]);
+  const asked = await captureStdout("gcc", [`-print-file-name=${LIBRARY}`]);
+  const cached = await captureStdout("ldconfig", ["-p"]);
   const fromCache = cached.split("\n").filter((line) => line.includes(LIBRARY) && line.includes(LIBRARY_MARK));
   const candidates = [
     asked.trim(),

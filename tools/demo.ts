@@ -21,56 +21,56 @@ const STREAM = { chunks: 50, everyMs: 100 };
 
 const startedAtMs = performance.now();
 
-function tell(text: string): void {
+function printStep(text: string): void {
   const seconds = ((performance.now() - startedAtMs) / 1000).toFixed(1).padStart(5);
   console.log(`${seconds} s  ${text}`);
 }
 
 /** Runs `epochd push`, which uploads an Envoy binary for the supervisor to validate and hot restart into. */
-async function push(epochd: Epochd, file: string): Promise<void> {
+async function pushBinary(epochd: Epochd, file: string): Promise<void> {
   const { code, stdout, stderr } = await epochd.command("push", file);
   if (code !== 0) throw new Error(`epochd push ${file} exited with code ${code}: ${stderr}`);
-  tell(`  epochd push: ${stdout.trim()}`);
+  printStep(`  epochd push: ${stdout.trim()}`);
 }
 
-interface Shown {
+interface Observed {
   readonly epochs: number[];
   readonly handoffsMs: number[];
 }
 
 /** Records epochs and handoff durations, and prints handoff events, warnings and errors from epochd's log. */
-function show(event: LogEvent, shown: Shown): void {
+function onLogEvent(event: LogEvent, observed: Observed): void {
   const { event: kind, msg } = event;
-  if (kind === "epoch_live") shown.epochs.push(Number(event.epoch));
-  if (kind === "handoff_live") shown.handoffsMs.push(Number(event.tookMs));
+  if (kind === "epoch_live") observed.epochs.push(Number(event.epoch));
+  if (kind === "handoff_live") observed.handoffsMs.push(Number(event.tookMs));
   if (
     ["epoch_spawned", "epoch_live", "handoff_began", "handoff_live", "handoff_done", "ready_changed"].includes(kind)
   ) {
-    tell(`  epochd: ${msg}`);
-  } else if (event.level === "warn" || event.level === "error") tell(`  epochd: ${event.level}: ${msg}`);
+    printStep(`  epochd: ${msg}`);
+  } else if (event.level === "warn" || event.level === "error") printStep(`  epochd: ${event.level}: ${msg}`);
 }
 
-async function handOver(what: string, epochd: Epochd, traffic: Traffic, handoff: number, act: () => unknown) {
+async function runHandoff(what: string, epochd: Epochd, traffic: Traffic, handoff: number, act: () => unknown) {
   const held = traffic.hold(STREAM);
   await held.opened;
-  tell(what);
+  printStep(what);
   await act();
   await epochd.waitForEvent("handoff_live", (event) => event.handoff === handoff);
   const outcome = await held.outcome;
-  tell(`  stream opened before the handoff: ${outcome.kind}, ${STREAM.chunks} chunks in order`);
+  printStep(`  stream opened before the handoff: ${outcome.kind}, ${STREAM.chunks} chunks in order`);
   await epochd.waitForEvent("handoff_done", (event) => event.handoff === handoff);
   const { requests, failed } = traffic.snapshot();
-  tell(`  so far ${requests} requests, ${failed} failed`);
+  printStep(`  so far ${requests} requests, ${failed} failed`);
 }
 
-async function demo(): Promise<boolean> {
+async function runDemo(): Promise<boolean> {
   await using directory = tempDir();
   const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];
   const bootstrapOf = (generation: string) => ({ adminPort, listenPort, upstreamPort, generation });
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), bootstrapOf("first"));
 
   await using _upstream = startUpstream(upstreamPort);
-  tell("starting epochd with Envoy 1.39.3");
+  printStep("starting epochd with Envoy 1.39.3");
   await using epochd = startEpochd({
     envoyPath: envoyPath("1.39.3"),
     bootstrapPath,
@@ -79,34 +79,42 @@ async function demo(): Promise<boolean> {
     parentShutdownTimeMs: PARENT_SHUTDOWN_TIME_MS,
     extraArguments: ["--binary-dir", directory.at("slots")],
   });
-  const shown: Shown = { epochs: [], handoffsMs: [] };
-  epochd.log.onEvent((event) => show(event, shown));
+  const observed: Observed = { epochs: [], handoffsMs: [] };
+  epochd.log.onEvent((event) => onLogEvent(event, observed));
   await epochd.waitForEvent("epoch_live");
 
-  tell("starting traffic: a new connection per request, keep-alive sessions, and one long stream across each handoff");
+  printStep(
+    "starting traffic: a new connection per request, keep-alive sessions, and one long stream across each handoff",
+  );
   await using traffic = startTraffic({ port: listenPort, admin: { port: adminPort }, requestsPerSecond: 600 });
-  await handOver("editing the bootstrap", epochd, traffic, 1, () => {
+  await runHandoff("editing the bootstrap", epochd, traffic, 1, () => {
     writeBootstrap(bootstrapPath, bootstrapOf("second"));
   });
-  await handOver("sending SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
-  await handOver("pushing the Envoy 1.40.0 binary", epochd, traffic, 3, () => push(epochd, envoyPath("1.40.0")));
+  await runHandoff("sending SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
+  await runHandoff(
+    "pushing the Envoy 1.40.0 binary",
+    epochd,
+    traffic,
+    3,
+    () => pushBinary(epochd, envoyPath("1.40.0")),
+  );
 
   const report = await traffic.stop();
-  tell("sending SIGTERM to drain and shut down");
+  printStep("sending SIGTERM to drain and shut down");
   epochd.signal("SIGTERM");
   const { code } = await epochd.exit;
-  tell(`epochd exited with code ${code}`);
-  for (const failure of report.failures) tell(`failed: ${JSON.stringify(failure)}`);
+  printStep(`epochd exited with code ${code}`);
+  for (const failure of report.failures) printStep(`failed: ${JSON.stringify(failure)}`);
   console.log(JSON.stringify({
     requests: report.requests,
     failed: report.failed,
     streams_broken: report.streamsBroken,
-    epochs: shown.epochs,
+    epochs: observed.epochs,
     envoy_versions: report.envoyVersions,
-    handoff_ms: shown.handoffsMs.map(Math.round),
+    handoff_ms: observed.handoffsMs.map(Math.round),
   }));
-  return code === 0 && report.failed === 0 && report.streamsBroken === 0 && shown.epochs.join() === "0,1,2,3" &&
+  return code === 0 && report.failed === 0 && report.streamsBroken === 0 && observed.epochs.join() === "0,1,2,3" &&
     report.generations.includes("second");
 }
 
-Deno.exit(await demo() ? 0 : 1);
+Deno.exit(await runDemo() ? 0 : 1);

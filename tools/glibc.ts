@@ -13,8 +13,8 @@ export interface SystemFile {
 const GLIBC = /^(?:ld-linux-.*|lib(?:c|m|dl|rt|pthread))\.so\.\d+$/;
 const PT_INTERP = 3;
 
-export async function glibcFiles(executable: string): Promise<SystemFile[]> {
-  const loader = interpreterOf(executable);
+export async function listGlibcFiles(executable: string): Promise<SystemFile[]> {
+  const loader = readElfInterpreter(executable);
   // Run the loader directly, because `ldd` is a shell script and some images have no shell.
   const { code, stdout, stderr } = await new Deno.Command(loader, { args: ["--list", executable], stdin: "null" })
     .output();
@@ -26,7 +26,7 @@ export async function glibcFiles(executable: string): Promise<SystemFile[]> {
 }
 
 /** Returns the path of the dynamic loader from the executable's PT_INTERP program header. */
-function interpreterOf(executable: string): string {
+function readElfInterpreter(executable: string): string {
   using file = Deno.openSync(executable);
   const read = (at: number, length: number) => {
     const bytes = new Uint8Array(length);

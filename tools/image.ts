@@ -28,7 +28,7 @@ export interface ImageSpec {
 }
 
 /** Returns the OCI image configuration as JSON. `diffId` is the hex SHA-256 of the uncompressed layer. */
-export function imageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBuffer> {
+export function buildImageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBuffer> {
   const text = JSON.stringify({
     architecture: PROCESSORS[spec.processor ?? OWN_PROCESSOR].image,
     os: "linux",
@@ -47,7 +47,7 @@ export function imageConfig(spec: ImageSpec, diffId: string): Uint8Array<ArrayBu
 /** Writes the image's uncompressed layer to `path` and returns its hex SHA-256, the diff ID. */
 export async function writeLayer(spec: ImageSpec, path: string): Promise<string> {
   const directories = new Map(Object.entries(spec.directories ?? {}));
-  for (const parent of [...directories.keys(), ...spec.files.map((file) => file.path)].flatMap(parentsOf)) {
+  for (const parent of [...directories.keys(), ...spec.files.map((file) => file.path)].flatMap(listParentDirectories)) {
     if (!directories.has(parent)) directories.set(parent, 0o755);
   }
   await writeTar(path, [
@@ -59,7 +59,7 @@ export async function writeLayer(spec: ImageSpec, path: string): Promise<string>
   return hash.digest("hex");
 }
 
-function parentsOf(path: string): string[] {
+function listParentDirectories(path: string): string[] {
   const parts = path.split("/").slice(1, -1);
   return parts.map((_, index) => `/${parts.slice(0, index + 1).join("/")}`);
 }

@@ -11,7 +11,7 @@ import { dirname, join } from "node:path";
 import { manifestName, modeOf, programFiles } from "../lib/install/manifest.ts";
 import { compile, distDir } from "./compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
-import { glibcFiles } from "./glibc.ts";
+import { listGlibcFiles } from "./glibc.ts";
 import { OWN_PROCESSOR } from "./processor.ts";
 
 export const imageHome = "/usr/local/lib/epochd";
@@ -29,24 +29,26 @@ export async function makeImageRoot(directory: string): Promise<void> {
   await compile();
   for (const program of Object.keys(IMAGE_FILES) as ImageProgram[]) {
     const home = join(directory, FOLDERS[program], imageHome);
-    for (const name of IMAGE_FILES[program]) await put(join(distDir, name), join(home, name), modeOf(name));
+    for (const name of IMAGE_FILES[program]) await installFile(join(distDir, name), join(home, name), modeOf(name));
   }
   const system = join(directory, "system");
-  for (const { path, from } of await glibcFiles(join(distDir, "epochd"))) await put(from, join(system, path), 0o755);
+  for (const { path, from } of await listGlibcFiles(join(distDir, "epochd"))) {
+    await installFile(from, join(system, path), 0o755);
+  }
   await Deno.mkdir(join(system, "tmp"));
   await Deno.chmod(join(system, "tmp"), 0o1777);
-  await forgetTimes(directory);
+  await resetFileTimes(directory);
 }
 
 /** Recursively sets file times to 0, so that the image layer is reproducible. */
-async function forgetTimes(path: string): Promise<void> {
+async function resetFileTimes(path: string): Promise<void> {
   if ((await Deno.lstat(path)).isDirectory) {
-    for (const { name } of await Array.fromAsync(Deno.readDir(path))) await forgetTimes(join(path, name));
+    for (const { name } of await Array.fromAsync(Deno.readDir(path))) await resetFileTimes(join(path, name));
   }
   await Deno.utime(path, 0, 0);
 }
 
-async function put(from: string, to: string, mode: number): Promise<void> {
+async function installFile(from: string, to: string, mode: number): Promise<void> {
   await Deno.mkdir(dirname(to), { recursive: true });
   await Deno.copyFile(from, to);
   await Deno.chmod(to, mode);

@@ -15,12 +15,12 @@ import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { IMAGE_FILES, type ImageProgram } from "./image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
 import { type ArchiveFile, writeArchive, writeChart } from "./release/archive.ts";
-import { contentOf, SIGNATURE } from "./release/content.ts";
-import { programImage, writeOciArchive } from "./release/image.ts";
+import { listReleaseFiles, SIGNATURE } from "./release/content.ts";
+import { buildImageSpec, writeOciArchive } from "./release/image.ts";
 import { writePackages } from "./release/packages.ts";
-import { sbom } from "./release/sbom.ts";
-import { signerOf } from "./release/signing.ts";
-import { outputOf, runPython } from "./run.ts";
+import { generateSbom } from "./release/sbom.ts";
+import { createSigner } from "./release/signing.ts";
+import { captureStdout, runPython } from "./run.ts";
 import { projectDir } from "./toolchain.ts";
 
 export const releaseDir: string = join(distDir, "release");
@@ -32,21 +32,21 @@ const NAME = `epochd-${config.version}`;
  *
  * @throws If Deno's own runtime is unavailable and `allowsSubstitute` is false.
  */
-export async function release(allowsSubstitute: boolean): Promise<void> {
+export async function buildRelease(allowsSubstitute: boolean): Promise<void> {
   await runPython("tools/setup.py", "--compile", "--no-envoy", ...(allowsSubstitute ? [ALLOW_SUBSTITUTE_FLAG] : []));
   const processors = Object.keys(PROCESSORS) as Processor[];
-  const signer = signerOf(Deno.env);
-  const timeSeconds = await releaseTime();
+  const signer = createSigner(Deno.env);
+  const timeSeconds = await getReleaseTimeSeconds();
   const work = join(distDir, ".release");
   const out = join(work, "out");
-  await remove(work);
+  await removeIfExists(work);
   await Deno.mkdir(out, { recursive: true });
 
   for (const processor of processors) {
     const { image } = PROCESSORS[processor];
     await compile(processor);
     const signature = await signer?.sign(join(distOf(processor), "epochd"), `epochd ${config.version} ${image}`);
-    const content = await contentOf(processor, signature);
+    const content = await listReleaseFiles(processor, signature);
     const archived = content.filter((file): file is ArchiveFile & typeof file => file.path !== undefined);
     const folder = `${NAME}-linux-${image}`;
     await writeArchive(folder, archived, join(out, `${folder}.tar.gz`));
@@ -54,12 +54,12 @@ export async function release(allowsSubstitute: boolean): Promise<void> {
   }
   for (const program of Object.keys(IMAGE_FILES) as ImageProgram[]) {
     const name = `${program}:${config.version}`;
-    const images = await Promise.all(processors.map((one) => programImage(program, name, one)));
+    const images = await Promise.all(processors.map((one) => buildImageSpec(program, name, one)));
     await writeOciArchive(images, work, join(out, `${program}-${config.version}-image.tar`));
   }
   await writeChart(join(out, `${NAME}.tgz`));
   const { runtime } = await findToolchain(OWN_PROCESSOR);
-  await Deno.writeTextFile(join(out, `${NAME}.cdx.json`), await sbom(runtime, timeSeconds));
+  await Deno.writeTextFile(join(out, `${NAME}.cdx.json`), await generateSbom(runtime, timeSeconds));
 
   const names = Array.from(Deno.readDirSync(out), ({ name }) => name).sort();
   const digests = await Promise.all(names.map((name) => digestOf(join(out, name))));
@@ -68,18 +68,18 @@ export async function release(allowsSubstitute: boolean): Promise<void> {
     const signature = await signer.sign(join(out, SUMS), `epochd ${config.version}`);
     await Deno.writeTextFile(join(out, SUMS + SIGNATURE), signature);
   }
-  await remove(releaseDir);
+  await removeIfExists(releaseDir);
   await Deno.rename(out, releaseDir);
-  await remove(work);
+  await removeIfExists(work);
 }
 
 /** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds, so that the build is reproducible. */
-async function releaseTime(): Promise<number> {
-  const asked = Deno.env.get("SOURCE_DATE_EPOCH");
-  return Number(asked ?? (await outputOf("git", ["-C", projectDir, "log", "-1", "--format=%ct"])).trim());
+async function getReleaseTimeSeconds(): Promise<number> {
+  const configured = Deno.env.get("SOURCE_DATE_EPOCH");
+  return Number(configured ?? (await captureStdout("git", ["-C", projectDir, "log", "-1", "--format=%ct"])).trim());
 }
 
-async function remove(path: string): Promise<void> {
+async function removeIfExists(path: string): Promise<void> {
   await Deno.remove(path, { recursive: true }).catch((error) => {
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   });
@@ -95,7 +95,7 @@ if (import.meta.main) {
     Deno.exit(2);
   }
   try {
-    await release(Deno.args.includes(ALLOW_SUBSTITUTE_FLAG));
+    await buildRelease(Deno.args.includes(ALLOW_SUBSTITUTE_FLAG));
     write(await Deno.readTextFile(join(releaseDir, SUMS)));
     const isSigned = Array.from(Deno.readDirSync(releaseDir)).some(({ name }) => name.endsWith(SIGNATURE));
     write(`built ${releaseDir}, ${isSigned ? "signed" : "not signed (MINISIGN_SECRET_KEY is not set)"}\n`);

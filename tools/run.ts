@@ -39,7 +39,7 @@ export async function runPython(script: string, ...args: readonly string[]): Pro
 }
 
 /** Runs a program and returns its stdout regardless of the exit code. Returns "" if the program does not exist. */
-export async function outputOf(command: string, args: readonly string[]): Promise<string> {
+export async function captureStdout(command: string, args: readonly string[]): Promise<string> {
   try {
     const { stdout } = await new Deno.Command(command, { args: [...args], stdin: "null", stderr: "null" }).output();
     return new TextDecoder().decode(stdout);

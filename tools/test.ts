@@ -16,11 +16,11 @@ import { binariesObstacle } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
 import { provideStandIn } from "./native/stand_in.ts";
-import { outputOf, runPython } from "./run.ts";
+import { captureStdout, runPython } from "./run.ts";
 import { runChecks } from "./test/checks.ts";
-import { type FileOutcome, report } from "./test/report.ts";
+import { type FileOutcome, printSummary } from "./test/report.ts";
 import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
-import { denoTest, failSkippedTests, skippedRun } from "./test/run.ts";
+import { failSkippedTests, runDenoTest, skippedRun } from "./test/run.ts";
 import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
@@ -52,7 +52,7 @@ async function main(args: readonly string[]): Promise<number> {
   const startMs = performance.now();
   const { outcomes, failedSteps } = await runPlan(plan);
   print("");
-  const { passed, failed, skipped } = report(outcomes, failedSteps, print);
+  const { passed, failed, skipped } = printSummary(outcomes, failedSteps, print);
   const isEmpty = passed + failed === 0 && plan.files.length > 0;
   if (isEmpty) print("no test was executed, which counts as a failure");
   print(`\ntook ${Math.round((performance.now() - startMs) / 1000)} s`);
@@ -126,7 +126,7 @@ async function reportRequirements(needs: readonly Requirements[], mayInstall: bo
   const missing = await findMissingPackages(packages);
   const lines: string[] = [];
   if (needs.some(({ root }) => root)) lines.push(`root: ${Deno.uid() === 0 ? "ok" : "MISSING"}`);
-  if (needs.some(({ go }) => go)) lines.push(`Go: ${await outputOf("go", ["version"]) === "" ? "MISSING" : "ok"}`);
+  if (needs.some(({ go }) => go)) lines.push(`Go: ${await captureStdout("go", ["version"]) === "" ? "MISSING" : "ok"}`);
   if (packages.length > 0) {
     lines.push(
       `Debian packages (${packages.join(" ")}): ${missing.length === 0 ? "ok" : `MISSING ${missing.join(" ")}`}`,
@@ -162,7 +162,7 @@ async function runFiles(files: readonly TestFile[], parallel: number, plan: Plan
 async function runFile(file: TestFile, { files, filter }: Plan): Promise<FileOutcome> {
   const run = file.suite.needs?.root && Deno.uid() !== 0
     ? skippedRun(`${file.path} (needs root)`)
-    : await denoTest(file, { filter, output: files.length === 1 ? undefined : write });
+    : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : write });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
   const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
   return { path: file.path, suite: file.suite.name, ...(maySkip ? run : failSkippedTests(run)) };

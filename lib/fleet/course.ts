@@ -5,28 +5,28 @@
  */
 
 import { type Aspect, ASPECTS, type Failure, type Fleet, type Goal, type Pod } from "./model.ts";
-import { permissionOf, permissions } from "./permission.ts";
-import { isSilent, type Progress, progressOf, servingSlot } from "./progress.ts";
+import { formatApproval, uniqueApprovals } from "./permission.ts";
+import { computeProgress, findServingSlot, isUnreachable, type Progress } from "./progress.ts";
 
 /** The rollout of one aspect of the goal (template, bootstrap or images) to all pods of a fleet. */
-export interface Course {
+export interface Rollout {
   readonly aspect: Aspect;
   readonly goal: Goal;
   /** Identifies the desired version, for example `bootstrap:DIGEST`. */
   readonly target: string;
   /** The approval that lets a pod load the target. Only set for a bootstrap rollout. */
-  readonly permission: string | undefined;
+  readonly approval: string | undefined;
   /**
    * True if the target is the fleet's last proven version. All nodes may then change together, without canary checks.
    */
-  readonly isKnown: boolean;
+  readonly isRollback: boolean;
   /** Failures of this target since the fleet was last resumed. */
   readonly failures: readonly Failure[];
-  readonly places: readonly Place[];
+  readonly podStates: readonly PodRolloutState[];
 }
 
 /** One pod's state within a rollout. */
-export interface Place {
+export interface PodRolloutState {
   readonly pod: Pod;
   /** `silent` means that the pod's epochd is unreachable. The rollout neither changes such a pod nor waits for it. */
   readonly kind: "arrived" | "behind" | "under_way" | "failed" | "silent";
@@ -41,7 +41,7 @@ export interface Place {
 }
 
 /** Whether the pod has the target and has passed the canary checks. */
-export function hasPassed({ kind, isChecked }: Place): boolean {
+export function hasPassedCanaryChecks({ kind, isChecked }: PodRolloutState): boolean {
   return kind === "arrived" && isChecked;
 }
 
@@ -49,42 +49,44 @@ export function hasPassed({ kind, isChecked }: Place): boolean {
  * Returns the rollout in progress, or undefined if every reachable pod matches the goal. A bootstrap rollout goes
  * before an unfinished image rollout, because a slot takeover would also load the new bootstrap.
  */
-export function courseOf(fleet: Fleet): Course | undefined {
-  return allCourses(fleet).find(({ places }) => places.some(({ kind }) => kind !== "arrived" && kind !== "silent"));
+export function findActiveRollout(fleet: Fleet): Rollout | undefined {
+  return listRollouts(fleet).find(({ podStates }) =>
+    podStates.some(({ kind }) => kind !== "arrived" && kind !== "silent")
+  );
 }
 
 /** Whether a node failure or `spec.abort` has stopped the rollout. A rollback to the proven version never stops. */
-export function isStopped({ isKnown, failures }: Course, { spec }: Fleet): boolean {
-  return !isKnown && (failures.length > 0 || spec.abort);
+export function isRolloutStopped({ isRollback, failures }: Rollout, { spec }: Fleet): boolean {
+  return !isRollback && (failures.length > 0 || spec.abort);
 }
 
 /**
  * Whether all pods match the goal in the given aspects. Pods that are both unreachable and not Ready are ignored, but
  * at least one pod must match.
  */
-export function isEverywhere(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS): boolean {
-  return allCourses(fleet).filter(({ aspect }) => aspects.includes(aspect)).every(({ places }) =>
-    places.some(({ kind }) => kind === "arrived") &&
-    places.every(({ kind, pod }) => kind === "arrived" || (kind === "silent" && !pod.ready))
+export function isGoalReached(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS): boolean {
+  return listRollouts(fleet).filter(({ aspect }) => aspects.includes(aspect)).every(({ podStates }) =>
+    podStates.some(({ kind }) => kind === "arrived") &&
+    podStates.every(({ kind, pod }) => kind === "arrived" || (kind === "silent" && !pod.ready))
   );
 }
 
-function allCourses(fleet: Fleet): readonly Course[] {
+function listRollouts(fleet: Fleet): readonly Rollout[] {
   const { spec, memory: { proven } } = fleet;
-  const goal = goalOf(fleet);
+  const goal = getEffectiveGoal(fleet);
   return ASPECTS.flatMap((aspect) => {
-    const target = targetOf(aspect, goal);
+    const target = formatTarget(aspect, goal);
     if (target === undefined) return [];
-    const known = fleet.memory.failures.filter((one) => one.target === target);
+    const targetFailures = fleet.memory.failures.filter((one) => one.target === target);
     // Both timestamps have a resolution of one second. On a tie the resume wins; a node that fails again is recorded
     // again.
-    const failures = known.filter(({ atMs }) => atMs > spec.resumedAtMs);
-    const isKnown = targetOf(aspect, proven) === target;
-    const mark = known.length > failures.length ? `${spec.resumedAtMs}` : undefined;
-    const permission = aspect === "bootstrap" ? permissionOf(goal.bootstrap!, mark) : undefined;
-    const places = fleet.pods.filter((pod) => !pod.terminating || aspect === "template")
-      .map((pod) => placeOf(pod, { aspect, goal, target, permission, isKnown, failures }, fleet));
-    return [{ aspect, goal, target, permission, isKnown, failures, places }];
+    const failures = targetFailures.filter(({ atMs }) => atMs > spec.resumedAtMs);
+    const isRollback = formatTarget(aspect, proven) === target;
+    const mark = targetFailures.length > failures.length ? `${spec.resumedAtMs}` : undefined;
+    const approval = aspect === "bootstrap" ? formatApproval(goal.bootstrap!, mark) : undefined;
+    const podStates = fleet.pods.filter((pod) => !pod.terminating || aspect === "template")
+      .map((pod) => computePodState(pod, { aspect, goal, target, approval, isRollback, failures }, fleet));
+    return [{ aspect, goal, target, approval, isRollback, failures, podStates }];
   });
 }
 
@@ -92,63 +94,79 @@ function allCourses(fleet: Fleet): readonly Course[] {
  * Returns the fleet's goal, with the last proven images substituted if `spec.undo` is set. Undo does not cover the
  * bootstrap, which can only be rolled back by editing its ConfigMap.
  */
-export function goalOf({ spec, goal, memory: { proven } }: Fleet): Goal {
+export function getEffectiveGoal({ spec, goal, memory: { proven } }: Fleet): Goal {
   return spec.undo && proven.images !== undefined ? { ...goal, images: proven.images } : goal;
 }
 
 /** Returns the string that identifies one aspect of a goal in annotations and status, or undefined if it is not set. */
-export function targetOf(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
+export function formatTarget(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
   if (aspect === "images") return images && `images:${images.a}${images.a === images.b ? "" : `+${images.b}`}`;
   if (aspect === "template") return template && `template:${template}`;
   return bootstrap && `bootstrap:${bootstrap}`;
 }
 
-function placeOf(pod: Pod, course: Omit<Course, "places">, { spec, memory, pods, nowMs }: Fleet): Place {
-  const { aspect, goal, target, isKnown, failures } = course;
+function computePodState(
+  pod: Pod,
+  rollout: Omit<Rollout, "podStates">,
+  { spec, memory, pods, nowMs }: Fleet,
+): PodRolloutState {
+  const { aspect, goal, target, isRollback, failures } = rollout;
   const move = pod.moves[aspect]?.target === target ? pod.moves[aspect] : undefined;
-  if (aspect === "template") return placeInTemplate(pod, goal, failures, nowMs);
+  if (aspect === "template") return computeTemplatePodState(pod, goal, failures, nowMs);
   const heldUpUntilMs = aspect === "images" ? pods.map(({ moves }) => moves.bootstrap?.sinceMs ?? 0) : [];
   const sinceMs = Math.max(move?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
   const isChecked = move !== undefined;
-  const trial = isKnown || !isChecked ? undefined : { holdMs: spec.holdMs };
-  const progress = progressOf(pod, aspect, goal, trial, permissions(course.permission, memory.proven.bootstrap));
-  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs, isChecked });
-  if (failures.some((failure) => failure.pod === pod.name)) return at("failed");
+  const checks = isRollback || !isChecked ? undefined : { holdMs: spec.holdMs };
+  const progress = computeProgress(
+    pod,
+    aspect,
+    goal,
+    checks,
+    uniqueApprovals(rollout.approval, memory.proven.bootstrap),
+  );
+  const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({ pod, kind, progress, sinceMs, isChecked });
+  if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
   // A pod that completed the change stays complete even if its epochd is briefly unreachable.
-  if (move?.arrived === true && !contradicts(pod, aspect, goal)) return at("arrived");
-  if (move !== undefined && !move.arrived) return at("under_way");
-  if (isSilent(pod)) return at("silent");
+  if (move?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
+  if (move !== undefined && !move.arrived) return withKind("under_way");
+  if (isUnreachable(pod)) return withKind("silent");
   // The pod already had these images, so an unusable standby slot is not a failure of this rollout. A standby also
   // rejects a bad bootstrap until kubelet delivers the next one.
-  if (progress.kind === "failed" && progress.reason === "SlotUnable" && !contradicts(pod, aspect, goal)) {
-    return { ...at("behind"), progress: { kind: "wait", for: `a usable standby: ${progress.message}` } };
+  if (progress.kind === "failed" && progress.reason === "SlotUnable" && !contradictsGoal(pod, aspect, goal)) {
+    return { ...withKind("behind"), progress: { kind: "wait", for: `a usable standby: ${progress.message}` } };
   }
-  if (progress.kind !== "there") return at("behind");
+  if (progress.kind !== "there") return withKind("behind");
   // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
-  const isChange = !isKnown && targetOf(aspect, memory.proven) !== undefined;
+  const isChange = !isRollback && formatTarget(aspect, memory.proven) !== undefined;
   return isNamedCanary && isChange && !isChecked
-    ? { ...at("behind"), progress: { kind: "act", action: { kind: "check" } } }
-    : at("arrived");
+    ? { ...withKind("behind"), progress: { kind: "act", action: { kind: "check" } } }
+    : withKind("arrived");
 }
 
 /** Returns a pod's state in a pod template rollout. A replacement pod counts as in progress until it is Ready. */
-function placeInTemplate(pod: Pod, goal: Goal, failures: readonly Failure[], nowMs: number): Place {
+function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failure[], nowMs: number): PodRolloutState {
   const progress = pod.terminating
     ? { kind: "wait" as const, for: "the old pod to terminate" }
-    : progressOf(pod, "template", goal, undefined, []);
+    : computeProgress(pod, "template", goal, undefined, []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
   const sinceMs = isOld ? nowMs : pod.endsAtMs ?? pod.createdAtMs;
-  const at = (kind: Place["kind"]): Place => ({ pod, kind, progress, sinceMs, isChecked: true });
-  if (failures.some((failure) => failure.pod === pod.name)) return at("failed");
-  if (progress.kind === "there") return at("arrived");
-  return at(isOld ? "behind" : "under_way");
+  const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({
+    pod,
+    kind,
+    progress,
+    sinceMs,
+    isChecked: true,
+  });
+  if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
+  if (progress.kind === "there") return withKind("arrived");
+  return withKind(isOld ? "behind" : "under_way");
 }
 
 /** Whether the pod is known to have other images, or to serve another bootstrap, than the goal specifies. */
-function contradicts(pod: Pod, aspect: Aspect, { images, bootstrap }: Goal): boolean {
+function contradictsGoal(pod: Pod, aspect: Aspect, { images, bootstrap }: Goal): boolean {
   if (aspect === "images") return pod.images?.a !== images?.a || pod.images?.b !== images?.b;
-  const slot = servingSlot(pod);
-  const reading = slot === undefined ? undefined : pod.readings[slot];
-  return reading?.kind === "serves" && reading.bootstrap !== bootstrap;
+  const slot = findServingSlot(pod);
+  const status = slot === undefined ? undefined : pod.readings[slot];
+  return status?.kind === "serves" && status.bootstrap !== bootstrap;
 }

@@ -50,12 +50,12 @@ export interface Goal {
 export const ASPECTS = ["template", "bootstrap", "images"] as const;
 export type Aspect = typeof ASPECTS[number];
 
-export type Verdict =
+export type TrafficVerdict =
   | { readonly kind: "off" | "pending" | "good" }
   | { readonly kind: "bad" | "none"; readonly detail: string };
 
 /** The status that epochd reports for one container (slot) of a pod. */
-export type Reading =
+export type SlotStatus =
   | {
     readonly kind: "serves";
     readonly epoch: number;
@@ -65,20 +65,20 @@ export type Reading =
     readonly drains: boolean;
     readonly bootstrap: string;
     readonly liveForMs: number;
-    readonly verdict: Verdict;
-    readonly refusals: readonly Refused[];
+    readonly verdict: TrafficVerdict;
+    readonly refusals: readonly RefusedChange[];
   }
   | {
     readonly kind: "stands_by";
     readonly able: "yes" | "no" | "unknown";
-    readonly refusals: readonly Refused[];
+    readonly refusals: readonly RefusedChange[];
   }
   /** epochd is starting, shutting down or handing over to the other slot. */
-  | { readonly kind: "busy"; readonly phase: string; readonly refusals: readonly Refused[] }
+  | { readonly kind: "busy"; readonly phase: string; readonly refusals: readonly RefusedChange[] }
   | { readonly kind: "silent"; readonly problem: string };
 
 /** A change that epochd refused and will not retry automatically. */
-export interface Refused {
+export interface RefusedChange {
   readonly detail: string;
   readonly bootstrap?: string;
   /** True if the bootstrap went live and was then rolled back because its traffic showed errors. */
@@ -87,7 +87,7 @@ export interface Refused {
   readonly mark?: string;
 }
 
-export type Pull = { readonly kind: "under_way" | "done" } | { readonly kind: "failed"; readonly problem: string };
+export type ImagePull = { readonly kind: "under_way" | "done" } | { readonly kind: "failed"; readonly problem: string };
 
 export interface Pod {
   readonly name: string;
@@ -98,7 +98,7 @@ export interface Pod {
   /** The pod's `deletionTimestamp`, by which it should have terminated. */
   readonly endsAtMs?: number;
   /** epochd's status for each slot. A pod with a single Envoy container has only `a`. */
-  readonly readings: Readonly<Partial<Record<Slot, Reading>>>;
+  readonly readings: Readonly<Partial<Record<Slot, SlotStatus>>>;
   /** The image of each slot. Undefined for a pod without slots. */
   readonly images?: Images;
   /** The slot that was most recently told to serve. */
@@ -107,11 +107,11 @@ export interface Pod {
    * Image pulls for the current change, by image. Older pulls are omitted, since the node may have evicted their
    * images.
    */
-  readonly pulls: Readonly<Record<string, Pull>>;
+  readonly pulls: Readonly<Record<string, ImagePull>>;
   /** Approvals for the bootstraps that the pod may load. Undefined if the operator has not set the annotation yet. */
   readonly admitted?: readonly string[];
   /** The changes that the operator has started on this pod, by aspect. */
-  readonly moves: Readonly<Partial<Record<Aspect, Move>>>;
+  readonly moves: Readonly<Partial<Record<Aspect, ChangeMarker>>>;
   /** Paths of the fields in which the pod differs from its template and which cannot be patched. */
   readonly differences: readonly string[];
 }
@@ -120,7 +120,7 @@ export interface Pod {
  * Records a change that the operator started on a pod. It is stored in an annotation so that a new leader can resume
  * it.
  */
-export interface Move {
+export interface ChangeMarker {
   readonly target: string;
   readonly sinceMs: number;
   readonly arrived: boolean;
@@ -144,7 +144,7 @@ export interface Failure {
 }
 
 /** Operator state that is persisted in the EnvoyFleet's status. */
-export interface Memory {
+export interface PersistedFleetState {
   /** The last goal that all nodes reached. */
   readonly proven: Goal;
   readonly failures: readonly Failure[];
@@ -157,16 +157,16 @@ export interface Fleet {
   /**
    * Digest of the bootstrap that new pods start with. The field is absent if the workload has no ConfigMap for that.
    */
-  readonly forNewPods?: { readonly bootstrap: string };
-  readonly memory: Memory;
+  readonly forNewPods?: { readonly bootstrap?: string };
+  readonly memory: PersistedFleetState;
   readonly pods: readonly Pod[];
   /** Number of nodes whose pod was deleted and has not been replaced yet. */
-  readonly podless: number;
+  readonly nodesWithoutPod: number;
   readonly nowMs: number;
 }
 
 /** An operation on one pod. */
-export type Action =
+export type PodAction =
   | { readonly kind: "admit"; readonly digests: readonly string[] }
   | { readonly kind: "pull"; readonly image: string }
   | { readonly kind: "set_image"; readonly slot: Slot; readonly image: string }
@@ -179,12 +179,12 @@ export type Action =
   /** Abandon the pod's change by removing its change marker. */
   | { readonly kind: "forget"; readonly aspect: Aspect };
 
-export type Mark = Move & { readonly aspect: Aspect };
+export type AspectChangeMarker = ChangeMarker & { readonly aspect: Aspect };
 
 /** The next thing that the operator does for a fleet. */
 export type Step =
   /** Applies `action` to a pod. `mark` is the change marker to write in the same patch. */
-  | { readonly kind: "change"; readonly pod: string; readonly action: Action; readonly mark?: Mark }
+  | { readonly kind: "change"; readonly pod: string; readonly action: PodAction; readonly mark?: AspectChangeMarker }
   /** Persists a node failure in the status. This precedes any rollback. */
   | { readonly kind: "fail"; readonly failure: Failure }
   | { readonly kind: "prove"; readonly goal: Goal }

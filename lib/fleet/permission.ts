@@ -8,23 +8,23 @@
  * Returns the approval for a bootstrap. `mark` is a retry token: epochd retries a bootstrap that it rolled back only
  * under a token that it has not seen before.
  */
-export function permissionOf(digest: string, mark?: string): string {
+export function formatApproval(digest: string, mark?: string): string {
   return mark === undefined ? digest : `${digest}@${mark}`;
 }
 
 /** Returns the retry token of a `DIGEST@MARK` approval, or undefined if it has none. */
-export function markIn(permission: string): string | undefined {
-  return permission.split("@")[1];
+export function getRetryToken(approval: string): string | undefined {
+  return approval.split("@")[1];
 }
 
-export function isFor(permission: string, digest: string): boolean {
-  return permission.split("@", 1)[0] === digest;
+export function isApprovalFor(approval: string, digest: string): boolean {
+  return approval.split("@", 1)[0] === digest;
 }
 
 /**
  * Returns the given approvals without duplicates or undefined values. Callers include the previous bootstrap, so that a
  * restarting container can still load it and a reverted edit applies immediately.
  */
-export function permissions(...words: readonly (string | undefined)[]): readonly string[] {
-  return [...new Set(words.filter((word) => word !== undefined))];
+export function uniqueApprovals(...approvals: readonly (string | undefined)[]): readonly string[] {
+  return [...new Set(approvals.filter((approval) => approval !== undefined))];
 }

@@ -6,7 +6,7 @@
  */
 
 import * as z from "zod";
-import type { Reading, Refused, Verdict } from "./model.ts";
+import type { RefusedChange, SlotStatus, TrafficVerdict } from "./model.ts";
 
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const MAX_TEXT_LENGTH = 500;
@@ -40,29 +40,29 @@ const statusSchema = z.object({ services: z.record(word, z.unknown()) });
 type Service = z.infer<typeof serviceSchema>;
 
 /** Parses the first service in a status response (the chart runs one per container). Invalid input yields `silent`. */
-export function readingOf(status: unknown): Reading {
-  const [service] = servicesOf(status);
+export function parseFirstServiceStatus(status: unknown): SlotStatus {
+  const [service] = listServices(status);
   return service === undefined ? { kind: "silent", problem: "its status lists no service" } : parseService(service[1]);
 }
 
 /** Parses every service in a status response, keyed by name. An invalid service yields `silent`. */
-export function readingsOf(status: unknown): ReadonlyMap<string, Reading> {
-  return new Map(servicesOf(status).map(([name, service]) => [name, parseService(service)]));
+export function parseServiceStatuses(status: unknown): ReadonlyMap<string, SlotStatus> {
+  return new Map(listServices(status).map(([name, service]) => [name, parseService(service)]));
 }
 
-function servicesOf(status: unknown): readonly (readonly [string, unknown])[] {
+function listServices(status: unknown): readonly (readonly [string, unknown])[] {
   return Object.entries(statusSchema.safeParse(status).data?.services ?? {});
 }
 
-function parseService(value: unknown): Reading {
+function parseService(value: unknown): SlotStatus {
   const parsed = serviceSchema.safeParse(value);
-  if (parsed.success) return toReading(parsed.data);
+  if (parsed.success) return toSlotStatus(parsed.data);
   const { path, message } = parsed.error.issues[0]!;
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-function toReading({ phase, step, note = "", epochs, verdict, refused }: Service): Reading {
-  const refusals = refused.filter(({ stands }) => stands !== false).map(toRefused);
+function toSlotStatus({ phase, step, note = "", epochs, verdict, refused }: Service): SlotStatus {
+  const refusals = refused.filter(({ stands }) => stands !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
     return { kind: "stands_by", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };
@@ -82,7 +82,7 @@ function toReading({ phase, step, note = "", epochs, verdict, refused }: Service
   };
 }
 
-function toRefused({ refusal, bootstrapDigest, mark }: Service["refused"][number]): Refused {
+function toRefusedChange({ refusal, bootstrapDigest, mark }: Service["refused"][number]): RefusedChange {
   return {
     detail: refusal.detail,
     isVerdict: refusal.name === "verdict_bad",
@@ -91,7 +91,7 @@ function toRefused({ refusal, bootstrapDigest, mark }: Service["refused"][number
   };
 }
 
-function toVerdict(verdict: Service["verdict"]): Verdict {
+function toVerdict(verdict: Service["verdict"]): TrafficVerdict {
   if (verdict === undefined) return { kind: "off" };
   if (verdict.outcome === "awaited") return { kind: "pending" };
   if (verdict.outcome === "good") return { kind: "good" };

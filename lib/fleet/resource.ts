@@ -54,14 +54,14 @@ export interface Workload {
   readonly name: string;
 }
 
-export type ReadSpec =
+export type ParsedSpec =
   | { readonly kind: "read"; readonly workload: Workload; readonly spec: FleetSpec }
   | { readonly kind: "refused"; readonly problem: string };
 
 /**
  * Parses an EnvoyFleet's `spec`. The API server has validated it, but an older CRD may have accepted invalid values.
  */
-export function readSpec(value: unknown): ReadSpec {
+export function parseFleetSpec(value: unknown): ParsedSpec {
   const read = specSchema.safeParse(value);
   if (!read.success) {
     const [issue] = read.error.issues;
@@ -74,8 +74,8 @@ export function readSpec(value: unknown): ReadSpec {
     workload,
     spec: {
       ...flags,
-      canary: named ? { kind: "named", nodes: canaryNodes } : countOf(canary),
-      wave: countOf(wave),
+      canary: named ? { kind: "named", nodes: canaryNodes } : parseNodeCount(canary),
+      wave: parseNodeCount(wave),
       holdMs: parseDurationMs(hold)!,
       deadlineMs: parseDurationMs(deadline)!,
       resumedAtMs: resumedAt === undefined ? 0 : Date.parse(resumedAt),
@@ -83,7 +83,7 @@ export function readSpec(value: unknown): ReadSpec {
   };
 }
 
-function countOf(value: number | string): NodeCount {
+function parseNodeCount(value: number | string): NodeCount {
   return typeof value === "number"
     ? { kind: "nodes", value }
     : { kind: "percent", value: Number(value.replace("%", "")) };

@@ -5,9 +5,9 @@
  */
 
 import * as z from "zod";
-import { type Course, courseOf, hasPassed, isStopped } from "./course.ts";
-import type { Failure, Fleet, Memory, Pod, Reading, Step } from "./model.ts";
-import { servingSlot } from "./progress.ts";
+import { findActiveRollout, hasPassedCanaryChecks, isRolloutStopped, type Rollout } from "./course.ts";
+import type { Failure, Fleet, PersistedFleetState, Pod, SlotStatus, Step } from "./model.ts";
+import { findServingSlot } from "./progress.ts";
 
 const count = z.int().min(0);
 const images = z.object({ a: z.string(), b: z.string() });
@@ -71,7 +71,7 @@ export interface NamedStatus {
 }
 
 /** Extracts the operator's persisted state from an EnvoyFleet's status. */
-export function memoryOf(status: FleetStatus | undefined): Memory {
+export function readPersistedState(status: FleetStatus | undefined): PersistedFleetState {
   return {
     proven: status?.proven ?? {},
     failures: (status?.failures ?? []).map(({ at, reason, ...rest }) => ({
@@ -86,18 +86,23 @@ export function memoryOf(status: FleetStatus | undefined): Memory {
  * Builds the status of an EnvoyFleet. Timestamps of unchanged entries are copied from the previous status, so that the
  * caller can skip a write that would change nothing.
  */
-export function statusOf(fleet: Fleet, next: Step, generation: number, before: FleetStatus | undefined): FleetStatus {
+export function buildFleetStatus(
+  fleet: Fleet,
+  next: Step,
+  generation: number,
+  previous: FleetStatus | undefined,
+): FleetStatus {
   const { memory: { proven, failures }, pods } = fleet;
-  const course = courseOf(fleet);
+  const rollout = findActiveRollout(fleet);
   const members = pods.filter(({ terminating }) => !terminating)
-    .map((pod) => memberOf(pod, course, fleet.nowMs, before?.members?.find((one) => one.pod === pod.name)))
+    .map((pod) => buildMember(pod, rollout, fleet.nowMs, previous?.members?.find((one) => one.pod === pod.name)))
     .sort((one, other) => one.node < other.node ? -1 : one.node > other.node ? 1 : 0);
-  const phase = phaseOf(fleet, course);
-  const current = failures.filter((one) => course?.failures.includes(one));
-  const conditions = conditionsOf(fleet, course, next, phase).map((one) => {
-    const old = before?.conditions?.find(({ type }) => type === one.type);
+  const phase = computePhase(fleet, rollout);
+  const current = failures.filter((one) => rollout?.failures.includes(one));
+  const conditions = buildConditions(fleet, rollout, next, phase).map((one) => {
+    const old = previous?.conditions?.find(({ type }) => type === one.type);
     const isSame = old?.status === one.status && old.reason === one.reason;
-    const lastTransitionTime = isSame ? old.lastTransitionTime : timeText(fleet.nowMs);
+    const lastTransitionTime = isSame ? old.lastTransitionTime : formatTimestamp(fleet.nowMs);
     return { ...one, lastTransitionTime, observedGeneration: generation };
   });
   return {
@@ -106,24 +111,24 @@ export function statusOf(fleet: Fleet, next: Step, generation: number, before: F
     nodes: members.length,
     updated: members.filter(({ state }) => state === "current").length,
     failed: new Set(current.map(({ node }) => node)).size,
-    target: course?.target,
+    target: rollout?.target,
     proven: { images: proven.images, bootstrap: proven.bootstrap },
-    failures: failures.map(({ atMs, ...rest }) => ({ ...rest, at: timeText(atMs) })),
+    failures: failures.map(({ atMs, ...rest }) => ({ ...rest, at: formatTimestamp(atMs) })),
     conditions,
     members,
   };
 }
 
 /** Builds the status of a fleet that the operator cannot manage because of `problem`. Persisted state is preserved. */
-export function unusableStatus(
+export function buildUnusableStatus(
   problem: string,
   generation: number,
   nowMs: number,
-  before: FleetStatus | undefined,
+  previous: FleetStatus | undefined,
 ): FleetStatus {
-  const old = before?.conditions?.find(({ reason, message }) => reason === "Unusable" && message === problem);
+  const old = previous?.conditions?.find(({ reason, message }) => reason === "Unusable" && message === problem);
   return {
-    ...(before ?? { nodes: 0, updated: 0, failed: 0 }),
+    ...(previous ?? { nodes: 0, updated: 0, failed: 0 }),
     phase: "Unusable",
     observedGeneration: generation,
     conditions: [{
@@ -131,29 +136,29 @@ export function unusableStatus(
       status: "False",
       reason: "Unusable",
       message: problem,
-      lastTransitionTime: old?.lastTransitionTime ?? timeText(nowMs),
+      lastTransitionTime: old?.lastTransitionTime ?? formatTimestamp(nowMs),
       observedGeneration: generation,
     }],
   };
 }
 
-function phaseOf(fleet: Fleet, course: Course | undefined): string {
+function computePhase(fleet: Fleet, rollout: Rollout | undefined): string {
   const { spec, pods } = fleet;
   if (pods.length === 0) return "Empty";
-  if (course === undefined) return spec.undo ? "Undone" : "Current";
-  if (isStopped(course, fleet)) return course.failures.length > 0 ? "Stopped" : "Aborted";
+  if (rollout === undefined) return spec.undo ? "Undone" : "Current";
+  if (isRolloutStopped(rollout, fleet)) return rollout.failures.length > 0 ? "Stopped" : "Aborted";
   if (spec.undo) return "Undoing";
   if (spec.paused) return "Paused";
-  return course.places.some(hasPassed) ? "Rolling" : "Canary";
+  return rollout.podStates.some(hasPassedCanaryChecks) ? "Rolling" : "Canary";
 }
 
-function conditionsOf(fleet: Fleet, course: Course | undefined, next: Step, phase: string) {
-  const waits = next.kind === "wait" ? `waiting for ${next.for}` : "changing a pod";
-  const failure = course?.failures.at(-1);
+function buildConditions(fleet: Fleet, rollout: Rollout | undefined, next: Step, phase: string) {
+  const activity = next.kind === "wait" ? `waiting for ${next.for}` : "changing a pod";
+  const failure = rollout?.failures.at(-1);
   const differing = fleet.pods.filter(({ differences }) => differences.length > 0);
   const is = (value: boolean) => value ? "True" as const : "False" as const;
   return [
-    { type: "Current", status: is(course === undefined), reason: phase, message: waits },
+    { type: "Current", status: is(rollout === undefined), reason: phase, message: activity },
     {
       type: "Stopped",
       status: is(failure !== undefined),
@@ -180,27 +185,27 @@ const STATES = {
   silent: "silent",
 } as const;
 
-function memberOf(pod: Pod, course: Course | undefined, nowMs: number, before: Member | undefined): Member {
-  const slot = servingSlot(pod);
+function buildMember(pod: Pod, rollout: Rollout | undefined, nowMs: number, previous: Member | undefined): Member {
+  const slot = findServingSlot(pod);
   const reading = slot === undefined ? pod.readings.a ?? pod.readings.b : pod.readings[slot];
-  const place = course?.places.find((one) => one.pod === pod);
-  const told: Omit<Member, "node"> = reading === undefined
+  const podState = rollout?.podStates.find((one) => one.pod === pod);
+  const reported: Omit<Member, "node"> = reading === undefined
     ? { state: "silent", problem: "epochd has not been queried yet" }
-    : memberOfReading(reading, nowMs);
+    : slotStatusToMember(reading, nowMs);
   // `liveAt` is derived from two clocks and a network delay, so it jitters. Keep the previous value for the same epoch.
-  const isSame = told.liveAt !== undefined && before?.epoch === told.epoch &&
-    Math.abs(Date.parse(before?.liveAt ?? "") - Date.parse(told.liveAt)) < 10_000;
+  const isSame = reported.liveAt !== undefined && previous?.epoch === reported.epoch &&
+    Math.abs(Date.parse(previous?.liveAt ?? "") - Date.parse(reported.liveAt)) < 10_000;
   return {
-    ...told,
-    liveAt: isSame ? before!.liveAt : told.liveAt,
+    ...reported,
+    liveAt: isSame ? previous!.liveAt : reported.liveAt,
     node: pod.node,
     pod: pod.name,
-    state: place === undefined ? told.state : STATES[place.kind],
+    state: podState === undefined ? reported.state : STATES[podState.kind],
   };
 }
 
 /** Converts one epochd's status into an entry of `status.members`, without the node name. */
-export function memberOfReading(reading: Reading, nowMs: number): Omit<Member, "node"> {
+export function slotStatusToMember(reading: SlotStatus, nowMs: number): Omit<Member, "node"> {
   if (reading.kind === "silent") return { state: "silent", problem: reading.problem };
   if (reading.kind !== "serves") {
     return { state: "moving", problem: reading.kind === "busy" ? reading.phase : "no slot is serving" };
@@ -210,7 +215,7 @@ export function memberOfReading(reading: Reading, nowMs: number): Omit<Member, "
     envoy: reading.version,
     bootstrap: reading.bootstrap.slice(0, 12),
     epoch: reading.epoch,
-    liveAt: timeText(nowMs - reading.liveForMs),
+    liveAt: formatTimestamp(nowMs - reading.liveForMs),
     verdict: reading.verdict.kind,
     drains: reading.drains,
     refusals: reading.refusals.length,
@@ -218,6 +223,6 @@ export function memberOfReading(reading: Reading, nowMs: number): Omit<Member, "
 }
 
 /** Formats a time as RFC 3339 in whole seconds, the resolution of Kubernetes timestamps. */
-export function timeText(ms: number): string {
+export function formatTimestamp(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19)}Z`;
 }

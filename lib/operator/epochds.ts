@@ -8,8 +8,8 @@ import type { V1Pod } from "@kubernetes/client-node";
 import { oneLine } from "../observe/words.ts";
 import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
 import { messageOf } from "../base/errors.ts";
-import type { Reading, Slot } from "../fleet/model.ts";
-import { readingOf } from "../fleet/reading.ts";
+import type { Slot, SlotStatus } from "../fleet/model.ts";
+import { parseFirstServiceStatus } from "../fleet/reading.ts";
 import { hasSlots, isReady } from "./objects.ts";
 
 /** How to connect and authenticate to the epochd API of the pods. */
@@ -20,20 +20,20 @@ export interface ApiAccess extends Pick<RemoteAddress, "serverName"> {
   readonly key: () => string;
 }
 
-const ANSWER_MS = 5_000;
-const AT_ONCE = 16;
+const REQUEST_TIMEOUT_MS = 5_000;
+const MAX_CONCURRENT_POLLS = 16;
 /** How long a cached status stays valid, for pods that are being changed and for idle pods. */
-const FRESH_MS = { moving: 1_000, resting: 30_000 };
+const CACHE_TTL_MS = { moving: 1_000, resting: 30_000 };
 
-interface Asked {
+interface CachedStatus {
   readonly atMs: number;
   readonly wasReady: boolean;
-  readonly readings: Readonly<Partial<Record<Slot, Reading>>>;
+  readonly readings: Readonly<Partial<Record<Slot, SlotStatus>>>;
 }
 
 /** Caches the status of each pod's epochd containers, by pod UID. */
-export class Epochds {
-  readonly #asked = new Map<string, Asked>();
+export class PodStatusPoller {
+  readonly #cache = new Map<string, CachedStatus>();
 
   constructor(private readonly access: ApiAccess) {}
 
@@ -41,41 +41,44 @@ export class Epochds {
    * Refreshes the expired statuses of `pods` and returns a function that looks up a pod's status. Pods for which
    * `isChanging` returns true are polled more often.
    */
-  async read(pods: readonly V1Pod[], isMoving: (pod: V1Pod) => boolean): Promise<(pod: V1Pod) => Asked["readings"]> {
-    const uids = new Set(pods.map(uidOf));
+  async read(
+    pods: readonly V1Pod[],
+    isChanging: (pod: V1Pod) => boolean,
+  ): Promise<(pod: V1Pod) => CachedStatus["readings"]> {
+    const uids = new Set(pods.map(getUid));
     // A pod that is not in `pods` may belong to another fleet, so evict it only once its status has expired.
-    for (const [uid, { atMs }] of this.#asked) {
-      if (!uids.has(uid) && Date.now() - atMs >= FRESH_MS.resting) this.#asked.delete(uid);
+    for (const [uid, { atMs }] of this.#cache) {
+      if (!uids.has(uid) && Date.now() - atMs >= CACHE_TTL_MS.resting) this.#cache.delete(uid);
     }
     const due = pods.filter((pod) => {
-      const asked = this.#asked.get(uidOf(pod));
-      if (asked === undefined) return true;
+      const cached = this.#cache.get(getUid(pod));
+      if (cached === undefined) return true;
       // The pod was unreachable while it started. Poll it again, or a rollout that starts now would skip it.
-      if (isReady(pod) && !asked.wasReady) return true;
-      return Date.now() - asked.atMs >= (isMoving(pod) ? FRESH_MS.moving : FRESH_MS.resting);
+      if (isReady(pod) && !cached.wasReady) return true;
+      return Date.now() - cached.atMs >= (isChanging(pod) ? CACHE_TTL_MS.moving : CACHE_TTL_MS.resting);
     });
     const next = due.values();
-    await Promise.all(Array.from({ length: AT_ONCE }, async () => {
-      for (const pod of next) this.#asked.set(uidOf(pod), await this.#ask(pod));
+    await Promise.all(Array.from({ length: MAX_CONCURRENT_POLLS }, async () => {
+      for (const pod of next) this.#cache.set(getUid(pod), await this.#pollPod(pod));
     }));
     return (pod) => {
-      const { atMs, readings } = this.#asked.get(uidOf(pod)) ?? { atMs: 0, readings: {} };
-      return aged(readings, Date.now() - atMs);
+      const { atMs, readings } = this.#cache.get(getUid(pod)) ?? { atMs: 0, readings: {} };
+      return addCacheAge(readings, Date.now() - atMs);
     };
   }
 
   /** Drops the cached status of a pod that the operator has just changed. */
-  forget(pod: V1Pod): void {
-    this.#asked.delete(uidOf(pod));
+  invalidate(pod: V1Pod): void {
+    this.#cache.delete(getUid(pod));
   }
 
-  async #ask(pod: V1Pod): Promise<Asked> {
+  async #pollPod(pod: V1Pod): Promise<CachedStatus> {
     const slots: readonly Slot[] = hasSlots(pod.spec!) ? ["a", "b"] : ["a"];
-    const readings = await Promise.all(slots.map(async (slot) => [slot, await this.#askSlot(pod, slot)] as const));
+    const readings = await Promise.all(slots.map(async (slot) => [slot, await this.#pollSlot(pod, slot)] as const));
     return { atMs: Date.now(), wasReady: isReady(pod), readings: Object.fromEntries(readings) };
   }
 
-  async #askSlot({ status }: V1Pod, slot: Slot): Promise<Reading> {
+  async #pollSlot({ status }: V1Pod, slot: Slot): Promise<SlotStatus> {
     const host = status?.podIP;
     if (host === undefined) return { kind: "silent", problem: "the pod has no IP address yet" };
     const { access } = this;
@@ -87,10 +90,10 @@ export class Epochds {
         authority: access.authority(),
         key: access.key(),
       };
-      const answer = await getFromRemoteSupervisor(address, "/v1/status", ANSWER_MS);
-      return answer.kind === "ok"
-        ? readingOf(answer.value)
-        : { kind: "silent", problem: oneLine(answer.why.toWellFormed()) };
+      const response = await getFromRemoteSupervisor(address, "/v1/status", REQUEST_TIMEOUT_MS);
+      return response.kind === "ok"
+        ? parseFirstServiceStatus(response.value)
+        : { kind: "silent", problem: oneLine(response.why.toWellFormed()) };
     } catch (error) {
       return { kind: "silent", problem: messageOf(error) };
     }
@@ -98,7 +101,7 @@ export class Epochds {
 }
 
 /** Adds the age of a cached status to the uptime of each serving epoch. */
-function aged(readings: Asked["readings"], ageMs: number): Asked["readings"] {
+function addCacheAge(readings: CachedStatus["readings"], ageMs: number): CachedStatus["readings"] {
   return Object.fromEntries(
     Object.entries(readings).map(([slot, reading]) => [
       slot,
@@ -107,4 +110,4 @@ function aged(readings: Asked["readings"], ageMs: number): Asked["readings"] {
   );
 }
 
-const uidOf = ({ metadata }: V1Pod): string => metadata?.uid ?? "";
+const getUid = ({ metadata }: V1Pod): string => metadata?.uid ?? "";

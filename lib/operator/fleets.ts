@@ -7,38 +7,46 @@
 import type { V1Pod } from "@kubernetes/client-node";
 import { messageOf } from "../base/errors.ts";
 import { sha256 } from "../base/content.ts";
-import type { Failure, Fleet, Goal, Memory, Pod, Step } from "../fleet/model.ts";
-import { nextStep, taken } from "../fleet/next_step.ts";
-import { readSpec } from "../fleet/resource.ts";
-import { type FleetStatus, memoryOf, statusOf, unusableStatus } from "../fleet/status.ts";
-import type { Epochds } from "./epochds.ts";
+import type { Failure, Fleet, Goal, PersistedFleetState, Pod, Step } from "../fleet/model.ts";
+import { nextStep, predictFleetAfter } from "../fleet/next_step.ts";
+import { parseFleetSpec } from "../fleet/resource.ts";
+import { buildFleetStatus, buildUnusableStatus, type FleetStatus, readPersistedState } from "../fleet/status.ts";
+import type { PodStatusPoller } from "./epochds.ts";
 import {
+  describePermanentError,
   type FleetObject,
+  getStatusCode,
   isApiServerError,
   type Kubernetes,
-  refusalOf,
-  statusCode,
   type WorkloadObject,
 } from "./kubernetes.ts";
-import type { Tell } from "./log.ts";
-import { bootstrapPlace, type ConfigMapPlace, hasSlots, imagesOf, patchOf, podOf, pullContainer } from "./objects.ts";
+import type { OperatorLog } from "./log.ts";
+import {
+  buildPodPatch,
+  buildPullContainer,
+  type ConfigMapEntry,
+  findBootstrapSource,
+  getSlotImages,
+  hasSlots,
+  toFleetPod,
+} from "./objects.ts";
 
-export type Looked = "changed" | "waits";
+export type ReconcileResult = "changed" | "waits";
 
 /** The desired bootstrap and the one that new pods start with, as read from their ConfigMaps. */
 interface Bootstrap {
   readonly text?: string;
-  readonly forNewPods?: ConfigMapPlace & { readonly text: string };
+  readonly forNewPods?: ConfigMapEntry & { readonly text?: string };
 }
 
 /** Reconciles EnvoyFleets. It keeps no state between passes. */
-export class Fleets {
+export class FleetReconciler {
   constructor(
     private readonly kubernetes: Kubernetes,
-    private readonly epochds: Epochds,
-    private readonly tell: Tell,
+    private readonly poller: PodStatusPoller,
+    private readonly log: OperatorLog,
     /** Checked again before every change, because the Lease may have been lost in the meantime. */
-    private readonly leads: () => boolean,
+    private readonly isLeader: () => boolean,
   ) {}
 
   /**
@@ -46,94 +54,100 @@ export class Fleets {
    *
    * @throws If the Kubernetes API server is unreachable or returns a transient error.
    */
-  async look(object: FleetObject): Promise<Looked> {
+  async reconcile(object: FleetObject): Promise<ReconcileResult> {
     try {
-      return await this.#look(object);
+      return await this.#reconcile(object);
     } catch (error) {
       // Report any other error in this fleet's status, so that the other fleets continue and it is not logged as an API
       // server outage.
-      const refused = isApiServerError(error) ? refusalOf(error) : `the operator failed: ${messageOf(error)}`;
-      if (refused === undefined) throw error;
-      return await this.#unusable(object, refused);
+      const problem = isApiServerError(error)
+        ? describePermanentError(error)
+        : `the operator failed: ${messageOf(error)}`;
+      if (problem === undefined) throw error;
+      return await this.#markUnusable(object, problem);
     }
   }
 
-  async #look(object: FleetObject): Promise<Looked> {
-    const read = readSpec(object.spec);
-    if (read.kind === "refused") return await this.#unusable(object, read.problem);
-    const workload = await this.kubernetes.workload(read.workload);
+  async #reconcile(object: FleetObject): Promise<ReconcileResult> {
+    const read = parseFleetSpec(object.spec);
+    if (read.kind === "refused") return await this.#markUnusable(object, read.problem);
+    const workload = await this.kubernetes.readWorkload(read.workload);
     const objects = workload.pods;
-    const bootstrap = await this.#bootstrapOf(workload);
-    const handedOn = bootstrap.forNewPods;
-    const isMoving = ({ metadata }: V1Pod) =>
+    const bootstrap = await this.#readBootstrap(workload);
+    const published = bootstrap.forNewPods;
+    const isChanging = ({ metadata }: V1Pod) =>
       Object.entries(metadata?.annotations ?? {}).some(([key, value]) =>
         key.startsWith("epochd.dev/fleet-") && !value.endsWith(" arrived")
       );
-    const readings = await this.epochds.read(objects, isMoving);
+    const readings = await this.poller.read(objects, isChanging);
     let fleet: Fleet = {
       spec: read.spec,
-      goal: goalOf(workload, bootstrap.text, read.spec.recreate),
-      forNewPods: handedOn && { bootstrap: handedOn.text && sha256(handedOn.text) },
-      memory: memoryOf(object.status),
+      goal: buildGoal(workload, bootstrap.text, read.spec.recreate),
+      forNewPods: published && { bootstrap: published.text && sha256(published.text) },
+      memory: readPersistedState(object.status),
       pods: objects.map((pod) =>
-        withoutDifferences(podOf(pod, workload.template, readings(pod)), workload.rollsByItself)
+        withoutDifferences(toFleetPod(pod, workload.template, readings(pod)), workload.isRolledByKubernetes)
       ),
-      podless: Math.max(0, workload.podCount - objects.length),
+      nodesWithoutPod: Math.max(0, workload.podCount - objects.length),
       nowMs: Date.now(),
     };
     try {
       while (true) {
         const step = nextStep(fleet);
-        if (!this.leads()) return "waits";
-        const looked = await this.#take(step, fleet, object, objects, bootstrap);
-        const next = taken(fleet, step);
-        if (next === undefined) return looked;
+        if (!this.isLeader()) return "waits";
+        const result = await this.#executeStep(step, fleet, object, objects, bootstrap);
+        const next = predictFleetAfter(fleet, step);
+        if (next === undefined) return result;
         fleet = next;
       }
     } catch (error) {
       // The object was modified or deleted since it was read, so reconcile again.
-      if (statusCode(error) === 409 || statusCode(error) === 404) return "changed";
+      if (getStatusCode(error) === 409 || getStatusCode(error) === 404) return "changed";
       throw error;
     }
   }
 
-  async #take(
+  async #executeStep(
     step: Step,
     fleet: Fleet,
     object: FleetObject,
     objects: readonly V1Pod[],
     bootstrap: Bootstrap,
-  ): Promise<Looked> {
+  ): Promise<ReconcileResult> {
     const name = object.metadata.name!;
     const { proven, failures } = fleet.memory;
     switch (step.kind) {
       case "wait":
-        await this.#keepStatus(fleet, step, object);
+        await this.#updateStatus(fleet, step, object);
         return "waits";
       case "fail": {
         const { failure } = step;
-        await this.#keepStatus(withMemory(fleet, { proven, failures: kept(failures, failure) }), step, object);
+        await this.#updateStatus(
+          withPersistedState(fleet, { proven, failures: appendFailure(failures, failure) }),
+          step,
+          object,
+        );
         const { pod, node, reason, message: detail } = failure;
-        this.tell({ kind: "fleet_stopped", fleet: name, pod, node, reason, detail });
-        await this.#event(objects, pod, "Warning", reason, `${detail}; rollout of fleet ${name} stopped`);
+        this.log({ kind: "fleet_stopped", fleet: name, pod, node, reason, detail });
+        await this.#recordEvent(objects, pod, "Warning", reason, `${detail}; rollout of fleet ${name} stopped`);
         return "changed";
       }
       case "prove":
-        await this.#keepStatus(withMemory(fleet, { proven: step.goal, failures: [] }), step, object);
+        await this.#updateStatus(withPersistedState(fleet, { proven: step.goal, failures: [] }), step, object);
         return "changed";
       case "hand_on": {
         const { configMap, key } = bootstrap.forNewPods!;
         await this.kubernetes.setConfigMapValue(configMap, key, bootstrap.text!);
-        this.tell({ kind: "bootstrap_handed_on", fleet: name, bootstrap: step.bootstrap });
+        this.log({ kind: "bootstrap_handed_on", fleet: name, bootstrap: step.bootstrap });
         return "changed";
       }
       case "change":
-        await this.#change(step, name, objects);
+        await this.#changePod(step, name, objects);
         return "changed";
     }
   }
 
-  async #change(step: Extract<Step, { kind: "change" }>, fleet: string, objects: readonly V1Pod[]): Promise<void> {
+  async #changePod(step: Extract<Step, { kind: "change" }>, fleet: string, objects: readonly V1Pod[]): Promise<void> {
     const { action, mark } = step;
     const pod = objects.find(({ metadata }) => metadata?.name === step.pod)!;
     if (action.kind === "delete") await this.kubernetes.deletePod(step.pod, pod.metadata!.uid);
@@ -141,16 +155,16 @@ export class Fleets {
       // Write the change marker before pulling. A repeated pull is harmless, but a pod without a marker would not count
       // against the wave size.
       if (action.kind !== "pull" || mark !== undefined) {
-        await this.kubernetes.patchPod(step.pod, patchOf(step, pod));
+        await this.kubernetes.patchPod(step.pod, buildPodPatch(step, pod));
       }
       if (action.kind === "pull") {
-        await this.kubernetes.addEphemeralContainer(step.pod, pullContainer(action.image, pod, mark));
+        await this.kubernetes.addEphemeralContainer(step.pod, buildPullContainer(action.image, pod, mark));
       }
     }
-    this.epochds.forget(pod);
+    this.poller.invalidate(pod);
     const { kind, ...details } = action;
     const change = [kind, ...Object.values(details).flat()].join(" ");
-    this.tell({
+    this.log({
       kind: "fleet_changed",
       fleet,
       pod: step.pod,
@@ -158,70 +172,80 @@ export class Fleets {
       ...(mark === undefined ? {} : { target: mark.target }),
     });
     if (mark?.arrived === false) {
-      await this.#event(objects, step.pod, "Normal", "FleetChange", `started updating to ${mark.target}`);
+      await this.#recordEvent(objects, step.pod, "Normal", "FleetChange", `started updating to ${mark.target}`);
     }
   }
 
   /** Records a Kubernetes Event on a pod. Errors are ignored, since events are only informational. */
-  async #event(objects: readonly V1Pod[], name: string, type: "Normal" | "Warning", reason: string, message: string) {
+  async #recordEvent(
+    objects: readonly V1Pod[],
+    name: string,
+    type: "Normal" | "Warning",
+    reason: string,
+    message: string,
+  ) {
     const pod = objects.find(({ metadata }) => metadata?.name === name);
-    if (pod !== undefined) await this.kubernetes.tell({ pod, type, reason, message }).catch(() => {});
+    if (pod !== undefined) await this.kubernetes.createPodEvent({ pod, type, reason, message }).catch(() => {});
   }
 
-  async #bootstrapOf({ template }: WorkloadObject): Promise<Bootstrap> {
-    const place = bootstrapPlace(template.spec!);
-    if (place?.isGated !== true) return {};
-    const text = await this.kubernetes.configMapValue(place.configMap, place.key);
-    const { forNewPods } = place;
+  async #readBootstrap({ template }: WorkloadObject): Promise<Bootstrap> {
+    const source = findBootstrapSource(template.spec!);
+    if (source?.isGated !== true) return {};
+    const text = await this.kubernetes.readConfigMapValue(source.configMap, source.key);
+    const { forNewPods } = source;
     if (forNewPods === undefined) return { text };
     try {
       const { configMap, key } = forNewPods;
-      return { text, forNewPods: { ...forNewPods, text: await this.kubernetes.configMapValue(configMap, key) } };
+      return { text, forNewPods: { ...forNewPods, text: await this.kubernetes.readConfigMapValue(configMap, key) } };
     } catch (error) {
       // The chart creates this ConfigMap. The operator has no permission to create it.
-      if (statusCode(error) === 404) return { text };
+      if (getStatusCode(error) === 404) return { text };
       throw error;
     }
   }
 
-  async #keepStatus(fleet: Fleet, step: Step, object: FleetObject): Promise<void> {
+  async #updateStatus(fleet: Fleet, step: Step, object: FleetObject): Promise<void> {
     const { metadata: { name, generation = 0 }, status: before } = object;
-    const status = statusOf(fleet, step, generation, before);
-    if (isSame(status, before)) return;
+    const status = buildFleetStatus(fleet, step, generation, before);
+    if (isSameStatus(status, before)) return;
     await this.kubernetes.setStatus(object, status);
     if (status.phase === before?.phase && status.updated === before.updated) return;
     const { phase, updated, nodes } = status;
-    this.tell({ kind: "fleet_phase", fleet: name!, phase, updated, nodes });
+    this.log({ kind: "fleet_phase", fleet: name!, phase, updated, nodes });
   }
 
   /** Marks the fleet as Unusable in its status. The problem is logged only when that changes the status. */
-  async #unusable(object: FleetObject, problem: string): Promise<Looked> {
+  async #markUnusable(object: FleetObject, problem: string): Promise<ReconcileResult> {
     const { metadata: { name, generation = 0 }, status: before } = object;
-    const status = unusableStatus(problem, generation, Date.now(), before);
-    if (!this.leads() || isSame(status, before)) return "waits";
+    const status = buildUnusableStatus(problem, generation, Date.now(), before);
+    if (!this.isLeader() || isSameStatus(status, before)) return "waits";
     await this.kubernetes.setStatus(object, status);
-    this.tell({ kind: "fleet_unusable", fleet: name!, problem });
+    this.log({ kind: "fleet_unusable", fleet: name!, problem });
     return "waits";
   }
 }
 
-function goalOf({ template, rollsByItself }: WorkloadObject, bootstrap: string | undefined, recreate: boolean): Goal {
+function buildGoal(
+  { template, isRolledByKubernetes: rollsByItself }: WorkloadObject,
+  bootstrap: string | undefined,
+  recreate: boolean,
+): Goal {
   const spec = template.spec!;
   return {
     bootstrap: bootstrap === undefined ? undefined : sha256(bootstrap),
-    images: rollsByItself || !hasSlots(spec) ? undefined : imagesOf(spec),
+    images: rollsByItself || !hasSlots(spec) ? undefined : getSlotImages(spec),
     template: rollsByItself || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
   };
 }
 
 /** Only the most recent failures are kept in the status, because Kubernetes objects have a size limit. */
-const MOST_FAILURES = 20;
+const MAX_FAILURES = 20;
 
-function kept(failures: readonly Failure[], failure: Failure): readonly Failure[] {
-  return [...failures, failure].slice(-MOST_FAILURES);
+function appendFailure(failures: readonly Failure[], failure: Failure): readonly Failure[] {
+  return [...failures, failure].slice(-MAX_FAILURES);
 }
 
-function withMemory(fleet: Fleet, memory: Memory): Fleet {
+function withPersistedState(fleet: Fleet, memory: PersistedFleetState): Fleet {
   return { ...fleet, memory };
 }
 
@@ -230,7 +254,7 @@ function withoutDifferences(pod: Pod, rollsByItself: boolean): Pod {
 }
 
 /** Compares two statuses regardless of key order, which the API server does not preserve. */
-function isSame(one: FleetStatus, other: FleetStatus | undefined): boolean {
+function isSameStatus(one: FleetStatus, other: FleetStatus | undefined): boolean {
   const sorted = (value: unknown): unknown =>
     Array.isArray(value) ? value.map(sorted) : typeof value !== "object" || value === null ? value : Object.fromEntries(
       Object.entries(value).sort(([a], [b]) => a < b ? -1 : 1).map(([key, inner]) => [key, sorted(inner)]),

@@ -40,7 +40,7 @@ export interface WorkloadObject {
   /** The desired number of pods of a DaemonSet; 0 for a Deployment. */
   readonly podCount: number;
   /** True if Kubernetes itself replaces the pods when the template changes (any strategy other than `OnDelete`). */
-  readonly rollsByItself: boolean;
+  readonly isRolledByKubernetes: boolean;
 }
 
 export interface PodEvent {
@@ -50,7 +50,7 @@ export interface PodEvent {
   readonly message: string;
 }
 
-const ANSWER_MS = 15_000;
+const REQUEST_TIMEOUT_MS = 15_000;
 /** The largest response lists the pods of a fleet, at about 15 kB each. */
 const MAX_BODY_BYTES = 134_217_728;
 
@@ -59,7 +59,7 @@ class RequestFailed extends Error {}
 
 /** Whether the error comes from the API server or the connection to it, and not from the operator's own code. */
 export function isApiServerError(error: unknown): boolean {
-  return error instanceof RequestFailed || statusCode(error) !== undefined;
+  return error instanceof RequestFailed || getStatusCode(error) !== undefined;
 }
 
 /** A Kubernetes API client for one namespace. Its methods reject if a request fails or takes more than 15 s. */
@@ -75,7 +75,7 @@ export class Kubernetes {
     const configuration = createConfiguration({
       baseServer: new ServerConfiguration(cluster.server, {}),
       authMethods: { default: config },
-      httpApi: transport(config),
+      httpApi: createTransport(config),
     });
     this.#core = new CoreV1Api(configuration);
     this.#apps = new AppsV1Api(configuration);
@@ -83,7 +83,7 @@ export class Kubernetes {
     this.#custom = new CustomObjectsApi(configuration);
   }
 
-  async fleets(): Promise<readonly FleetObject[]> {
+  async listFleets(): Promise<readonly FleetObject[]> {
     const { namespace } = this;
     const list = await this.#custom.listNamespacedCustomObject({
       group: GROUP,
@@ -94,7 +94,7 @@ export class Kubernetes {
     return list.items;
   }
 
-  async workload({ kind, name }: Workload): Promise<WorkloadObject> {
+  async readWorkload({ kind, name }: Workload): Promise<WorkloadObject> {
     const { namespace } = this;
     const { metadata, spec, status } = kind === "DaemonSet"
       ? await this.#apps.readNamespacedDaemonSet({ name, namespace })
@@ -105,12 +105,12 @@ export class Kubernetes {
       pods: items.filter((pod) => isControlledBy(pod, kind, metadata!)),
       template: spec!.template,
       podCount: (status && "desiredNumberScheduled" in status ? status.desiredNumberScheduled : undefined) ?? 0,
-      rollsByItself: strategy !== "OnDelete",
+      isRolledByKubernetes: strategy !== "OnDelete",
     };
   }
 
   /** Returns the value of one key of a ConfigMap, or undefined if the key is missing. */
-  async configMapValue(name: string, key: string): Promise<string | undefined> {
+  async readConfigMapValue(name: string, key: string): Promise<string | undefined> {
     return (await this.#core.readNamespacedConfigMap({ name, namespace: this.namespace })).data?.[key];
   }
 
@@ -147,7 +147,7 @@ export class Kubernetes {
     await this.#custom.replaceNamespacedCustomObjectStatus({ ...place, body });
   }
 
-  async tell({ pod: { metadata = {} }, type, reason, message }: PodEvent): Promise<void> {
+  async createPodEvent({ pod: { metadata = {} }, type, reason, message }: PodEvent): Promise<void> {
     const { namespace } = this;
     const now = new Date();
     const body = {
@@ -164,7 +164,7 @@ export class Kubernetes {
     await this.#core.createNamespacedEvent({ namespace, body });
   }
 
-  async lease(name: string): Promise<V1Lease> {
+  async readLease(name: string): Promise<V1Lease> {
     return await this.#leases.readNamespacedLease({ name, namespace: this.namespace });
   }
 
@@ -182,7 +182,7 @@ const asStrategicMerge = setHeaderOptions("Content-Type", PatchStrategy.Strategi
 const asJsonPatch = setHeaderOptions("Content-Type", PatchStrategy.JsonPatch);
 
 /** Returns the HTTP status of an API server error, or undefined if there was no response. */
-export function statusCode(error: unknown): number | undefined {
+export function getStatusCode(error: unknown): number | undefined {
   const { code } = error as { readonly code?: unknown };
   return typeof code === "number" ? code : undefined;
 }
@@ -191,8 +191,8 @@ export function statusCode(error: unknown): number | undefined {
  * Returns the API server's message for a permanent error, or undefined for one worth retrying (no response, 5xx, 409,
  * 429).
  */
-export function refusalOf(error: unknown): string | undefined {
-  const code = statusCode(error);
+export function describePermanentError(error: unknown): string | undefined {
+  const code = getStatusCode(error);
   if (code === undefined || code >= 500 || code === 409 || code === 429) return undefined;
   const { body } = error as { readonly body?: unknown };
   try {
@@ -206,7 +206,7 @@ export function refusalOf(error: unknown): string | undefined {
  * Creates an HTTP transport on Deno's `fetch`. The client library's default, node:https, does not work on Deno 2.6.10,
  * the substitute runtime that some builds use.
  */
-function transport(config: KubeConfig) {
+function createTransport(config: KubeConfig) {
   const { caData, caFile, skipTLSVerify } = config.getCurrentCluster()!;
   const user = config.getCurrentUser();
   const text = (data: string | undefined, file: string | undefined) =>
@@ -226,7 +226,7 @@ function transport(config: KubeConfig) {
           method: request.getHttpMethod().toString(),
           headers: request.getHeaders(),
           body: body as BodyInit | undefined,
-          signal: AbortSignal.timeout(ANSWER_MS),
+          signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
           client,
         });
         const text = await readLimited(response.body, MAX_BODY_BYTES);

@@ -5,10 +5,10 @@
  */
 
 import { type V1Lease, V1MicroTime } from "@kubernetes/client-node";
-import { statusCode } from "./kubernetes.ts";
+import { getStatusCode } from "./kubernetes.ts";
 
 export interface Leases {
-  lease(name: string): Promise<V1Lease>;
+  readLease(name: string): Promise<V1Lease>;
   createLease(body: V1Lease): Promise<V1Lease>;
   replaceLease(body: V1Lease): Promise<V1Lease>;
 }
@@ -20,7 +20,7 @@ export const LEASE_SECONDS = 15;
  * One replica's side of the leader election. It uses only the local clock: a Lease has expired when its resourceVersion
  * has not changed for LEASE_SECONDS since this replica first saw it.
  */
-export class Leader {
+export class LeaderElection {
   #seen = { version: "", atMs: 0 };
   /** When the last successful renewal attempt started. */
   #renewedAtMs = -Infinity;
@@ -36,7 +36,7 @@ export class Leader {
    * Whether this replica is the leader. It turns false after two thirds of the lease duration without a renewal, well
    * before another replica can take over.
    */
-  get leads(): boolean {
+  get isLeader(): boolean {
     return this.nowMs() - this.#renewedAtMs < LEASE_SECONDS * 1_000 * 2 / 3;
   }
 
@@ -45,37 +45,37 @@ export class Leader {
    *
    * @throws If a request to the API server fails.
    */
-  async campaign(): Promise<void> {
+  async acquireOrRenew(): Promise<void> {
     const atMs = this.nowMs();
-    const lease = await this.#read();
-    if (lease === undefined) return await this.#write(atMs, (body) => this.leases.createLease(body), undefined);
+    const lease = await this.#readLease();
+    if (lease === undefined) return await this.#writeLease(atMs, (body) => this.leases.createLease(body), undefined);
     const version = lease.metadata?.resourceVersion ?? "";
     if (version !== this.#seen.version) this.#seen = { version, atMs };
     const holder = lease.spec?.holderIdentity ?? "";
     const isFree = holder === "" || holder === this.identity || atMs - this.#seen.atMs > LEASE_SECONDS * 1_000;
-    if (isFree) await this.#write(atMs, (body) => this.leases.replaceLease(body), lease);
+    if (isFree) await this.#writeLease(atMs, (body) => this.leases.replaceLease(body), lease);
     else this.#renewedAtMs = -Infinity;
   }
 
   /** Releases the Lease so that another replica can take it without waiting for it to expire. */
-  async leave(): Promise<void> {
-    if (!this.leads) return;
+  async release(): Promise<void> {
+    if (!this.isLeader) return;
     this.#renewedAtMs = -Infinity;
-    const lease = await this.#read();
+    const lease = await this.#readLease();
     if (lease?.spec?.holderIdentity !== this.identity) return;
     await this.leases.replaceLease({ ...lease, spec: { ...lease.spec, holderIdentity: "" } });
   }
 
-  async #read(): Promise<V1Lease | undefined> {
+  async #readLease(): Promise<V1Lease | undefined> {
     try {
-      return await this.leases.lease(this.name);
+      return await this.leases.readLease(this.name);
     } catch (error) {
-      if (statusCode(error) === 404) return undefined;
+      if (getStatusCode(error) === 404) return undefined;
       throw error;
     }
   }
 
-  async #write(atMs: number, write: (body: V1Lease) => Promise<V1Lease>, old: V1Lease | undefined): Promise<void> {
+  async #writeLease(atMs: number, write: (body: V1Lease) => Promise<V1Lease>, old: V1Lease | undefined): Promise<void> {
     const now = new V1MicroTime();
     const isOwn = old?.spec?.holderIdentity === this.identity;
     try {
@@ -93,7 +93,7 @@ export class Leader {
       this.#renewedAtMs = atMs;
     } catch (error) {
       // A conflict means that another replica wrote the Lease first.
-      if (statusCode(error) !== 409) throw error;
+      if (getStatusCode(error) !== 409) throw error;
       this.#renewedAtMs = -Infinity;
     }
   }

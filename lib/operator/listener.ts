@@ -9,9 +9,9 @@ import { calledByOtherName } from "../api/auth/browser_guard.ts";
 import type { NamedStatus } from "../fleet/status.ts";
 import { type HttpProblem, problemResponse } from "../http/problem_json.ts";
 import { OperatorMetrics } from "./metrics.ts";
-import { fleetsPage } from "./page.ts";
+import { getFleetsPage } from "./page.ts";
 
-export class Listener {
+export class OperatorServer {
   readonly metrics = new OperatorMetrics();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   /** The fleet statuses as JSON, and when they were read from the API server. */
@@ -20,7 +20,7 @@ export class Listener {
   constructor({ host, port }: { readonly host: string; readonly port: number }) {
     this.#server = Deno.serve(
       { hostname: host, port, onListen: () => {} },
-      (request, { remoteAddr }) => this.#answer(request, remoteAddr.hostname),
+      (request, { remoteAddr }) => this.#handleRequest(request, remoteAddr.hostname),
     );
   }
 
@@ -29,7 +29,7 @@ export class Listener {
   }
 
   /** Sets the response of `GET /fleets`, which has the same format as `epochd fleet status --json`. */
-  show(fleets: readonly NamedStatus[]): void {
+  setFleets(fleets: readonly NamedStatus[]): void {
     this.#fleets = { text: `${JSON.stringify(fleets)}\n`, atMs: Date.now() };
   }
 
@@ -37,30 +37,30 @@ export class Listener {
     await this.#server.shutdown();
   }
 
-  async #answer(request: Request, client: string): Promise<Response> {
+  async #handleRequest(request: Request, client: string): Promise<Response> {
     const { method, url } = request;
     const { pathname } = new URL(url);
-    if (method !== "GET" && method !== "HEAD") return refused(405, "method_not_allowed", "expected GET or HEAD");
+    if (method !== "GET" && method !== "HEAD") return errorResponse(405, "method_not_allowed", "expected GET or HEAD");
     if (pathname === "/healthz") return new Response("ok\n");
     const { registry } = this.metrics;
     if (pathname === "/metrics") {
       return new Response(await registry.metrics(), { headers: { "content-type": registry.contentType } });
     }
     if (pathname !== "/" && pathname !== "/fleets") {
-      return refused(
+      return errorResponse(
         404,
         "not_found",
         "available paths are /metrics, /healthz and, through kubectl port-forward, / and /fleets",
       );
     }
-    const problem = strangerTo(request, client);
+    const problem = checkPortForwarded(request, client);
     if (problem !== undefined) return problemResponse(problem);
     if (pathname === "/") {
-      const { html, headers } = await fleetsPage();
+      const { html, headers } = await getFleetsPage();
       return new Response(html, { headers });
     }
     if (this.#fleets === undefined) {
-      return refused(503, "not_seen", "the operator has not read the fleets from the API server yet");
+      return errorResponse(503, "not_seen", "the operator has not read the fleets from the API server yet");
     }
     const { text, atMs } = this.#fleets;
     const age = String(Math.round((Date.now() - atMs) / 1_000));
@@ -72,17 +72,17 @@ export class Listener {
  * Source addresses of `kubectl port-forward` connections, which Kubernetes has authorized. The rest of 127.0.0.0/8 is
  * excluded because service mesh sidecars use it to proxy remote clients.
  */
-const FORWARDED: readonly string[] = ["127.0.0.1", "::1", "::ffff:127.0.0.1"];
+const PORT_FORWARD_ADDRESSES: readonly string[] = ["127.0.0.1", "::1", "::ffff:127.0.0.1"];
 
 /**
  * Returns an error unless the request came through `kubectl port-forward`. Fleet status is restricted because failure
  * messages may quote the bootstrap.
  */
-function strangerTo(request: Request, client: string): HttpProblem | undefined {
-  if (FORWARDED.includes(client)) return calledByOtherName(request);
+function checkPortForwarded(request: Request, client: string): HttpProblem | undefined {
+  if (PORT_FORWARD_ADDRESSES.includes(client)) return calledByOtherName(request);
   return { status: 403, name: "not_forwarded", detail: "fleet status is only available through kubectl port-forward" };
 }
 
-function refused(status: number, name: string, detail: string): Response {
+function errorResponse(status: number, name: string, detail: string): Response {
   return problemResponse({ status, name, detail });
 }

@@ -85,10 +85,10 @@ const catalogue: Rows<OperatorFact> = {
   },
 };
 
-export type Tell = (fact: OperatorFact) => void;
+export type OperatorLog = (fact: OperatorFact) => void;
 
 /** Returns a function that formats an operator event as a log line and passes it to `write`. */
-export function openLog(options: LineOptions, write: (text: string) => void): Tell {
+export function createOperatorLog(options: LineOptions, write: (text: string) => void): OperatorLog {
   return (fact) => {
     const { kind, ...fields } = fact;
     const row = catalogue[kind] as { readonly level: Level; readonly message: (fact: OperatorFact) => string };

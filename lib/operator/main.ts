@@ -10,12 +10,12 @@ import { hostPort } from "../base/address.ts";
 import { messageOf, reason } from "../base/errors.ts";
 import { runtime, version } from "../base/version.ts";
 import { type ListenAddress, listenAddressExamples, parseListenAddress } from "../settings/address.ts";
-import { Epochds } from "./epochds.ts";
-import { Fleets } from "./fleets.ts";
+import { PodStatusPoller } from "./epochds.ts";
+import { FleetReconciler } from "./fleets.ts";
 import { Kubernetes } from "./kubernetes.ts";
-import { Leader } from "./leader.ts";
-import { Listener } from "./listener.ts";
-import { openLog, type Tell } from "./log.ts";
+import { LeaderElection } from "./leader.ts";
+import { OperatorServer } from "./listener.ts";
+import { createOperatorLog, type OperatorLog } from "./log.ts";
 
 interface Flags {
   readonly namespace: string;
@@ -30,13 +30,13 @@ interface Flags {
 }
 
 /** Delay between Lease renewals, and between reconcile passes while nothing changes. */
-const REST_MS = 2_000;
+const POLL_INTERVAL_MS = 2_000;
 /** Delay before the next reconcile pass after an API server error. */
-const AWAY_MS = 3_000;
+const ERROR_BACKOFF_MS = 3_000;
 
 /** Runs the operator until `stop` is aborted. Resolves to the exit code: 0, or 2 for invalid flags or a setup error. */
 export async function main(args: readonly string[], stop: AbortSignal): Promise<number> {
-  const program = command();
+  const program = createCommand();
   try {
     program.parse([...args], { from: "user" });
   } catch (error) {
@@ -45,11 +45,11 @@ export async function main(args: readonly string[], stop: AbortSignal): Promise<
   }
   const flags = program.opts<Flags>();
   const json = !Deno.stderr.isTerminal();
-  const tell = openLog({ form: json ? "json" : "text", colour: !json }, (text) => {
+  const log = createOperatorLog({ form: json ? "json" : "text", colour: !json }, (text) => {
     Deno.stderr.writeSync(new TextEncoder().encode(text));
   });
   let kubernetes: Kubernetes;
-  let listener: Listener;
+  let listener: OperatorServer;
   /** The input that is being loaded, for the error message. */
   let subject = `--api-key ${flags.apiKey}`;
   try {
@@ -62,71 +62,73 @@ export async function main(args: readonly string[], stop: AbortSignal): Promise<
     else config.loadFromFile(flags.kubeconfig);
     kubernetes = new Kubernetes(config, flags.namespace);
     subject = `--listen ${hostPort(flags.listen.host, flags.listen.port)}`;
-    listener = new Listener(flags.listen);
+    listener = new OperatorServer(flags.listen);
   } catch (error) {
     Deno.stderr.writeSync(new TextEncoder().encode(`error: ${subject}: ${reason(error)}\n`));
     return 2;
   }
-  tell({ kind: "operator_started", version, namespace: flags.namespace, identity: flags.identity });
-  await lead(kubernetes, flags, listener, tell, stop);
+  log({ kind: "operator_started", version, namespace: flags.namespace, identity: flags.identity });
+  await runControlLoop(kubernetes, flags, listener, log, stop);
   await listener.close();
   return 0;
 }
 
-async function lead(
+async function runControlLoop(
   kubernetes: Kubernetes,
   flags: Flags,
-  listener: Listener,
-  tell: Tell,
+  listener: OperatorServer,
+  log: OperatorLog,
   stop: AbortSignal,
 ): Promise<void> {
-  const leader = new Leader(kubernetes, flags.lease, flags.identity);
-  const epochds = new Epochds({
+  const leader = new LeaderElection(kubernetes, flags.lease, flags.identity);
+  const poller = new PodStatusPoller({
     port: flags.apiPort,
     serverName: flags.apiServerName,
     // Read the CA and the key on every use, because kubelet updates mounted Secrets in place.
     authority: () => flags.apiCa === undefined ? undefined : Deno.readTextFileSync(flags.apiCa),
     key: () => Deno.readTextFileSync(flags.apiKey).trim(),
   });
-  const fleets = new Fleets(kubernetes, epochds, tell, () => leader.leads && !stop.aborted);
-  let led: boolean | undefined;
-  let isAway = false;
-  const heard = (error?: unknown) => {
-    if (error !== undefined && !isAway) {
-      tell({ kind: "api_server_away", problem: messageOf(error).replaceAll("\n", " ").slice(0, 500) });
+  const reconciler = new FleetReconciler(kubernetes, poller, log, () => leader.isLeader && !stop.aborted);
+  let wasLeader: boolean | undefined;
+  let isUnreachable = false;
+  const onApiServerResult = (error?: unknown) => {
+    if (error !== undefined && !isUnreachable) {
+      log({ kind: "api_server_away", problem: messageOf(error).replaceAll("\n", " ").slice(0, 500) });
     }
-    if (error === undefined && isAway) tell({ kind: "api_server_back" });
-    isAway = error !== undefined;
+    if (error === undefined && isUnreachable) log({ kind: "api_server_back" });
+    isUnreachable = error !== undefined;
   };
   // Renew the Lease in a separate loop: with many unreachable nodes, one reconcile pass can outlast the Lease.
-  const campaigning = (async () => {
-    for (; !stop.aborted; await rest(REST_MS, stop)) await leader.campaign().then(() => heard(), heard);
+  const renewalLoop = (async () => {
+    for (; !stop.aborted; await sleep(POLL_INTERVAL_MS, stop)) {
+      await leader.acquireOrRenew().then(() => onApiServerResult(), onApiServerResult);
+    }
   })();
   while (!stop.aborted) {
-    let restMs = REST_MS;
+    let delayMs = POLL_INTERVAL_MS;
     try {
-      if (leader.leads !== led) tell({ kind: leader.leads ? "operator_leads" : "operator_follows" });
-      led = leader.leads;
-      listener.metrics.leads(led);
-      const objects = await kubernetes.fleets();
+      if (leader.isLeader !== wasLeader) log({ kind: leader.isLeader ? "operator_leads" : "operator_follows" });
+      wasLeader = leader.isLeader;
+      listener.metrics.setLeader(wasLeader);
+      const objects = await kubernetes.listFleets();
       const seen = objects.map(({ metadata, status = {} }) => ({ name: metadata.name!, status }));
       // Followers serve the status too, because `kubectl port-forward` may pick any replica.
-      listener.show(seen);
-      if (led) {
-        listener.metrics.fleets(seen);
-        for (const object of objects) if (await fleets.look(object) === "changed") restMs = 0;
+      listener.setFleets(seen);
+      if (wasLeader) {
+        listener.metrics.setFleets(seen);
+        for (const object of objects) if (await reconciler.reconcile(object) === "changed") delayMs = 0;
       }
     } catch (error) {
-      heard(error);
-      restMs = AWAY_MS;
+      onApiServerResult(error);
+      delayMs = ERROR_BACKOFF_MS;
     }
-    if (restMs > 0) await rest(restMs, stop);
+    if (delayMs > 0) await sleep(delayMs, stop);
   }
-  await campaigning;
-  await leader.leave().catch(() => {});
+  await renewalLoop;
+  await leader.release().catch(() => {});
 }
 
-function rest(ms: number, stop: AbortSignal): Promise<void> {
+function sleep(ms: number, stop: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = () => {
       clearTimeout(timer);
@@ -138,7 +140,7 @@ function rest(ms: number, stop: AbortSignal): Promise<void> {
   });
 }
 
-function command(): Command {
+function createCommand(): Command {
   const env = (name: string) => Deno.env.get(name);
   return new Command("epochd-operator")
     .description("Rolls out changes to a fleet of Envoys node by node, and stops at the first node that fails.")
@@ -159,8 +161,8 @@ function command(): Command {
     .requiredOption("--api-server-name <NAME>", "server name to verify in the TLS certificate of the pods' epochd API")
     .option("--api-ca <FILE>", "CA certificate for the pods' epochd API; default: the system's trusted CAs")
     .requiredOption("--api-key <FILE>", "file containing an epochd API key with the read role")
-    .option("--api-port <PORT>", "port of the pods' epochd API; slot b uses the next port", port, 9902)
-    .option("--listen <ADDRESS>", "address for metrics, health checks and the fleet status page", address, {
+    .option("--api-port <PORT>", "port of the pods' epochd API; slot b uses the next port", parsePort, 9902)
+    .option("--listen <ADDRESS>", "address for metrics, health checks and the fleet status page", parseAddress, {
       kind: "tcp",
       host: "0.0.0.0",
       port: 9903,
@@ -168,13 +170,13 @@ function command(): Command {
     .option("--kubeconfig <FILE>", "kubeconfig to use; default: the pod's service account");
 }
 
-function port(text: string): number {
+function parsePort(text: string): number {
   const value = Number(text);
   if (!Number.isInteger(value) || value < 1 || value > 65_534) throw new InvalidArgumentError("expected 1 to 65534");
   return value;
 }
 
-function address(text: string): ListenAddress {
+function parseAddress(text: string): ListenAddress {
   const address = parseListenAddress(text);
   if (address === undefined) throw new InvalidArgumentError(`expected ${listenAddressExamples}`);
   return address;

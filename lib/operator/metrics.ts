@@ -17,17 +17,17 @@ const PHASES = [
 /** The operator's Prometheus metrics. */
 export class OperatorMetrics {
   readonly registry = new client.Registry();
-  readonly #nodes = this.#gauge(
+  readonly #nodes = this.#createGauge(
     "epochd_fleet_nodes",
     "Number of nodes by bootstrap digest, Envoy version, verdict and rollout state (current, behind, moving, failed or silent)",
     ["fleet", "digest", "version", "phase", "verdict"],
   );
-  readonly #phase = this.#gauge("epochd_fleet_phase", "1 for the fleet's current phase, 0 for the others", [
+  readonly #phase = this.#createGauge("epochd_fleet_phase", "1 for the fleet's current phase, 0 for the others", [
     "fleet",
     "phase",
   ]);
-  readonly #leads = this.#gauge("epochd_operator_leads", "1 if this operator replica is the leader", []);
-  readonly #lookedAt = this.#gauge(
+  readonly #leads = this.#createGauge("epochd_operator_leads", "1 if this operator replica is the leader", []);
+  readonly #polledAt = this.#createGauge(
     "epochd_operator_looked_timestamp_seconds",
     "Unix time at which this operator last listed the fleets as leader",
     [],
@@ -36,11 +36,11 @@ export class OperatorMetrics {
   /**
    * Replaces the gauges of all fleets. Only the leader calls this, so a sum over all replicas counts each node once.
    */
-  fleets(fleets: readonly NamedStatus[]): void {
+  setFleets(setFleets: readonly NamedStatus[]): void {
     this.#nodes.reset();
     this.#phase.reset();
-    this.#lookedAt.set(Date.now() / 1_000);
-    for (const { name: fleet, status } of fleets) {
+    this.#polledAt.set(Date.now() / 1_000);
+    for (const { name: fleet, status } of setFleets) {
       for (const phase of PHASES) this.#phase.set({ fleet, phase }, status.phase === phase ? 1 : 0);
       for (const { bootstrap = "", envoy = "", state, verdict = "" } of status.members ?? []) {
         this.#nodes.inc({ fleet, digest: bootstrap, version: envoy, phase: state, verdict });
@@ -48,14 +48,14 @@ export class OperatorMetrics {
     }
   }
 
-  leads(value: boolean): void {
+  setLeader(value: boolean): void {
     this.#leads.set(value ? 1 : 0);
     if (value) return;
     this.#nodes.reset();
     this.#phase.reset();
   }
 
-  #gauge<L extends string>(name: string, help: string, labelNames: readonly L[]): client.Gauge<L> {
+  #createGauge<L extends string>(name: string, help: string, labelNames: readonly L[]): client.Gauge<L> {
     return new client.Gauge({ name, help, labelNames: [...labelNames], registers: [this.registry] });
   }
 }

@@ -17,10 +17,10 @@ import type {
 import {
   type Aspect,
   ASPECTS,
+  type ChangeMarker,
+  type ImagePull,
   type Images,
-  type Move,
   type Pod,
-  type Pull,
   type Slot,
   SLOTS,
   type Step,
@@ -28,17 +28,17 @@ import {
 import type { Workload } from "../fleet/resource.ts";
 import { sha256 } from "../base/content.ts";
 
-export const ADMITTED = "epochd.dev/admitted-bootstrap";
-export const ACTIVE_SLOT = "epochd.dev/active-slot";
-const MOVE = "epochd.dev/fleet-";
-const PULL = "epochd-pull-";
+export const APPROVALS_ANNOTATION = "epochd.dev/admitted-bootstrap";
+export const ACTIVE_SLOT_ANNOTATION = "epochd.dev/active-slot";
+const CHANGE_ANNOTATION_PREFIX = "epochd.dev/fleet-";
+const PULL_CONTAINER_PREFIX = "epochd-pull-";
 /**
  * Annotation with the ID of the container that is being replaced for a new image. That container keeps reporting a
  * normal status until kubelet stops it, so its status must be ignored.
  */
-const REPLACED = "epochd.dev/replaced-container";
+const REPLACED_CONTAINER_ANNOTATION = "epochd.dev/replaced-container";
 
-export const containerOf = (slot: Slot): string => `envoy-${slot}`;
+export const slotContainerName = (slot: Slot): string => `envoy-${slot}`;
 
 /**
  * Formats a workload's selector as the `labelSelector` of a list request.
@@ -74,48 +74,48 @@ export function isControlledBy({ metadata }: V1Pod, kind: Workload["kind"], work
 
 /** Whether the pod has the two Envoy containers `envoy-a` and `envoy-b`. */
 export function hasSlots({ containers }: V1PodSpec): boolean {
-  return containers.some(({ name }) => name === containerOf("a")) &&
-    containers.some(({ name }) => name === containerOf("b"));
+  return containers.some(({ name }) => name === slotContainerName("a")) &&
+    containers.some(({ name }) => name === slotContainerName("b"));
 }
 
-export function imagesOf({ containers }: V1PodSpec): Images {
-  const image = (slot: Slot) => containers.find(({ name }) => name === containerOf(slot))?.image ?? "";
+export function getSlotImages({ containers }: V1PodSpec): Images {
+  const image = (slot: Slot) => containers.find(({ name }) => name === slotContainerName(slot))?.image ?? "";
   return { a: image("a"), b: image("b") };
 }
 
-export interface ConfigMapPlace {
+export interface ConfigMapEntry {
   readonly configMap: string;
   readonly key: string;
 }
 
-export interface BootstrapPlace extends ConfigMapPlace {
+export interface BootstrapSource extends ConfigMapEntry {
   /** True if epochd loads a changed bootstrap only after the pod's annotation approves it (`--gate-admitted`). */
   readonly isGated: boolean;
   /** The ConfigMap entry with the bootstrap that new pods start with (`--gate-bootstrap`). */
-  readonly forNewPods?: ConfigMapPlace;
+  readonly forNewPods?: ConfigMapEntry;
 }
 
 /**
  * Finds the bootstrap's ConfigMap from epochd's arguments. Returns undefined if the file does not come from a
  * ConfigMap.
  */
-export function bootstrapPlace({ containers, volumes = [] }: V1PodSpec): BootstrapPlace | undefined {
+export function findBootstrapSource({ containers, volumes = [] }: V1PodSpec): BootstrapSource | undefined {
   for (const container of containers) {
-    const place = placeOf(container, volumes, "--envoy-config", "-c");
-    if (place === undefined) continue;
-    const forNewPods = placeOf(container, volumes, "--gate-bootstrap");
+    const entry = findConfigMapEntry(container, volumes, "--envoy-config", "-c");
+    if (entry === undefined) continue;
+    const forNewPods = findConfigMapEntry(container, volumes, "--gate-bootstrap");
     const isGated = container.args?.includes("--gate-approved") === true;
-    return { ...place, isGated, forNewPods };
+    return { ...entry, isGated, forNewPods };
   }
   return undefined;
 }
 
 /** Returns the ConfigMap entry that is mounted at the path given to one of `flags`. */
-function placeOf(
+function findConfigMapEntry(
   { args = [], volumeMounts = [] }: V1Container,
   volumes: readonly V1Volume[],
   ...flags: readonly string[]
-): ConfigMapPlace | undefined {
+): ConfigMapEntry | undefined {
   const path = args[args.findIndex((arg) => flags.includes(arg)) + 1];
   const cut = path?.lastIndexOf("/") ?? -1;
   if (path === undefined || cut < 0) return undefined;
@@ -127,26 +127,26 @@ function placeOf(
 }
 
 /** Converts a Kubernetes pod and the status of its epochd containers into the fleet model. */
-export function podOf(object: V1Pod, template: V1PodTemplateSpec, readings: Pod["readings"]): Pod {
+export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, readings: Pod["readings"]): Pod {
   const { metadata = {}, spec, status } = object;
   const annotations = metadata.annotations ?? {};
-  const active = annotations[ACTIVE_SLOT];
-  const admitted = annotations[ADMITTED];
-  const moves = movesOf(annotations);
+  const active = annotations[ACTIVE_SLOT_ANNOTATION];
+  const admitted = annotations[APPROVALS_ANNOTATION];
+  const moves = parseChangeMarkers(annotations);
   return {
     name: metadata.name!,
     node: spec?.nodeName ?? "",
-    createdAtMs: timeOf(metadata.creationTimestamp),
+    createdAtMs: toUnixMs(metadata.creationTimestamp),
     ready: isReady(object),
     terminating: metadata.deletionTimestamp !== undefined,
-    endsAtMs: metadata.deletionTimestamp === undefined ? undefined : timeOf(metadata.deletionTimestamp),
-    readings: withoutReplaced(readings, status, annotations[REPLACED]),
-    images: hasSlots(spec!) ? imagesOf(spec!) : undefined,
+    endsAtMs: metadata.deletionTimestamp === undefined ? undefined : toUnixMs(metadata.deletionTimestamp),
+    readings: ignoreReplacedContainer(readings, status, annotations[REPLACED_CONTAINER_ANNOTATION]),
+    images: hasSlots(spec!) ? getSlotImages(spec!) : undefined,
     activeSlot: active === "a" || active === "b" ? active : undefined,
-    pulls: pullsOf(object, moves.images),
+    pulls: getImagePulls(object, moves.images),
     admitted: admitted?.split(/[\s,]+/).filter((word) => word !== ""),
     moves,
-    differences: template.spec === undefined ? [] : differences(template.spec, spec!),
+    differences: template.spec === undefined ? [] : listTemplateDifferences(template.spec, spec!),
   };
 }
 
@@ -154,27 +154,27 @@ export function isReady({ status }: V1Pod): boolean {
   return status?.conditions?.some(({ type, status }) => type === "Ready" && status === "True") ?? false;
 }
 
-function withoutReplaced(
+function ignoreReplacedContainer(
   readings: Pod["readings"],
   status: V1PodStatus | undefined,
   replaced: string | undefined,
 ): Pod["readings"] {
-  const slot = replaced && SLOTS.find((one) => containerIdOf(status, one) === replaced);
+  const slot = replaced && SLOTS.find((one) => getContainerId(status, one) === replaced);
   return slot ? { ...readings, [slot]: { kind: "silent", problem: "its container is being replaced" } } : readings;
 }
 
-function containerIdOf(status: V1PodStatus | undefined, slot: Slot): string | undefined {
-  return status?.containerStatuses?.find(({ name }) => name === containerOf(slot))?.containerID;
+function getContainerId(status: V1PodStatus | undefined, slot: Slot): string | undefined {
+  return status?.containerStatuses?.find(({ name }) => name === slotContainerName(slot))?.containerID;
 }
 
-function timeOf(value: Date | string | undefined): number {
+function toUnixMs(value: Date | string | undefined): number {
   return value === undefined ? 0 : new Date(value).getTime();
 }
 
 /** Parses the change markers in a pod's annotations. Each has the form `TARGET START_TIME [arrived]`. */
-function movesOf(annotations: Readonly<Record<string, string>>): Pod["moves"] {
-  return Object.fromEntries(ASPECTS.flatMap((aspect): [Aspect, Move][] => {
-    const [target, since, arrived] = (annotations[`${MOVE}${aspect}`] ?? "").split(" ");
+function parseChangeMarkers(annotations: Readonly<Record<string, string>>): Pod["moves"] {
+  return Object.fromEntries(ASPECTS.flatMap((aspect): [Aspect, ChangeMarker][] => {
+    const [target, since, arrived] = (annotations[`${CHANGE_ANNOTATION_PREFIX}${aspect}`] ?? "").split(" ");
     const sinceMs = Date.parse(since ?? "");
     return target === undefined || Number.isNaN(sinceMs)
       ? []
@@ -182,9 +182,11 @@ function movesOf(annotations: Readonly<Record<string, string>>): Pod["moves"] {
   }));
 }
 
-function pullsOf({ spec, status }: V1Pod, move: Move | undefined): Readonly<Record<string, Pull>> {
-  const pulls = (spec?.ephemeralContainers ?? []).filter(({ name, image }) => name === pullName(image!, move?.sinceMs));
-  return Object.fromEntries(pulls.map(({ name, image }): [string, Pull] => {
+function getImagePulls({ spec, status }: V1Pod, move: ChangeMarker | undefined): Readonly<Record<string, ImagePull>> {
+  const pulls = (spec?.ephemeralContainers ?? []).filter(({ name, image }) =>
+    name === pullContainerName(image!, move?.sinceMs)
+  );
+  return Object.fromEntries(pulls.map(({ name, image }): [string, ImagePull] => {
     const state = status?.ephemeralContainerStatuses?.find((one) => one.name === name)?.state;
     const { reason = "", message = "" } = state?.waiting ?? {};
     if (state?.running !== undefined || state?.terminated !== undefined) return [image!, { kind: "done" }];
@@ -201,18 +203,18 @@ function pullsOf({ spec, status }: V1Pod, move: Move | undefined): Readonly<Reco
  * Names the ephemeral container that pulls an image. The name is unique per change, because ephemeral containers cannot
  * be removed or restarted.
  */
-function pullName(image: string, sinceMs: number | undefined): string {
-  return `${PULL}${sha256(`${image} ${sinceMs}`).slice(0, 8)}`;
+function pullContainerName(image: string, sinceMs: number | undefined): string {
+  return `${PULL_CONTAINER_PREFIX}${sha256(`${image} ${sinceMs}`).slice(0, 8)}`;
 }
 
 /**
  * Builds an ephemeral container that exits immediately. It makes kubelet pull `image` without stopping any container.
  */
-export function pullContainer(image: string, { metadata, spec }: V1Pod, mark: Move | undefined) {
-  const { sinceMs } = mark ?? movesOf(metadata?.annotations ?? {}).images ?? {};
-  const model = spec!.containers.find(({ name }) => name === containerOf("a"))!;
+export function buildPullContainer(image: string, { metadata, spec }: V1Pod, mark: ChangeMarker | undefined) {
+  const { sinceMs } = mark ?? parseChangeMarkers(metadata?.annotations ?? {}).images ?? {};
+  const model = spec!.containers.find(({ name }) => name === slotContainerName("a"))!;
   return {
-    name: pullName(image, sinceMs),
+    name: pullContainerName(image, sinceMs),
     image,
     imagePullPolicy: model.imagePullPolicy,
     command: ["envoy", "--version"],
@@ -226,18 +228,22 @@ type Change = Extract<Step, { kind: "change" }>;
  * Builds the strategic merge patch for a step. It includes the resourceVersion, so it fails if the pod has changed
  * since it was read, for example by another leader.
  */
-export function patchOf({ action, mark }: Change, { metadata, status }: V1Pod): object {
+export function buildPodPatch({ action, mark }: Change, { metadata, status }: V1Pod): object {
   const annotations: Record<string, string | null> = {};
   if (mark !== undefined) {
     const since = new Date(mark.sinceMs).toISOString();
-    annotations[`${MOVE}${mark.aspect}`] = `${mark.target} ${since}${mark.arrived ? " arrived" : ""}`;
+    annotations[`${CHANGE_ANNOTATION_PREFIX}${mark.aspect}`] = `${mark.target} ${since}${
+      mark.arrived ? " arrived" : ""
+    }`;
   }
-  if (action.kind === "admit") annotations[ADMITTED] = action.digests.join(",");
-  if (action.kind === "forget") annotations[`${MOVE}${action.aspect}`] = null;
-  if (action.kind === "activate") annotations[ACTIVE_SLOT] = action.slot;
-  if (action.kind === "set_image") annotations[REPLACED] = containerIdOf(status, action.slot) ?? "";
+  if (action.kind === "admit") annotations[APPROVALS_ANNOTATION] = action.digests.join(",");
+  if (action.kind === "forget") annotations[`${CHANGE_ANNOTATION_PREFIX}${action.aspect}`] = null;
+  if (action.kind === "activate") annotations[ACTIVE_SLOT_ANNOTATION] = action.slot;
+  if (action.kind === "set_image") {
+    annotations[REPLACED_CONTAINER_ANNOTATION] = getContainerId(status, action.slot) ?? "";
+  }
   const containers = action.kind === "set_image"
-    ? [{ name: containerOf(action.slot), image: action.image }]
+    ? [{ name: slotContainerName(action.slot), image: action.image }]
     : undefined;
   const { resourceVersion } = metadata ?? {};
   return { metadata: { resourceVersion, annotations }, ...(containers === undefined ? {} : { spec: { containers } }) };
@@ -249,7 +255,7 @@ const CONTAINER_FIELDS = ["command", "args", "env", "ports", "resources", "volum
  * Lists the container fields in which a pod does not match its template. Slot images are ignored, as is anything that
  * was injected into the pod, such as tokens and sidecars.
  */
-export function differences(template: V1PodSpec, pod: V1PodSpec): readonly string[] {
+export function listTemplateDifferences(template: V1PodSpec, pod: V1PodSpec): readonly string[] {
   const lists = ["initContainers", "containers"] as const;
   return lists.flatMap((list) =>
     (template[list] ?? []).flatMap((wanted) => {
@@ -258,7 +264,7 @@ export function differences(template: V1PodSpec, pod: V1PodSpec): readonly strin
       if (found === undefined) return [path];
       const isSlot = list === "containers" && /^envoy-[ab]$/.test(wanted.name);
       const fields: readonly (keyof V1Container)[] = isSlot ? CONTAINER_FIELDS : ["image", ...CONTAINER_FIELDS];
-      return fields.filter((field) => !holds(found[field], wanted[field])).map((field) => `${path}.${field}`);
+      return fields.filter((field) => !containsFields(found[field], wanted[field])).map((field) => `${path}.${field}`);
     })
   );
 }
@@ -267,16 +273,16 @@ export function differences(template: V1PodSpec, pod: V1PodSpec): readonly strin
  * Whether `actual` contains everything in `wanted`. List items are matched by name if they have one, otherwise by
  * index.
  */
-function holds(there: unknown, wanted: unknown): boolean {
+function containsFields(actual: unknown, wanted: unknown): boolean {
   if (wanted === undefined || wanted === null) return true;
   if (Array.isArray(wanted)) {
-    return Array.isArray(there) && wanted.every((one, at) => {
+    return Array.isArray(actual) && wanted.every((one, at) => {
       const name = (one as { name?: string } | null)?.name;
-      const other = name === undefined ? there[at] : there.find((candidate) => candidate?.name === name);
-      return holds(other, one);
+      const other = name === undefined ? actual[at] : actual.find((candidate) => candidate?.name === name);
+      return containsFields(other, one);
     });
   }
-  if (typeof wanted !== "object") return there === wanted;
-  return typeof there === "object" && there !== null &&
-    Object.entries(wanted).every(([key, value]) => holds((there as Record<string, unknown>)[key], value));
+  if (typeof wanted !== "object") return actual === wanted;
+  return typeof actual === "object" && actual !== null &&
+    Object.entries(wanted).every(([key, value]) => containsFields((actual as Record<string, unknown>)[key], value));
 }

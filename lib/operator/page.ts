@@ -110,9 +110,9 @@ document.addEventListener("visibilitychange", () => document.hidden || refresh()
 refresh();
 `;
 
-let made: Promise<Page> | undefined;
+let cachedPage: Promise<Page> | undefined;
 
 /** Returns the status page's HTML and response headers, built on first use. */
-export function fleetsPage(): Promise<Page> {
-  return made ??= pageOf({ title: "epochd fleets", body, script });
+export function getFleetsPage(): Promise<Page> {
+  return cachedPage ??= pageOf({ title: "epochd fleets", body, script });
 }

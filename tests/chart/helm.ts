@@ -8,15 +8,15 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { binariesObstacle, helmPath } from "../cluster/support/binaries.ts";
 
 export const chartDir: string = join(projectDir, "charts/epochd");
-export const helmObstacle: string | undefined = await binariesObstacle();
+export const helmSkipReason: string | undefined = await binariesObstacle();
 
-export interface Ended {
+export interface HelmResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-export async function helm(...args: string[]): Promise<Ended> {
+export async function runHelm(...args: string[]): Promise<HelmResult> {
   const nowhere = "/nonexistent";
   const { code, stdout, stderr } = await new Deno.Command(helmPath, {
     args,
@@ -28,6 +28,6 @@ export async function helm(...args: string[]): Promise<Ended> {
 }
 
 /** Renders the chart as release `edge` in namespace `gateways`. */
-export async function template(...args: string[]): Promise<Ended> {
-  return await helm("template", "edge", chartDir, "--namespace", "gateways", ...args);
+export async function renderChart(...args: string[]): Promise<HelmResult> {
+  return await runHelm("template", "edge", chartDir, "--namespace", "gateways", ...args);
 }

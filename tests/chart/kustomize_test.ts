@@ -11,13 +11,13 @@ import { runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { parseAllDocuments } from "yaml";
 import { assertGolden } from "./golden.ts";
-import { helmObstacle } from "./helm.ts";
+import { helmSkipReason } from "./helm.ts";
 
-const ignore = helmObstacle !== undefined;
-const suffix = ignore ? ` (${helmObstacle})` : "";
+const ignore = helmSkipReason !== undefined;
+const suffix = ignore ? ` (${helmSkipReason})` : "";
 const here = import.meta.dirname!;
 
-async function kustomize(name: string): Promise<string> {
+async function runKustomize(name: string): Promise<string> {
   const args = ["kustomize", "--load-restrictor", "LoadRestrictionsNone", join(here, "kustomize", name)];
   const { code, stdout, stderr } = await new Deno.Command(kubectlPath, { args, stdin: "null" }).output();
   assert.equal(code, 0, new TextDecoder().decode(stderr));
@@ -29,7 +29,7 @@ for (const name of ["daemonset", "deployment", "cross_pod", "slots"]) {
     name: `Kustomize output for ${name} matches its golden file${suffix}`,
     ignore,
     async fn() {
-      await assertGolden(join(here, `golden/kustomize_${name}.golden`), await kustomize(name));
+      await assertGolden(join(here, `golden/kustomize_${name}.golden`), await runKustomize(name));
     },
   });
 }
@@ -54,7 +54,7 @@ Deno.test({
   ignore,
   async fn() {
     const chart = parseAllDocuments(await Deno.readTextFile(join(here, "golden/cross_pod_first.golden")));
-    const own = parseAllDocuments(await kustomize("cross_pod"));
+    const own = parseAllDocuments(await runKustomize("cross_pod"));
     // deno-lint-ignore no-explicit-any
     const podOf = (documents: any[]) => documents.map((one) => one.toJS()).find((one) => one.kind === "DaemonSet").spec;
     const [theirs, ours] = [podOf(chart).template.spec, podOf(own).template.spec];

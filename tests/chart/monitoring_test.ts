@@ -11,7 +11,7 @@ import { OperatorMetrics } from "../../lib/operator/metrics.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { helmObstacle, template } from "./helm.ts";
+import { helmSkipReason, renderChart } from "./helm.ts";
 
 const promtool = debianProgram("promtool", "prometheus");
 
@@ -23,46 +23,46 @@ interface Alert {
   readonly annotations: Readonly<Record<string, string>>;
 }
 
-interface Described {
+interface MetricDescription {
   readonly name: string;
   readonly type: string;
   readonly labelNames: readonly string[];
 }
 
-function test(name: string, obstacle: string | undefined, run: () => Promise<void>): void {
-  Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, run);
+function test(name: string, skipReason: string | undefined, run: () => Promise<void>): void {
+  Deno.test(skipReason === undefined ? name : `${name} (${skipReason})`, { ignore: skipReason !== undefined }, run);
 }
 
 // deno-lint-ignore no-explicit-any
-async function shown(values: string, manifest: string, ...set: string[]): Promise<any> {
+async function renderManifest(values: string, manifest: string, ...set: string[]): Promise<any> {
   const path = join(import.meta.dirname!, `values/${values}.yaml`);
-  const { code, stdout, stderr } = await template("-f", path, "--show-only", `templates/${manifest}.yaml`, ...set);
+  const { code, stdout, stderr } = await renderChart("-f", path, "--show-only", `templates/${manifest}.yaml`, ...set);
   assert.equal(code, 0, stderr);
   return parse(stdout);
 }
 
 /** Helm flags that enable the operator, which adds the fleet alerts. */
-const OPERATED = ["--set", "operator.enabled=true,operator.api.serverName=edge,operator.api.key.secretName=edge"];
+const WITH_OPERATOR = ["--set", "operator.enabled=true,operator.api.serverName=edge,operator.api.key.secretName=edge"];
 
 // deno-lint-ignore no-explicit-any
-async function rulesShown(...set: string[]): Promise<any> {
-  return (await shown("prometheus_rule", "prometheusrule", ...OPERATED, ...set)).spec;
+async function renderRules(...set: string[]): Promise<any> {
+  return (await renderManifest("prometheus_rule", "prometheusrule", ...WITH_OPERATOR, ...set)).spec;
 }
 
-async function alertsOf(...set: string[]): Promise<readonly Alert[]> {
-  const { groups } = await rulesShown(...set);
+async function renderAlerts(...set: string[]): Promise<readonly Alert[]> {
+  const { groups } = await renderRules(...set);
   return groups.flatMap(({ rules }: { rules: Alert[] }) => rules);
 }
 
 async function dashboardExpressions(): Promise<readonly string[]> {
-  const map = await shown("dashboard", "dashboard");
+  const map = await renderManifest("dashboard", "dashboard");
   assert.equal(map.metadata.labels.grafana_dashboard, "1");
   const { panels } = JSON.parse(map.data["epochd.json"]);
   return panels.flatMap(({ targets }: { targets: { expr: string }[] }) => targets.map(({ expr }) => expr));
 }
 
 /** Returns the metrics and labels in a PromQL expression that neither epochd nor the operator exports. */
-function unknownIn(expr: string): readonly string[] {
+function findUnknownMetrics(expr: string): readonly string[] {
   const { registry } = new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,
@@ -70,7 +70,7 @@ function unknownIn(expr: string): readonly string[] {
     connectionsDraining: () => Promise.resolve({}),
   });
   const described = [registry, new OperatorMetrics().registry]
-    .flatMap((one) => one.getMetricsAsArray()) as unknown as readonly Described[];
+    .flatMap((one) => one.getMetricsAsArray()) as unknown as readonly MetricDescription[];
   const series = new Map<string, readonly string[]>();
   for (const { name, type, labelNames } of described) {
     if (type === "histogram") {
@@ -87,37 +87,40 @@ function unknownIn(expr: string): readonly string[] {
   for (const [, metric, matchers] of named) {
     const own = series.get(metric!);
     if (own === undefined) unknown.push(metric!);
-    const asked = [...matchers!.matchAll(/([a-z_]+)=/g)].map(([, label]) => label!);
+    const matched = [...matchers!.matchAll(/([a-z_]+)=/g)].map(([, label]) => label!);
     const by = grouped.split(",").map((label) => label.trim()).filter((label) => label !== "" && label !== "le");
-    for (const label of [...asked, ...by]) {
+    for (const label of [...matched, ...by]) {
       if (own !== undefined && ![...own, ...ofTarget].includes(label)) unknown.push(`${metric}{${label}}`);
     }
   }
   return unknown;
 }
 
-async function run(...args: string[]): Promise<string> {
+async function runPromtool(...args: string[]): Promise<string> {
   const { code, stdout, stderr } = await new Deno.Command(promtool.path, { args, stdin: "null" }).output();
   const decoder = new TextDecoder();
   return `${code} ${decoder.decode(stdout)}${decoder.decode(stderr)}`;
 }
 
-test("alerts and dashboard use only metrics and labels that epochd exports", helmObstacle, async () => {
-  const expressions = [...(await alertsOf()).map(({ expr }) => expr), ...await dashboardExpressions()];
+test("alerts and dashboard use only metrics and labels that epochd exports", helmSkipReason, async () => {
+  const expressions = [...(await renderAlerts()).map(({ expr }) => expr), ...await dashboardExpressions()];
   assert.ok(expressions.length > 25);
-  for (const expr of expressions) assert.deepEqual(unknownIn(expr), [], expr);
+  for (const expr of expressions) assert.deepEqual(findUnknownMetrics(expr), [], expr);
 });
 
 Deno.test("the metric check detects an unknown metric or label", () => {
-  assert.deepEqual(unknownIn("epochd_redy{} == 0"), ["epochd_redy"]);
-  assert.deepEqual(unknownIn('sum by (role) (epochd_ready{phase="x"})'), ["epochd_ready{phase}", "epochd_ready{role}"]);
-  assert.deepEqual(unknownIn("rate(epochd_drain_seconds{}[1h])"), ["epochd_drain_seconds"]);
+  assert.deepEqual(findUnknownMetrics("epochd_redy{} == 0"), ["epochd_redy"]);
+  assert.deepEqual(findUnknownMetrics('sum by (role) (epochd_ready{phase="x"})'), [
+    "epochd_ready{phase}",
+    "epochd_ready{role}",
+  ]);
+  assert.deepEqual(findUnknownMetrics("rate(epochd_drain_seconds{}[1h])"), ["epochd_drain_seconds"]);
 });
 
-test("each alert has a severity, a description and a runbook section", helmObstacle, async () => {
+test("each alert has a severity, a description and a runbook section", helmSkipReason, async () => {
   const runbook = await Deno.readTextFile(join(projectDir, "docs/operations.md"));
   const chapters = [...runbook.matchAll(/^### (Epochd\w+)$/gm)].map(([, name]) => name);
-  const alerts = await alertsOf();
+  const alerts = await renderAlerts();
   assert.deepEqual(alerts.map(({ alert }) => alert), chapters);
   for (const { alert, labels, annotations } of alerts) {
     assert.match(labels.severity!, /^(critical|warning)$/);
@@ -126,16 +129,16 @@ test("each alert has a severity, a description and a runbook section", helmObsta
   }
 });
 
-test("promtool accepts the alerts and the dashboard queries", helmObstacle ?? promtool.obstacle, async () => {
+test("promtool accepts the alerts and the dashboard queries", helmSkipReason ?? promtool.obstacle, async () => {
   await using directory = tempDir();
-  const alerts = directory.write("alerts.yaml", stringify(await rulesShown()));
-  assert.match(await run("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
+  const alerts = directory.write("alerts.yaml", stringify(await renderRules()));
+  assert.match(await runPromtool("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
   const rules = (await dashboardExpressions()).map((expr, index) => ({
     record: `panel:${index}`,
     expr: expr.replaceAll("$__rate_interval", "5m"),
   }));
   const panels = directory.write("panels.yaml", stringify({ groups: [{ name: "panels", rules }] }));
-  assert.match(await run("check", "rules", panels), /^0 .*SUCCESS/s);
+  assert.match(await runPromtool("check", "rules", panels), /^0 .*SUCCESS/s);
 });
 
 const own = 'namespace="gateways",pod="edge-epochd-x7k2p"';
@@ -143,7 +146,7 @@ const edge = `${own},service="edge"`;
 const canary = 'namespace="gateways",pod="edge-epochd-canary-x7k2p",service="edge"';
 const operator = 'namespace="gateways",pod="edge-epochd-operator-5d4f8b7c9d-x7k2p"';
 const nodes = (of: string) => `epochd_fleet_nodes{${operator},fleet="edge",${of}}`;
-const [old, mended] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.39.3"'];
+const [old, updated] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.39.3"'];
 /** For each alert, a series (one sample per minute, in promtool's notation) that makes it fire after 20 minutes. */
 const fires: readonly (readonly [alert: string, series: string, values: string])[] = [
   ["EpochdNotReady", `epochd_ready{${edge}}`, "1x17 0x10"],
@@ -160,7 +163,7 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdEnvoyFleetStopped", `epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x15 1x20"],
   ["EpochdEnvoyFleetUnjudged", nodes(`${old},phase="moving",verdict="none"`), "1x30"],
   // This node differs from the up-to-date node that every test case also includes.
-  ["EpochdEnvoyFleetDrifts", nodes(`${mended},phase="behind",verdict="good"`), "1x30"],
+  ["EpochdEnvoyFleetDrifts", nodes(`${updated},phase="behind",verdict="good"`), "1x30"],
 ];
 const quiet: readonly (readonly [series: string, values: string])[] = [
   [`epochd_ready{${edge}}`, "1x10 0x1 1x20"],
@@ -174,21 +177,21 @@ const quiet: readonly (readonly [series: string, values: string])[] = [
   [`epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x30"],
   [nodes(`${old},phase="current",verdict="good"`), "5x30"],
   // Neither a node that is being updated nor an unreachable node may fire an alert.
-  [nodes(`${mended},phase="moving",verdict="pending"`), "_x12 1x20"],
+  [nodes(`${updated},phase="moving",verdict="pending"`), "_x12 1x20"],
   [nodes('digest="",version="",phase="silent",verdict=""'), "1x30"],
 ];
 
-const labelsOf = (series: string) =>
+const parseLabels = (series: string) =>
   Object.fromEntries([...series.matchAll(/([a-z_]+)="([^"]*)"/g)].map(([, name, value]) => [name!, value!]));
 
 test(
   "each alert fires only on its own condition and ignores pods of other releases",
-  helmObstacle ?? promtool.obstacle,
+  helmSkipReason ?? promtool.obstacle,
   async () => {
     await using directory = tempDir();
-    const { groups } = await rulesShown("--set", "metrics.prometheusRule.driftFor=10m");
-    const rules = directory.write("alerts.yaml", stringify({ groups: groups.map(stripped) }));
-    const severity = new Map((await alertsOf()).map(({ alert, labels }) => [alert, labels.severity!]));
+    const { groups } = await renderRules("--set", "metrics.prometheusRule.driftFor=10m");
+    const rules = directory.write("alerts.yaml", stringify({ groups: groups.map(withoutAnnotations) }));
+    const severity = new Map((await renderAlerts()).map(({ alert, labels }) => [alert, labels.severity!]));
     const always = [`epochd_ready{${edge}}`, nodes(`${old},phase="current",verdict="good"`)];
     const alertTests = (firing?: string, exp_labels?: Record<string, string>) =>
       [...severity.keys()].map((alertname) => ({
@@ -197,7 +200,7 @@ test(
         exp_alerts: alertname === firing ? [{ exp_labels: { ...exp_labels, severity: severity.get(alertname)! } }] : [],
       }));
     const tests = fires.map(([alert, series, values]) => {
-      const { source: _source, result: _result, ...labels } = labelsOf(series);
+      const { source: _source, result: _result, ...labels } = parseLabels(series);
       const { namespace, fleet } = labels;
       const others = always.filter((one) => one !== series).map((one) => ({ series: one, values: "1x30" }));
       return {
@@ -214,22 +217,22 @@ test(
     };
     const all = [...tests, { interval: "1m", input_series, alert_rule_test: alertTests() }, noPod];
     const path = directory.write("tests.yaml", stringify({ rule_files: [rules], tests: all }));
-    assert.match(await run("test", "rules", path), /^0 .*SUCCESS/s);
+    assert.match(await runPromtool("test", "rules", path), /^0 .*SUCCESS/s);
   },
 );
 
 /** Removes a rule group's annotations, which promtool would otherwise compare. Another test covers them. */
 // deno-lint-ignore no-explicit-any
-function stripped(group: any) {
+function withoutAnnotations(group: any) {
   return { ...group, rules: group.rules.map((rule: Alert) => ({ ...rule, annotations: {} })) };
 }
 
 test(
   "EpochdRestarted tolerates one restart with crossPod or slots",
-  helmObstacle,
+  helmSkipReason,
   async () => {
     const exprOf = async (...set: string[]) =>
-      (await alertsOf(...set)).find(({ alert }) => alert === "EpochdRestarted")!.expr;
+      (await renderAlerts(...set)).find(({ alert }) => alert === "EpochdRestarted")!.expr;
     assert.match(await exprOf(), / > 0$/);
     assert.match(await exprOf("--set", "hostNetwork=true,hotRestart.crossPod=true"), / > 1$/);
     assert.match(await exprOf("--set", "hotRestart.slots=true"), / > 1$/);
@@ -240,7 +243,7 @@ test(
  * Applies a PodMonitor endpoint's relabelings and returns the addresses at which Prometheus would scrape a container.
  */
 // deno-lint-ignore no-explicit-any
-function addressesOf(endpoint: any, container: string, ip: string): readonly string[] {
+function resolveScrapeAddresses(endpoint: any, container: string, ip: string): readonly string[] {
   const values: Readonly<Record<string, string>> = {
     __meta_kubernetes_pod_container_name: container,
     __meta_kubernetes_pod_ip: ip,
@@ -261,16 +264,16 @@ function addressesOf(endpoint: any, container: string, ip: string): readonly str
   );
 }
 
-test("each slot of a pod is scraped on its own metrics port", helmObstacle, async () => {
-  const { spec } = await shown("slots_metrics", "podmonitor");
+test("each slot of a pod is scraped on its own metrics port", helmSkipReason, async () => {
+  const { spec } = await renderManifest("slots_metrics", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
-  const { containers } = (await shown("slots_metrics", "daemonset")).spec.template.spec;
+  const { containers } = (await renderManifest("slots_metrics", "daemonset")).spec.template.spec;
   const listensAt = (args: readonly string[]) =>
     args.includes("--metrics-listen") ? args[args.indexOf("--metrics-listen") + 1] : undefined;
   const seen = containers.map(({ name, args }: { name: string; args: string[] }) => ({
     name,
     listensAt: listensAt(args),
-    askedAt: addressesOf(endpoint, name, "10.0.0.7"),
+    askedAt: resolveScrapeAddresses(endpoint, name, "10.0.0.7"),
   }));
   assert.deepEqual(seen, [
     { name: "envoy-a", listensAt: "0.0.0.0:9902", askedAt: ["10.0.0.7:9902"] },
@@ -279,11 +282,11 @@ test("each slot of a pod is scraped on its own metrics port", helmObstacle, asyn
   ]);
 });
 
-test("the operator is scraped on the port that it listens on", helmObstacle, async () => {
+test("the operator is scraped on the port that it listens on", helmSkipReason, async () => {
   const set = ["--set", "metrics.podMonitor.enabled=true,metrics.podMonitor.authorization.secretName=edge"];
   set.push("--set", "metrics.podMonitor.tlsConfig.serverName=edge");
-  const monitor = (await shown("operator", "operator/podmonitor", ...set)).spec;
-  const { template: { metadata, spec } } = (await shown("operator", "operator/deployment")).spec;
+  const monitor = (await renderManifest("operator", "operator/podmonitor", ...set)).spec;
+  const { template: { metadata, spec } } = (await renderManifest("operator", "operator/deployment")).spec;
   assert.deepEqual(monitor.selector.matchLabels, metadata.labels);
   const [{ name, containerPort }] = spec.containers[0].ports;
   assert.deepEqual(monitor.podMetricsEndpoints, [{ port: name, path: "/metrics", interval: "30s" }]);
@@ -291,9 +294,9 @@ test("the operator is scraped on the port that it listens on", helmObstacle, asy
   assert.equal(containerPort, 9903);
 });
 
-test("the PodMonitor builds scrape addresses for IPv4 and IPv6 pods", helmObstacle, async () => {
-  const { spec } = await shown("pod_monitor", "podmonitor");
+test("the PodMonitor builds scrape addresses for IPv4 and IPv6 pods", helmSkipReason, async () => {
+  const { spec } = await renderManifest("pod_monitor", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
-  assert.deepEqual(addressesOf(endpoint, "envoy", "10.0.0.7"), ["10.0.0.7:9910"]);
-  assert.deepEqual(addressesOf(endpoint, "envoy", "fd00::7"), ["[fd00::7]:9910"]);
+  assert.deepEqual(resolveScrapeAddresses(endpoint, "envoy", "10.0.0.7"), ["10.0.0.7:9910"]);
+  assert.deepEqual(resolveScrapeAddresses(endpoint, "envoy", "fd00::7"), ["[fd00::7]:9910"]);
 });

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { helmObstacle, template } from "./helm.ts";
+import { helmSkipReason, renderChart } from "./helm.ts";
 
 interface Case {
   readonly name: string;
@@ -235,10 +235,10 @@ const cases: readonly Case[] = [
 
 for (const { name, set, message } of cases) {
   Deno.test({
-    name: `the chart refuses ${name}${helmObstacle === undefined ? "" : ` (${helmObstacle})`}`,
-    ignore: helmObstacle !== undefined,
+    name: `the chart refuses ${name}${helmSkipReason === undefined ? "" : ` (${helmSkipReason})`}`,
+    ignore: helmSkipReason !== undefined,
     async fn() {
-      const { code, stderr } = await template(...set.flatMap((value) => ["--set", value]));
+      const { code, stderr } = await renderChart(...set.flatMap((value) => ["--set", value]));
       assert.notEqual(code, 0, "the chart rendered without an error");
       assert.ok(stderr.includes(message), stderr);
     },
@@ -246,11 +246,13 @@ for (const { name, set, message } of cases) {
 }
 
 Deno.test({
-  name: `the chart accepts durations just within the limits${helmObstacle === undefined ? "" : ` (${helmObstacle})`}`,
-  ignore: helmObstacle !== undefined,
+  name: `the chart accepts durations just within the limits${
+    helmSkipReason === undefined ? "" : ` (${helmSkipReason})`
+  }`,
+  ignore: helmSkipReason !== undefined,
   async fn() {
     const fits = ["drain_time=44s", "parent_shutdown_time=44.9s", "pre_drain_delay=10s"];
-    const { code, stderr } = await template(...fits.flatMap((value) => ["--set", `settings.${value}`]));
+    const { code, stderr } = await renderChart(...fits.flatMap((value) => ["--set", `settings.${value}`]));
     assert.equal(code, 0, stderr);
   },
 });

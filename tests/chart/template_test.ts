@@ -18,10 +18,10 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { assertGolden } from "./golden.ts";
-import { chartDir, helm, helmObstacle, template } from "./helm.ts";
+import { chartDir, helmSkipReason, renderChart, runHelm } from "./helm.ts";
 
-const ignore = helmObstacle !== undefined;
-const suffix = ignore ? ` (${helmObstacle})` : "";
+const ignore = helmSkipReason !== undefined;
+const suffix = ignore ? ` (${helmSkipReason})` : "";
 const here = import.meta.dirname!;
 
 Deno.test({
@@ -29,7 +29,7 @@ Deno.test({
   ignore,
   async fn() {
     for (const values of globSync(join(here, "values/*.yaml"))) {
-      const { code, stdout } = await helm("lint", "--strict", chartDir, "--values", values);
+      const { code, stdout } = await runHelm("lint", "--strict", chartDir, "--values", values);
       const findings = stdout.split("\n").filter((line) => /^\[/.test(line));
       assert.deepEqual({ code, findings }, { code: 0, findings: ["[INFO] Chart.yaml: icon is recommended"] }, values);
     }
@@ -44,8 +44,8 @@ Deno.test({
     const values = ["--values", join(here, "values/everything.yaml")];
     await writeChart(directory.at("epochd.tgz"));
     const [packed, folder] = [
-      await helm("template", "edge", directory.at("epochd.tgz"), ...values),
-      await helm("template", "edge", chartDir, ...values),
+      await runHelm("template", "edge", directory.at("epochd.tgz"), ...values),
+      await runHelm("template", "edge", chartDir, ...values),
     ];
     assert.equal(packed.code, 0, packed.stderr);
     assert.equal(packed.stdout, folder.stdout);
@@ -58,11 +58,11 @@ for (const values of globSync(join(here, "values/*.yaml")).sort()) {
     name: `chart output for ${name} matches its golden file${suffix}`,
     ignore,
     async fn() {
-      const { code, stdout, stderr } = await template("--values", values);
+      const { code, stdout, stderr } = await renderChart("--values", values);
       assert.equal(code, 0, stderr);
       await assertGolden(join(here, `golden/${name}.golden`), stdout);
-      checkAll(stdout);
-      await checkSettings(stdout);
+      assertChartInvariants(stdout);
+      await assertSettingsValid(stdout);
     },
   });
 }
@@ -72,7 +72,7 @@ Deno.test({
   ignore,
   async fn() {
     await using directory = tempDir();
-    const chart = await chartWithNotes(directory.at("epochd"));
+    const chart = await copyChartWithNotes(directory.at("epochd"));
     for (
       const name of [
         "defaults",
@@ -88,7 +88,16 @@ Deno.test({
     ) {
       const values = join(here, `values/${name}.yaml`);
       const show = ["--show-only", "templates/notes.yaml"];
-      const { code, stdout, stderr } = await helm("template", "edge", chart, "-n", "gateways", "-f", values, ...show);
+      const { code, stdout, stderr } = await runHelm(
+        "template",
+        "edge",
+        chart,
+        "-n",
+        "gateways",
+        "-f",
+        values,
+        ...show,
+      );
       assert.equal(code, 0, stderr);
       await assertGolden(join(here, `golden/notes_${name}.golden`), parse(stdout)[0].notes);
     }
@@ -108,7 +117,7 @@ Deno.test({
   ignore,
   async fn() {
     await using directory = tempDir();
-    const documents = parse((await template()).stdout);
+    const documents = parse((await renderChart()).stdout);
     const map = documents.find(({ kind }) => kind === "ConfigMap");
     const path = directory.write("envoy.yaml", map.data["envoy.yaml"]);
     const args = ["--mode", "validate", "-c", path];
@@ -121,7 +130,7 @@ Deno.test({
  * Copies the chart and turns NOTES.txt into a manifest. `helm template` omits the notes, and `helm install --dry-run`
  * needs a cluster.
  */
-async function chartWithNotes(path: string): Promise<string> {
+async function copyChartWithNotes(path: string): Promise<string> {
   const { success } = await new Deno.Command("cp", { args: ["-r", chartDir, path] }).output();
   assert.ok(success);
   await Deno.rename(`${path}/templates/NOTES.txt`, `${path}/notes.tpl`);
@@ -144,14 +153,14 @@ const CLUSTER_WIDE = [
 ];
 
 /** Asserts the properties that the rendered chart must have for any values. */
-function checkAll(text: string): void {
+function assertChartInvariants(text: string): void {
   const documents = parse(text);
   for (const { kind, metadata } of documents) {
     if (CLUSTER_WIDE.includes(kind)) continue;
     assert.ok(metadata.name.startsWith("edge"), `${kind} ${metadata.name}`);
     assert.equal(metadata.namespace, "gateways");
   }
-  const { spec, kind } = workloadOf(documents);
+  const { spec, kind } = findWorkload(documents);
   const pod = spec.template.spec;
   const [container, ...others] = pod.containers;
   const isHot = container.command[0] === "/opt/epochd/epochd";
@@ -201,7 +210,7 @@ function checkAll(text: string): void {
 }
 
 // deno-lint-ignore no-explicit-any
-function workloadOf(documents: readonly any[]): any {
+function findWorkload(documents: readonly any[]): any {
   return documents.find(({ kind }) => kind === "DaemonSet" || kind === "Deployment");
 }
 
@@ -209,9 +218,9 @@ function workloadOf(documents: readonly any[]): any {
  * Asserts that epochd accepts the rendered flags and epochd.yaml, and that the file has only settings that can change
  * at runtime.
  */
-async function checkSettings(text: string): Promise<void> {
+async function assertSettingsValid(text: string): Promise<void> {
   const documents = parse(text);
-  const { args, command } = workloadOf(documents).spec.template.spec.containers[0];
+  const { args, command } = findWorkload(documents).spec.template.spec.containers[0];
   const settings = documents.find(({ metadata }) => metadata.name.endsWith("-settings"));
   assert.equal(settings !== undefined, command[0] === "/opt/epochd/epochd");
   if (settings === undefined) return;
@@ -239,7 +248,7 @@ async function checkSettings(text: string): Promise<void> {
 
 /** Returns the pod's violations of the `restricted` Pod Security level, among those that this chart can cause. */
 // deno-lint-ignore no-explicit-any
-function beyondRestricted(pod: any): readonly string[] {
+function listRestrictedViolations(pod: any): readonly string[] {
   const { hostNetwork, hostPID, hostIPC, securityContext, volumes, initContainers = [], containers } = pod;
   const kinds = [
     "configMap",
@@ -284,10 +293,10 @@ for (
     name: `values ${name} need only the Pod Security level documented in docs/kubernetes.md${suffix}`,
     ignore,
     async fn() {
-      const { code, stdout, stderr } = await template("--values", join(here, `values/${name}.yaml`));
+      const { code, stdout, stderr } = await renderChart("--values", join(here, `values/${name}.yaml`));
       assert.equal(code, 0, stderr);
       const daemonSet = parse(stdout).find(({ kind }) => kind === "DaemonSet");
-      assert.deepEqual(beyondRestricted(daemonSet.spec.template.spec), beyond);
+      assert.deepEqual(listRestrictedViolations(daemonSet.spec.template.spec), beyond);
     },
   });
 }

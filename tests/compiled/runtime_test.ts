@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { compile } from "../../tools/compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "../../tools/compile_toolchain.ts";
 import { OWN_PROCESSOR, PROCESSORS } from "../../tools/processor.ts";
-import { sbom } from "../../tools/release/sbom.ts";
+import { generateSbom } from "../../tools/release/sbom.ts";
 import { run } from "../../tools/run.ts";
 import { projectDir, toolsDir } from "../../tools/toolchain.ts";
 import { runEpochd } from "../support/epochd.ts";
@@ -134,8 +134,8 @@ Deno.test("epochd version says whether the executable contains the substitute ru
 });
 
 Deno.test("the SBOM lists the package that supplied the substitute runtime", async () => {
-  const substitute = await sbom({ version: "2.6.10", substitutePin: SUBSTITUTE_PIN }, 0);
+  const substitute = await generateSbom({ version: "2.6.10", substitutePin: SUBSTITUTE_PIN }, 0);
   assert.match(substitute, /"purl": "pkg:pypi\/bids-validator-deno@2\.4\.1"/);
   assert.match(substitute, /origin: substitute/);
-  assert.doesNotMatch(await sbom({ version: Deno.version.deno }, 0), /substitute|bids-validator/);
+  assert.doesNotMatch(await generateSbom({ version: Deno.version.deno }, 0), /substitute|bids-validator/);
 });

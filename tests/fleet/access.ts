@@ -11,7 +11,7 @@ const SERVER_NAME = "epochd.edge.example";
  * Creates the Secrets (TLS certificate and API keys) that the operator needs to query the pods. Returns the chart
  * values that reference them.
  */
-export async function makeAccess(cluster: Cluster, namespace: string): Promise<Readonly<Record<string, string>>> {
+export async function createApiSecrets(cluster: Cluster, namespace: string): Promise<Readonly<Record<string, string>>> {
   await using directory = tempDir();
   const ca = makeAuthority(directory);
   const server = makeCertificate(directory, "server", { alternatives: `DNS:${SERVER_NAME}` });

@@ -9,10 +9,10 @@ import { releaseBootstrap } from "../cluster/support/release.ts";
 import type { ImageSpec } from "../support/image.ts";
 import { envoyImage } from "../support/images.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
-import { assertUnhurt, type ByNode } from "./fleet_traffic.ts";
+import { assertNoFailedRequests, type ByNode } from "./fleet_traffic.ts";
 
 const BODY = "this is the bad one";
-const BAD_ANSWER = { status: 503, body: { inline_string: BODY } };
+const BAD_RESPONSE = { status: 503, body: { inline_string: BODY } };
 /** The Envoy runtime key that turns on the 503 responses. Only the bad image contains its file. */
 const RUNTIME = { root: "/usr/local/runtime", folder: "envoy", key: "fleet.bad" };
 
@@ -22,7 +22,7 @@ export function fleetBootstrap(generation: string, isBad = false): string {
   const [{ filter_chains: [{ filters: [{ typed_config }] }] }] = bootstrap.static_resources.listeners;
   const [{ routes }] = typed_config.route_config.virtual_hosts;
   const share = { default_value: { numerator: isBad ? 100 : 0 }, runtime_key: RUNTIME.key };
-  routes.unshift({ match: { prefix: "/direct", runtime_fraction: share }, direct_response: BAD_ANSWER });
+  routes.unshift({ match: { prefix: "/direct", runtime_fraction: share }, direct_response: BAD_RESPONSE });
   const layer = { symlink_root: RUNTIME.root, subdirectory: RUNTIME.folder };
   bootstrap.layered_runtime = { layers: [{ name: "image", disk_layer: layer }] };
   return stringify(bootstrap);
@@ -35,16 +35,16 @@ export async function badImage(name: string): Promise<ImageSpec> {
 }
 
 /** Asserts that exactly one node had failures, and that all of them were the bad version's 503 responses. */
-export function assertReachedOne(reports: ByNode<TrafficReport>): void {
-  const hurt = [...reports].filter(([, { failed }]) => failed > 0);
+export function assertOnlyOneNodeFailed(reports: ByNode<TrafficReport>): void {
+  const affected = [...reports].filter(([, { failed }]) => failed > 0);
   assert.equal(
-    hurt.length,
+    affected.length,
     1,
-    `expected failures on exactly one node, got them on ${hurt.map(([node]) => node).join(", ") || "no node"}`,
+    `expected failures on exactly one node, got them on ${affected.map(([node]) => node).join(", ") || "no node"}`,
   );
-  const [[node, { failures, failuresByKind, streamsBroken }]] = hurt as [typeof hurt[number]];
-  const told = `${node}: ${JSON.stringify(failures)}`;
-  assert.deepEqual([Object.keys(failuresByKind), streamsBroken], [["bad_status"], 0], told);
-  assert.ok(failures.every(({ detail }) => detail.includes(BODY)), told);
-  assertUnhurt(reports, [...reports.keys()].filter((other) => other !== node));
+  const [[node, { failures, failuresByKind, streamsBroken }]] = affected as [typeof affected[number]];
+  const message = `${node}: ${JSON.stringify(failures)}`;
+  assert.deepEqual([Object.keys(failuresByKind), streamsBroken], [["bad_status"], 0], message);
+  assert.ok(failures.every(({ detail }) => detail.includes(BODY)), message);
+  assertNoFailedRequests(reports, [...reports.keys()].filter((other) => other !== node));
 }

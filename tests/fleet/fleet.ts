@@ -15,7 +15,7 @@ import { operatorImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
 import { until, type UntilOptions } from "../support/until.ts";
-import { makeAccess } from "./access.ts";
+import { createApiSecrets } from "./access.ts";
 import { badImage, fleetBootstrap } from "./bad_news.ts";
 import { type ByNode, FleetTraffic } from "./fleet_traffic.ts";
 
@@ -25,7 +25,7 @@ const NAME = "epochd";
 /** Label selector for the Envoy pods. It does not match the operator's pods. */
 const LABEL = `app.kubernetes.io/name=${NAME}`;
 const ENVOY = "localhost/envoy";
-const PATIENCE: UntilOptions = { timeoutMs: 240_000, everyMs: 250 };
+const WAIT_OPTIONS: UntilOptions = { timeoutMs: 240_000, everyMs: 250 };
 
 const VALUES = {
   "hotRestart.slots": true,
@@ -78,15 +78,18 @@ export class Fleet implements AsyncDisposable {
     }
   }
 
-  async #install(bootstrap: string): Promise<void> {
+  async #install(readBootstrap: string): Promise<void> {
     await this.cluster.kubectl("create", "namespace", NAMESPACE);
-    const set = { ...VALUES, ...await makeAccess(this.cluster, NAMESPACE) };
+    const set = { ...VALUES, ...await createApiSecrets(this.cluster, NAMESPACE) };
     const values = { generation: "first", envoyVersion: "1.39.3", set } as const;
-    const { code, stderr } = await this.#release.tryUpgrade(values, "--set-file", `envoy.bootstrap=${bootstrap}`);
+    const { code, stderr } = await this.#release.tryUpgrade(values, "--set-file", `envoy.bootstrap=${readBootstrap}`);
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name: NAME }, spec: SPEC };
     await this.cluster.apply(object, NAMESPACE);
-    await this.phase("Current", ({ proven, updated }) => updated === NODES.length && proven.bootstrap !== undefined);
+    await this.waitForPhase(
+      "Current",
+      ({ proven, updated }) => updated === NODES.length && proven.bootstrap !== undefined,
+    );
   }
 
   /** Returns the Envoy pods, sorted by node name. */
@@ -97,17 +100,19 @@ export class Fleet implements AsyncDisposable {
 
   /** Deletes a node's pod and waits until its replacement is Ready. The new pod inherits no state, as on a new node. */
   async replacePod(node: string): Promise<void> {
-    const { name } = (await this.pods()).find((pod) => pod.node === node)!;
+    const { name } = (await this.pods()).find((waitForPod) => waitForPod.node === node)!;
     await this.#kubectl("delete", "pod", name);
     await until(`a new pod on ${node} is Ready`, async () => {
-      return (await this.pods()).some((pod) => pod.node === node && pod.name !== name && pod.ready);
-    }, PATIENCE);
+      return (await this.pods()).some((waitForPod) =>
+        waitForPod.node === node && waitForPod.name !== name && waitForPod.ready
+      );
+    }, WAIT_OPTIONS);
   }
 
   /** Waits until the pod on `node` satisfies `where`. */
-  async pod(what: string, node: string, where: (pod: ChangedPod) => boolean): Promise<void> {
+  async waitForPod(what: string, node: string, where: (waitForPod: ChangedPod) => boolean): Promise<void> {
     await until(`${what} on ${node}`, async () => {
-      const { items } = await this.#json("pods", "-l", LABEL);
+      const { items } = await this.#getJson("pods", "-l", LABEL);
       // deno-lint-ignore no-explicit-any
       const { spec, metadata } = items.find(({ spec }: any) => spec.nodeName === node);
       // deno-lint-ignore no-explicit-any
@@ -115,44 +120,52 @@ export class Fleet implements AsyncDisposable {
       // deno-lint-ignore no-explicit-any
       const pulled = (spec.ephemeralContainers ?? []).map(({ image }: any) => image);
       return where({ images, pulled, activeSlot: metadata.annotations["epochd.dev/active-slot"] });
-    }, PATIENCE);
+    }, WAIT_OPTIONS);
   }
 
   /** Waits until the EnvoyFleet is in `phase` and satisfies `where`, and returns its status. */
   // deno-lint-ignore no-explicit-any
-  async phase(phase: string, where: (status: any) => boolean = () => true): Promise<any> {
-    return await until(`the fleet is ${phase}`, async () => {
-      const { status } = await this.#json("envoyfleet", NAME);
-      return status?.phase === phase && where(status) ? status : undefined;
-    }, PATIENCE);
+  async waitForPhase(waitForPhase: string, where: (status: any) => boolean = () => true): Promise<any> {
+    return await until(`the fleet is ${waitForPhase}`, async () => {
+      const { status } = await this.#getJson("envoyfleet", NAME);
+      return status?.phase === waitForPhase && where(status) ? status : undefined;
+    }, WAIT_OPTIONS);
   }
 
   /** Waits until the bootstrap has reached all nodes and is recorded as proven. */
-  async has(bootstrap: string): Promise<void> {
-    const digest = sha256(bootstrap);
-    await this.phase("Current", ({ proven }) => proven.bootstrap === digest);
+  async waitForBootstrap(readBootstrap: string): Promise<void> {
+    const digest = sha256(readBootstrap);
+    await this.waitForPhase("Current", ({ proven }) => proven.bootstrap === digest);
   }
 
-  async hasImage(tag: string): Promise<void> {
-    await this.phase("Current", ({ proven: { images } }) => images.a === imageOf(tag) && images.b === imageOf(tag));
+  async waitForImage(tag: string): Promise<void> {
+    await this.waitForPhase(
+      "Current",
+      ({ proven: { images } }) => images.a === envoyImageName(tag) && images.b === envoyImageName(tag),
+    );
   }
 
-  async bootstrap(): Promise<string> {
-    return (await this.#json("configmap", `${NAME}-bootstrap`)).data["envoy.yaml"];
+  async readBootstrap(): Promise<string> {
+    return (await this.#getJson("configmap", `${NAME}-bootstrap`)).data["envoy.yaml"];
   }
 
-  async edit(bootstrap: string): Promise<void> {
-    await this.#release.edit(bootstrap);
+  async editBootstrap(readBootstrap: string): Promise<void> {
+    await this.#release.edit(readBootstrap);
   }
 
   async editImage(tag: string): Promise<void> {
-    await this.#kubectl("set", "image", `ds/${NAME}`, ...["a", "b"].map((slot) => `envoy-${slot}=${imageOf(tag)}`));
+    await this.#kubectl(
+      "set",
+      "image",
+      `ds/${NAME}`,
+      ...["a", "b"].map((slot) => `envoy-${slot}=${envoyImageName(tag)}`),
+    );
   }
 
   /** Returns the tag of the working Envoy image that the nodes are not running. */
-  async otherTag(): Promise<string> {
-    const { spec } = await this.#json("ds", NAME);
-    return spec.template.spec.containers[0].image === imageOf("1.39.3") ? "1.40.0" : "1.39.3";
+  async getUnusedImageTag(): Promise<string> {
+    const { spec } = await this.#getJson("ds", NAME);
+    return spec.template.spec.containers[0].image === envoyImageName("1.39.3") ? "1.40.0" : "1.39.3";
   }
 
   async undoImage(): Promise<void> {
@@ -160,7 +173,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Merges fields into the EnvoyFleet's spec. */
-  async change(spec: Readonly<Record<string, unknown>>): Promise<void> {
+  async patchSpec(spec: Readonly<Record<string, unknown>>): Promise<void> {
     await this.#kubectl("patch", "envoyfleet", NAME, "--type=merge", "-p", JSON.stringify({ spec }));
   }
 
@@ -171,31 +184,31 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Returns the node on which the leading operator replica runs. */
-  async leader(): Promise<string> {
-    return (await this.#json("pod", await this.#leader())).spec.nodeName;
+  async getLeaderNode(): Promise<string> {
+    return (await this.#getJson("pod", await this.#getLeaderPod())).spec.nodeName;
   }
 
   /**
    * Kills the leading operator without letting it release the Lease, as a node failure would, and waits for a new
    * leader.
    */
-  async loseLeader(): Promise<void> {
-    const lost = await this.#leader();
-    const { metadata: { uid } } = await this.#json("pod", lost);
+  async killLeader(): Promise<void> {
+    const lost = await this.#getLeaderPod();
+    const { metadata: { uid } } = await this.#getJson("pod", lost);
     const operator = await until(`an operator runs in ${lost}`, () => {
       return processesOfPod(uid).find(({ command }) => command.includes("epochd-operator"));
-    }, PATIENCE);
+    }, WAIT_OPTIONS);
     Deno.kill(operator.pid, "SIGKILL");
     await this.#kubectl("delete", "pod", lost, "--grace-period=0", "--force");
     await until(
       `an operator other than ${lost} is the leader`,
-      async () => !["", lost].includes(await this.#leader()),
-      PATIENCE,
+      async () => !["", lost].includes(await this.#getLeaderPod()),
+      WAIT_OPTIONS,
     );
   }
 
   /** Runs `act` while sending traffic to every node, and returns each node's traffic report. */
-  async underTraffic(act: (traffic: FleetTraffic) => Promise<void>): Promise<ByNode<TrafficReport>> {
+  async runUnderTraffic(act: (traffic: FleetTraffic) => Promise<void>): Promise<ByNode<TrafficReport>> {
     await using traffic = await FleetTraffic.start(this.cluster, await this.pods());
     await act(traffic);
     return await traffic.stop();
@@ -205,12 +218,12 @@ export class Fleet implements AsyncDisposable {
    * Collects diagnostics for a failed test: the EnvoyFleet, its pods, and the last log lines of the operator and
    * epochd.
    */
-  async describe(): Promise<string> {
+  async collectDiagnostics(): Promise<string> {
     const ask = (...args: string[]) => this.cluster.kubectl("-n", NAMESPACE, ...args).catch(String);
     const parts = [await ask("get", "envoyfleet", NAME, "-o", "yaml"), await ask("get", "pods", "-o", "wide")];
-    for (const pod of (await ask("get", "pods", "-o", "name")).trim().split("\n")) {
-      const lines = (await ask("logs", pod, "--all-containers")).split("\n");
-      parts.push(pod, ...lines.filter((line) => line.includes('"event":')).slice(-60));
+    for (const waitForPod of (await ask("get", "pods", "-o", "name")).trim().split("\n")) {
+      const lines = (await ask("logs", waitForPod, "--all-containers")).split("\n");
+      parts.push(waitForPod, ...lines.filter((line) => line.includes('"event":')).slice(-60));
     }
     return parts.join("\n");
   }
@@ -220,12 +233,12 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Returns the name of the leading operator's pod, or "" if there is no leader. */
-  async #leader(): Promise<string> {
-    return (await this.#json("lease", `${NAME}-operator`)).spec.holderIdentity;
+  async #getLeaderPod(): Promise<string> {
+    return (await this.#getJson("lease", `${NAME}-operator`)).spec.holderIdentity;
   }
 
   // deno-lint-ignore no-explicit-any
-  async #json(...what: string[]): Promise<any> {
+  async #getJson(...what: string[]): Promise<any> {
     return await this.cluster.json("-n", NAMESPACE, "get", ...what);
   }
 
@@ -234,4 +247,4 @@ export class Fleet implements AsyncDisposable {
   }
 }
 
-export const imageOf = (tag: string): string => `${ENVOY}:${tag}`;
+export const envoyImageName = (tag: string): string => `${ENVOY}:${tag}`;

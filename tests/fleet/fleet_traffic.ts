@@ -13,10 +13,10 @@ import { until } from "../support/until.ts";
 
 export type ByNode<T> = ReadonlyMap<string, T>;
 
-const PATIENCE = { timeoutMs: 180_000, everyMs: 250 };
+const WAIT_OPTIONS = { timeoutMs: 180_000, everyMs: 250 };
 
 /** Asserts that no request failed and no stream broke on the given nodes. */
-export function assertUnhurt(reports: ByNode<TrafficReport>, nodes: readonly string[]): void {
+export function assertNoFailedRequests(reports: ByNode<TrafficReport>, nodes: readonly string[]): void {
   for (const node of nodes) {
     const { failed, streamsBroken, failures } = reports.get(node)!;
     assert.deepEqual([failed, streamsBroken], [0, 0], `${node}: ${JSON.stringify(failures)}`);
@@ -51,28 +51,28 @@ export class FleetTraffic implements AsyncDisposable {
   }
 
   /** Waits until node1's clients have sent this many more requests. */
-  async more(requests: number): Promise<void> {
+  async waitForRequests(requests: number): Promise<void> {
     const sent = async () => (await this.snapshot()).get("node1")!.requests;
     const enough = await sent() + requests;
-    await until(`${requests} more requests were sent`, async () => await sent() >= enough, PATIENCE);
+    await until(`${requests} more requests were sent`, async () => await sent() >= enough, WAIT_OPTIONS);
   }
 
   /** Waits until 300 more requests pass without a new failure on any node. */
-  async well(): Promise<void> {
+  async waitForRecovery(): Promise<void> {
     const failed = async () => (await this.snapshot()).values().map((report) => report.failed).toArray().join();
     await until("requests have stopped failing on all nodes", async () => {
       const before = await failed();
-      await this.more(300);
+      await this.waitForRequests(300);
       return await failed() === before;
-    }, PATIENCE);
+    }, WAIT_OPTIONS);
   }
 
   /** Waits until each of the nodes has served a response from this generation of the bootstrap. */
-  async served(generation: string, nodes: readonly string[]): Promise<void> {
+  async waitForGeneration(generation: string, nodes: readonly string[]): Promise<void> {
     await until(`${nodes.join(", ")} serve the bootstrap ${generation}`, async () => {
       const reports = await this.snapshot();
       return nodes.every((node) => reports.get(node)!.generations.includes(generation));
-    }, PATIENCE);
+    }, WAIT_OPTIONS);
   }
 
   /** Stops all clients and returns their reports. The first client stops last, because it runs the shared upstream. */

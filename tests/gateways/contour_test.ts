@@ -15,20 +15,20 @@ import { PATIENCE, SlotsPod } from "../cluster/support/slots_pod.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
-import { handOver, PATIENT_PROBE, steadyTraffic } from "./handoffs.ts";
-import { namesObstacle, serveName } from "./names.ts";
-import { Program } from "./program.ts";
+import { runHandoffSteps, SLOW_PROBE, startSteadyTraffic } from "./handoffs.ts";
+import { dnsSkipReason, startDnsServer } from "./names.ts";
+import { GatewayController } from "./program.ts";
 import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
-const program = new Program("github.com/projectcontour/contour", "v1.33.8", "cmd/contour");
+const program = new GatewayController("github.com/projectcontour/contour", "v1.33.8", "cmd/contour");
 const NAMESPACE = "projectcontour";
 const SELECTOR = "app=envoy";
-const ENTRANCE = { hostname: NODE_ADDRESS, port: 80 } as const;
-const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
+const INGRESS_ADDRESS = { hostname: NODE_ADDRESS, port: 80 } as const;
+const skipReason = await clusterObstacle() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
 
 Deno.test({
-  name: `Contour's Envoys hot restart under epochd${obstacle === undefined ? "" : ` (${obstacle})`}`,
-  ignore: obstacle !== undefined,
+  name: `Contour's Envoys hot restart under epochd${skipReason === undefined ? "" : ` (${skipReason})`}`,
+  ignore: skipReason !== undefined,
   async fn(t) {
     await using directory = tempDir();
     const images = [
@@ -41,7 +41,7 @@ Deno.test({
 
     const own = directory.at("contour");
     Deno.mkdirSync(own);
-    await copyFile(`${await program.files()}/examples/render/contour.yaml`, `${own}/contour.yaml`);
+    await copyFile(`${await program.getSourceDir()}/examples/render/contour.yaml`, `${own}/contour.yaml`);
     // Shorten the times, because each handoff waits for the previous old Envoy to exit, which takes 45 s by default.
     const times = { EPOCHD_DRAIN_TIME: "4s", EPOCHD_PARENT_SHUTDOWN_TIME: "6s" };
     const env = Object.entries(times).map(([name, value]) => ({ name, value }));
@@ -62,17 +62,17 @@ Deno.test({
       );
       await cluster.kubectl("apply", "--server-side", "-k", own);
     };
-    await install("contour.yaml", [{ name: "envoy", env, readinessProbe: PATIENT_PROBE }]);
+    await install("contour.yaml", [{ name: "envoy", env, readinessProbe: SLOW_PROBE }]);
     await cluster.apply(upstreamService());
     const controller = await until("the Contour controller pod has an IP address", async () => {
       return (await podsOf(cluster, NAMESPACE, "app=contour")).find(({ ip }) => ip !== "");
     }, { timeoutMs: 180_000, everyMs: 250 });
-    await using _names = serveName(cluster, `contour.${NAMESPACE}`, controller.ip);
+    await using _names = startDnsServer(cluster, `contour.${NAMESPACE}`, controller.ip);
 
-    await handOver(t, cluster, {
+    await runHandoffSteps(t, cluster, {
       namespace: NAMESPACE,
       selector: SELECTOR,
-      ...ENTRANCE,
+      ...INGRESS_ADDRESS,
       addRoute: async (path) => {
         const backend = { service: { name: UPSTREAM.name, port: { number: UPSTREAM.port } } };
         await cluster.apply({
@@ -88,7 +88,7 @@ Deno.test({
       const slots = new SlotsPod(cluster, NAMESPACE, SELECTOR, { a: "envoy", b: "envoy-b" });
       const old = await until("the old pod exists", () => slots.pod(), PATIENCE);
       await install("contour_slots.yaml", [
-        { name: "shutdown-manager", readinessProbe: PATIENT_PROBE },
+        { name: "shutdown-manager", readinessProbe: SLOW_PROBE },
         ...["envoy", "envoy-b"].map((name) => ({ name, env })),
       ]);
       await until("the DaemonSet controller has observed the two-slot template", async () => {
@@ -105,7 +105,7 @@ Deno.test({
 
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, SELECTOR);
-      await using flow = await steadyTraffic(cluster, ENTRANCE);
+      await using flow = await startSteadyTraffic(cluster, INGRESS_ADDRESS);
       await slots.setImage("b", "1.40.0");
       await slots.able("b");
       await flow.hold({ chunks: 30, everyMs: 100 });
@@ -118,7 +118,10 @@ Deno.test({
       assert.equal((await slots.pod()).uid, before.uid);
       assert.deepEqual(history.unready, []);
 
-      await using last = await steadyTraffic(cluster, ENTRANCE, { newConnectionClients: 0, keepAliveClients: 0 });
+      await using last = await startSteadyTraffic(cluster, INGRESS_ADDRESS, {
+        newConnectionClients: 0,
+        keepAliveClients: 0,
+      });
       await last.hold({ chunks: 30, everyMs: 100 });
       await slots.kubectl("delete", "pod", before.name);
       const { streamsComplete, streamsBroken, failures } = await last.stop();

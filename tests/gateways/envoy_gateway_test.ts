@@ -11,21 +11,21 @@ import { Cluster, clusterObstacle } from "../cluster/support/cluster.ts";
 import { onlyPod } from "../cluster/support/pods.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { handOver, PATIENT_PROBE } from "./handoffs.ts";
-import { namesObstacle, serveName } from "./names.ts";
-import { Program } from "./program.ts";
+import { runHandoffSteps, SLOW_PROBE } from "./handoffs.ts";
+import { dnsSkipReason, startDnsServer } from "./names.ts";
+import { GatewayController } from "./program.ts";
 import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
-const program = new Program("github.com/envoyproxy/gateway", "v1.9.1", "cmd/envoy-gateway");
+const program = new GatewayController("github.com/envoyproxy/gateway", "v1.9.1", "cmd/envoy-gateway");
 const IMAGE = `docker.io/envoyproxy/gateway:${program.version}`;
 const ENVOY = "localhost/envoy:1.39.3";
 /** The namespace used in deploy/gateways/envoy_gateway.yaml. */
 const NAMESPACE = "envoy-gateway-system";
-const obstacle = await clusterObstacle() ?? namesObstacle() ?? await program.obstacle();
+const skipReason = await clusterObstacle() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
 
 Deno.test({
-  name: `Envoy Gateway's Envoys hot restart under epochd${obstacle === undefined ? "" : ` (${obstacle})`}`,
-  ignore: obstacle !== undefined,
+  name: `Envoy Gateway's Envoys hot restart under epochd${skipReason === undefined ? "" : ` (${skipReason})`}`,
+  ignore: skipReason !== undefined,
   async fn(t) {
     await using directory = tempDir();
     const images = [
@@ -36,7 +36,7 @@ Deno.test({
     await using cluster = await Cluster.up(await writeImages(images, directory.path));
 
     const chart = directory.at("chart");
-    await cp(`${await program.files()}/charts/gateway-helm`, chart, { recursive: true });
+    await cp(`${await program.getSourceDir()}/charts/gateway-helm`, chart, { recursive: true });
     // Fill in the placeholders that Envoy Gateway's release process normally replaces.
     const template = Deno.readTextFileSync(`${chart}/values.tmpl.yaml`);
     const values = template.replace("${GatewayImage}", IMAGE).replace("${GatewayImagePullPolicy}", "IfNotPresent");
@@ -52,13 +52,13 @@ Deno.test({
       ...set.flatMap((one) => ["--set", one]),
     );
     const controller = await onlyPod(cluster, NAMESPACE, "control-plane=envoy-gateway");
-    await using _names = serveName(cluster, `envoy-gateway.${NAMESPACE}`, controller.ip);
+    await using _names = startDnsServer(cluster, `envoy-gateway.${NAMESPACE}`, controller.ip);
 
     const proxy = parse(Deno.readTextFileSync(`${projectDir}/deploy/gateways/envoy_gateway.yaml`));
     const { envoyDeployment } = proxy.spec.provider.kubernetes;
     envoyDeployment.container = { image: ENVOY };
     const [container] = envoyDeployment.patch.value.spec.template.spec.containers;
-    for (const probe of ["readinessProbe", "livenessProbe"]) container[probe] = PATIENT_PROBE;
+    for (const probe of ["readinessProbe", "livenessProbe"]) container[probe] = SLOW_PROBE;
     // This also sets --drain-time-s. Keep it short, because each handoff waits for the previous old Envoy to exit.
     proxy.spec.shutdown = { drainTimeout: "8s" };
     await cluster.apply(proxy, NAMESPACE);
@@ -80,7 +80,7 @@ Deno.test({
     });
     await cluster.apply(upstreamService());
 
-    await handOver(t, cluster, {
+    await runHandoffSteps(t, cluster, {
       namespace: NAMESPACE,
       selector: "gateway.envoyproxy.io/owning-gateway-name=edge",
       port: 8080,

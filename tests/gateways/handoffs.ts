@@ -14,9 +14,9 @@ import type { TrafficOptions } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 
 /** Overrides the gateways' probe timeout of 1 s, which is too short on a busy machine. */
-export const PATIENT_PROBE = { timeoutSeconds: 20 };
+export const SLOW_PROBE = { timeoutSeconds: 20 };
 
-const PATIENCE = { timeoutMs: 180_000, everyMs: 250 };
+const WAIT_OPTIONS = { timeoutMs: 180_000, everyMs: 250 };
 
 export interface GatewayPods {
   readonly namespace: string;
@@ -31,7 +31,7 @@ export interface GatewayPods {
 type Clients = Pick<TrafficOptions, "newConnectionClients" | "keepAliveClients">;
 
 /** Starts 300 requests/s through the gateway. The routes `/steady` and `/stream` must exist. */
-export async function steadyTraffic(
+export async function startSteadyTraffic(
   cluster: Cluster,
   target: Pick<TrafficOptions, "hostname" | "port">,
   clients: Clients = {},
@@ -40,14 +40,14 @@ export async function steadyTraffic(
   return await RemoteTraffic.start(cluster, { ...target, ...rest, ...clients });
 }
 
-export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: GatewayPods): Promise<void> {
+export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gateway: GatewayPods): Promise<void> {
   const { namespace, selector, port } = gateway;
   const pod = () => onlyPod(cluster, namespace, selector);
   const release = new Release(cluster, namespace, selector);
   const hostname = async () => gateway.hostname ?? (await pod()).ip;
   const traffic = async (clients?: Clients) =>
-    await steadyTraffic(cluster, { hostname: await hostname(), port }, clients);
-  const answers = async (path: string) => {
+    await startSteadyTraffic(cluster, { hostname: await hostname(), port }, clients);
+  const hasRoute = async (path: string) => {
     const { stdout } = await cluster.onNode("curl", ["--silent", "-i", `http://${await hostname()}:${port}${path}`]);
     // Anything but 404 means that the route exists. It returns 503 while no upstream is running.
     return stdout !== "" && !stdout.startsWith("HTTP/1.1 404");
@@ -56,17 +56,17 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
     if (!await t.step(name, act)) throw new Error(`step "${name}" failed, and the remaining steps depend on it`);
   };
   const exec = async (...command: string[]) => {
-    const ended = await release.exec((await pod()).name, ...command);
-    assert.equal(ended.code, 0, ended.stderr);
+    const result = await release.exec((await pod()).name, ...command);
+    assert.equal(result.code, 0, result.stderr);
   };
 
   await step("the gateway's Envoy serves under epochd", async () => {
-    await until("the pod is Ready", async () => (await pod()).ready, PATIENCE);
+    await until("the pod is Ready", async () => (await pod()).ready, WAIT_OPTIONS);
     for (const path of ["/steady", "/stream"]) await gateway.addRoute(path);
     await until(
       "the routes are configured",
-      async () => await answers("/steady") && await answers("/stream"),
-      PATIENCE,
+      async () => await hasRoute("/steady") && await hasRoute("/stream"),
+      WAIT_OPTIONS,
     );
     const { epochs: [newest] } = await release.status((await pod()).name);
     assert.deepEqual([newest.epoch, newest.version], [0, "1.39.3"]);
@@ -77,16 +77,16 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
     await using history = new PodHistory(cluster, namespace, selector);
     await using flow = await traffic();
     await flow.hold({ chunks: 30, everyMs: 100 });
-    assert.equal(await answers("/added"), false);
+    assert.equal(await hasRoute("/added"), false);
     await Promise.all([exec("epochd", "restart", "--wait"), gateway.addRoute("/added")]);
-    await until("the added route is configured", () => answers("/added"), PATIENCE);
+    await until("the added route is configured", () => hasRoute("/added"), WAIT_OPTIONS);
     await flow.hold({ chunks: 30, everyMs: 100 });
     const push = ["exec", "-i", before.name, "-c", "envoy", "--", "epochd", "push", "-", "--wait"];
     const pushed = await cluster.kubectlFrom(envoyPath("1.40.0"), "-n", namespace, ...push);
     assert.equal(pushed.code, 0, pushed.stdout);
     const { epochs: [newest] } = await release.status(before.name);
     assert.deepEqual([newest.epoch, newest.version], [2, "1.40.0"]);
-    assert.ok(await answers("/added"));
+    assert.ok(await hasRoute("/added"));
     const report = await flow.stop();
     assert.equal(report.failed, 0, JSON.stringify(report.failures));
     assert.deepEqual([report.streamsComplete, report.streamsBroken], [2, 0]);
@@ -104,7 +104,7 @@ export async function handOver(t: Deno.TestContext, cluster: Cluster, gateway: G
       await flow.hold({ chunks: 50, everyMs: 100 });
       await cluster.kubectl("-n", namespace, "delete", "pod", before.name, "--wait=false");
       const isGone = async () => (await podsOf(cluster, namespace, selector)).every(({ uid }) => uid !== before.uid);
-      await until("the pod is deleted", isGone, PATIENCE);
+      await until("the pod is deleted", isGone, WAIT_OPTIONS);
       const report = await flow.stop();
       assert.deepEqual([report.streamsComplete, report.streamsBroken], [1, 0], JSON.stringify(report.failures));
       assert.deepEqual(history.exitCodes, [0]);

@@ -8,12 +8,12 @@ import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
 
 const PROGRAM = "/usr/sbin/dnsmasq";
 
-export function namesObstacle(): string | undefined {
+export function dnsSkipReason(): string | undefined {
   return existsSync(PROGRAM) ? undefined : "dnsmasq is missing (Debian: dnsmasq-base)";
 }
 
 /** Starts dnsmasq to resolve one Service, given as NAME.NAMESPACE, to `address`. */
-export function serveName(cluster: Cluster, service: string, address: string): AsyncDisposable {
+export function startDnsServer(cluster: Cluster, service: string, address: string): AsyncDisposable {
   const child = cluster.spawnOnNode(PROGRAM, [
     ...["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--user=root", "--no-resolv", "--no-hosts"],
     ...[`--listen-address=${NODE_ADDRESS}`, "--bind-interfaces", "--log-facility=/dev/null"],

@@ -8,7 +8,7 @@ import { IMAGE_USER } from "../../tools/release/image.ts";
 import { go, goObstacle } from "../support/system/go.ts";
 import type { ImageSpec } from "../support/image.ts";
 
-export class Program {
+export class GatewayController {
   /** `command` is the path of the main package within the module. Its last element is the executable's name. */
   constructor(readonly module: string, readonly version: string, readonly command: string) {}
 
@@ -17,14 +17,14 @@ export class Program {
   }
 
   /** Builds the program if necessary, and returns why that failed, or undefined. A cold build takes ten CPU minutes. */
-  async obstacle(): Promise<string | undefined> {
+  async buildOrSkipReason(): Promise<string | undefined> {
     const flags = ["-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
     const target = `${this.module}/${this.command}@${this.version}`;
     return await goObstacle(() => go(["install", ...flags, target], { env: { GOBIN: `${clusterDir}/bin` } }));
   }
 
   /** Returns the read-only directory with the module's source files. */
-  async files(): Promise<string> {
+  async getSourceDir(): Promise<string> {
     return JSON.parse(await go(["mod", "download", "-json", `${this.module}@${this.version}`])).Dir;
   }
 

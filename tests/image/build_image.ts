@@ -4,7 +4,7 @@
  * @module
  */
 import { existsSync, globSync } from "node:fs";
-import { glibcFiles } from "../../tools/glibc.ts";
+import { listGlibcFiles } from "../../tools/glibc.ts";
 import { toolsDir } from "../../tools/toolchain.ts";
 import { type ImageFile, writeImage } from "../support/image.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -17,7 +17,7 @@ export async function makeBuildImage(docker: Docker, name: string): Promise<void
   await using directory = tempDir();
   const libgcc = globSync("/lib/*-linux-gnu/libgcc_s.so.1")[0]!;
   const system: ImageFile[] = [
-    ...(await glibcFiles(`${toolsDir}/bin/deno`)).map((file) => ({ ...file, mode: 0o755 })),
+    ...(await listGlibcFiles(`${toolsDir}/bin/deno`)).map((file) => ({ ...file, mode: 0o755 })),
     { path: libgcc, from: await Deno.realPath(libgcc), mode: 0o644 },
     { path: "/bin/sh", from: "/bin/busybox", mode: 0o755 },
   ];
@@ -25,10 +25,10 @@ export async function makeBuildImage(docker: Docker, name: string): Promise<void
     { name: `${name}-system:1`, files: system, directories: { "/tmp": 0o1777 } },
     directory.at("system.tar"),
   );
-  await docker.must("load", "--input", directory.at("system.tar"));
+  await docker.mustRun("load", "--input", directory.at("system.tar"));
   const copies = PARTS.filter((part) => existsSync(`${toolsDir}/${part}`))
     .map((part) => `COPY ${part} /opt/epochd-tools/${part}\n`);
   const dockerfile = directory.write("Dockerfile", `FROM ${name}-system:1\n${copies.join("")}`);
   // The context is large, but BuildKit transfers only the files that are copied.
-  await docker.must("build", "--tag", name, "--file", dockerfile, toolsDir);
+  await docker.mustRun("build", "--tag", name, "--file", dockerfile, toolsDir);
 }

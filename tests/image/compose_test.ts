@@ -14,9 +14,9 @@ import { freePort } from "../support/ports.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { startTraffic, type Traffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
-import { Docker, dockerObstacle } from "./docker.ts";
+import { Docker, dockerSkipReason } from "./docker.ts";
 
-const obstacle = await dockerObstacle() ?? debianProgram("docker-compose").obstacle;
+const skipReason = await dockerSkipReason() ?? debianProgram("docker-compose").obstacle;
 
 /** A `docker compose` plugin that calls `docker-compose`, since Debian 12 ships only the standalone program. */
 const PLUGIN = `#!/bin/sh
@@ -29,16 +29,16 @@ fi
 `;
 
 /** Returns the indented command lines in one section of docs/integrations.md. */
-function commandsBelow(heading: string): readonly string[] {
+function readDocumentedCommands(heading: string): readonly string[] {
   const [, section = ""] = Deno.readTextFileSync(`${projectDir}/docs/integrations.md`).split(`\n## ${heading}\n`);
   return section.split("\n## ")[0]!.split("\n").filter((line) => line.startsWith("    ")).map((line) => line.trim());
 }
 
 Deno.test({
   name: `the documented docker compose commands hot restart Envoy without a failed request${
-    obstacle === undefined ? "" : ` (${obstacle})`
+    skipReason === undefined ? "" : ` (${skipReason})`
   }`,
-  ignore: obstacle !== undefined,
+  ignore: skipReason !== undefined,
   async fn(t) {
     await using directory = tempDir();
     await using docker = await Docker.start();
@@ -46,7 +46,7 @@ Deno.test({
       await envoyImage("1.40.0", "envoyproxy/envoy:distroless-v1.40.0"),
       await epochdImage(`epochd:${version}`),
     ];
-    for (const archive of await writeImages(images, directory.path)) await docker.must("load", "--input", archive);
+    for (const archive of await writeImages(images, directory.path)) await docker.mustRun("load", "--input", archive);
     const here = directory.at("compose");
     await cp(`${projectDir}/deploy/compose`, here, { recursive: true });
     await symlink(envoyPath("1.39.3"), `${here}/envoy-1.39.3`);
@@ -66,7 +66,7 @@ Deno.test({
       const { epochs: [epoch], phase, step } = JSON.parse(stdout).services.envoy;
       return phase === "serving" && step === undefined ? epoch : undefined;
     };
-    const serves = async (epoch: number, envoy = "1.40.0") => {
+    const waitForEpoch = async (epoch: number, envoy = "1.40.0") => {
       const found = await until(`epoch ${epoch} is the only running epoch`, async () => {
         const now = await newest();
         return now?.epoch === epoch ? now : undefined;
@@ -77,17 +77,17 @@ Deno.test({
     /** For each documented command, in order: a pattern that identifies it and a check of its result. */
     const outcomes: readonly (readonly [command: RegExp, outcome: (stdout: string) => Promise<void> | void])[] = [
       [/ up -d/, async () => {
-        await serves(0);
+        await waitForEpoch(0);
         traffic = startTraffic({ port, path: "/", requestsPerSecond: 200 });
       }],
       [/ epochd status/, (stdout) => assert.match(stdout, /newest/)],
-      [/^sed /, () => serves(1)],
-      [/ kill -s HUP/, () => serves(2)],
-      [/ epochd push/, () => serves(3, "1.39.3")],
+      [/^sed /, () => waitForEpoch(1)],
+      [/ kill -s HUP/, () => waitForEpoch(2)],
+      [/ epochd push/, () => waitForEpoch(3, "1.39.3")],
       [/ down/, () => {}],
     ];
     try {
-      const commands = commandsBelow("docker compose");
+      const commands = readDocumentedCommands("docker compose");
       assert.equal(commands.length, outcomes.length, "the number of documented commands has changed");
       for (const [index, [pattern, outcome]] of outcomes.entries()) {
         const command = commands[index]!;

@@ -9,14 +9,14 @@ import { until, within } from "../support/until.ts";
 
 const decoder = new TextDecoder();
 
-export interface Ended {
+export interface CommandOutput {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
 /** Returns why no Docker daemon can run on this machine, or undefined if one can. */
-export async function dockerObstacle(): Promise<string | undefined> {
+export async function dockerSkipReason(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a Docker daemon needs root";
   const namespaces = await run("unshare", ["--mount", "--pid", "--net", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
@@ -50,7 +50,7 @@ export class Docker implements AsyncDisposable {
     const log = new Response(daemon.stderr).text();
     const docker = new Docker(directory, daemon, log);
     try {
-      await until("the Docker daemon responds", async () => (await docker.try("version")).code === 0);
+      await until("the Docker daemon responds", async () => (await docker.tryRun("version")).code === 0);
       return docker;
     } catch (error) {
       await docker[Symbol.asyncDispose]();
@@ -63,12 +63,12 @@ export class Docker implements AsyncDisposable {
     return this.directory.at("config");
   }
 
-  async try(...args: string[]): Promise<Ended> {
+  async tryRun(...args: string[]): Promise<CommandOutput> {
     return await run("/usr/bin/docker", args, this.#environment());
   }
 
   /** Runs a shell command line with the Docker client pointed at this daemon. */
-  async shell(line: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<Ended> {
+  async shell(line: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<CommandOutput> {
     // Put Debian's Docker client first, in case another one is on the PATH.
     const path = `/usr/bin:${Deno.env.get("PATH") ?? "/bin"}`;
     return await run("sh", ["-c", line], { ...this.#environment(), PATH: path, ...env }, cwd);
@@ -84,17 +84,17 @@ export class Docker implements AsyncDisposable {
     };
   }
 
-  async must(...args: string[]): Promise<string> {
-    const { code, stdout, stderr } = await this.try(...args);
+  async mustRun(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await this.tryRun(...args);
     if (code !== 0) throw new Error(`docker ${args.join(" ")} exited with code ${code}: ${stderr || stdout}`);
     return stdout;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const containers = (await this.try("ps", "--all", "--quiet")).stdout.split("\n").filter((id) => id !== "");
-    if (containers.length > 0) await this.try("rm", "--force", ...containers);
+    const containers = (await this.tryRun("ps", "--all", "--quiet")).stdout.split("\n").filter((id) => id !== "");
+    if (containers.length > 0) await this.tryRun("rm", "--force", ...containers);
     // Remove the networks, or their bridges would outlive the daemon.
-    await this.try("network", "prune", "--force");
+    await this.tryRun("network", "prune", "--force");
     this.daemon.kill("SIGTERM");
     await within("the Docker daemon exits", this.daemon.status).catch(() => this.daemon.kill("SIGKILL"));
     await this.log;
@@ -107,7 +107,7 @@ async function run(
   args: readonly string[],
   env: Record<string, string> = {},
   cwd = "/",
-): Promise<Ended> {
+): Promise<CommandOutput> {
   const { code, stdout, stderr } = await new Deno.Command(command, { args: [...args], env, cwd, stdin: "null" })
     .output();
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };

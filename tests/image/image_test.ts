@@ -19,21 +19,29 @@ import { startTraffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { makeBuildImage } from "./build_image.ts";
-import { Docker, dockerObstacle } from "./docker.ts";
+import { Docker, dockerSkipReason } from "./docker.ts";
 
-const obstacle = await dockerObstacle();
+const skipReason = await dockerSkipReason();
 const BUILD = "localhost/epochd-build";
 const IMAGE = "localhost/epochd";
 const ENVOY = "localhost/envoy:1.40.0";
 const BUILD_ARGS = ["--build-arg", `BUILD_IMAGE=${BUILD}`, "--network", "none"];
 const ALLOW_SUBSTITUTE = ["--build-arg", "ALLOW_SUBSTITUTE_RUNTIME=true"];
-const LEAST = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges", "--user", IMAGE_USER];
+const LEAST_PRIVILEGE = [
+  "--read-only",
+  "--cap-drop",
+  "ALL",
+  "--security-opt",
+  "no-new-privileges",
+  "--user",
+  IMAGE_USER,
+];
 
 Deno.test({
   name: `the Dockerfile's image installs epochd into an Envoy container${
-    obstacle === undefined ? "" : ` (${obstacle})`
+    skipReason === undefined ? "" : ` (${skipReason})`
   }`,
-  ignore: obstacle !== undefined,
+  ignore: skipReason !== undefined,
   async fn(t) {
     await using directory = tempDir();
     await using docker = await Docker.start();
@@ -49,11 +57,11 @@ Deno.test({
 
     await step("the image builds offline from local base images", async () => {
       await makeBuildImage(docker, BUILD);
-      await docker.must("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
+      await docker.mustRun("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
     });
 
     await step("without ALLOW_SUBSTITUTE_RUNTIME, the image builds only with Deno's own runtime", async () => {
-      const { code, stdout, stderr } = await docker.try("build", ...BUILD_ARGS, projectDir);
+      const { code, stdout, stderr } = await docker.tryRun("build", ...BUILD_ARGS, projectDir);
       if ((await findToolchain(OWN_PROCESSOR)).runtime.substitutePin === undefined) {
         return assert.equal(code, 0, stderr);
       }
@@ -62,15 +70,15 @@ Deno.test({
     });
 
     await step("the image contains only epochd and glibc, and no shell", async () => {
-      const container = (await docker.must("create", IMAGE)).trim();
-      await docker.must("export", "--output", directory.at("image.tar"), container);
+      const container = (await docker.mustRun("create", IMAGE)).trim();
+      await docker.mustRun("export", "--output", directory.at("image.tar"), container);
       const { stdout } = await new Deno.Command("tar", { args: ["tf", directory.at("image.tar")] }).output();
       const files = new TextDecoder().decode(stdout).split("\n").filter((name) => /[^/]$/.test(name));
       const own = files.filter((name) => !/^(dev|etc|proc|sys|\.dockerenv)/.test(name));
       const isExpected = (name: string) =>
         `/${name}`.startsWith(`${imageHome}/`) || /^lib(64)?\/\S*\.so\.\d$/.test(name);
       assert.deepEqual(own.filter((name) => !isExpected(name)), []);
-      const shell = await docker.try(
+      const shell = await docker.tryRun(
         "run",
         "--rm",
         "--network",
@@ -82,21 +90,21 @@ Deno.test({
         "true",
       );
       assert.notEqual(shell.code, 0);
-      const bytes = Number(await docker.must("image", "inspect", "--format", "{{.Size}}", IMAGE));
+      const bytes = Number(await docker.mustRun("image", "inspect", "--format", "{{.Size}}", IMAGE));
       // This is the uncompressed size. A node pulls about a third of it.
       assert.ok(bytes < 110_000_000, `the image has ${bytes} bytes`);
     });
 
     await step("the image builds on a custom BASE_IMAGE that provides glibc", async () => {
-      await docker.must(
+      await docker.mustRun(
         "load",
         "--input",
         (await writeImages([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
       );
       const bases = [...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--build-arg", `BASE_IMAGE=${ENVOY}`];
-      await docker.must("build", ...bases, "--tag", `${IMAGE}:based`, projectDir);
+      await docker.mustRun("build", ...bases, "--tag", `${IMAGE}:based`, projectDir);
       assert.match(
-        await docker.must("run", "--rm", "--network", "none", ...LEAST, `${IMAGE}:based`, "--version"),
+        await docker.mustRun("run", "--rm", "--network", "none", ...LEAST_PRIVILEGE, `${IMAGE}:based`, "--version"),
         /^epochd \d/,
       );
     });
@@ -104,9 +112,9 @@ Deno.test({
     await step("the operator target builds a separate image", async () => {
       const tag = `${IMAGE}-operator`;
       const build = ["build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--target", "operator"];
-      await docker.must(...build, "--tag", tag, projectDir);
-      const run = ["run", "--rm", "--network", "none", ...LEAST];
-      assert.match(await docker.must(...run, tag, "--version"), /^epochd-operator \d/);
+      await docker.mustRun(...build, "--tag", tag, projectDir);
+      const run = ["run", "--rm", "--network", "none", ...LEAST_PRIVILEGE];
+      assert.match(await docker.mustRun(...run, tag, "--version"), /^epochd-operator \d/);
     });
 
     await step("install copies all files, and a second run changes nothing", async () => {
@@ -116,7 +124,7 @@ Deno.test({
         "--rm",
         "--network",
         "none",
-        ...LEAST,
+        ...LEAST_PRIVILEGE,
         ...mount,
         IMAGE,
         "install",
@@ -125,13 +133,13 @@ Deno.test({
         "--json",
       ];
       const actions = async () =>
-        JSON.parse(await docker.must(...install)).files.map(({ action }: { action: string }) => action);
+        JSON.parse(await docker.mustRun(...install)).files.map(({ action }: { action: string }) => action);
       assert.deepEqual(new Set(await actions()), new Set(["installed"]));
       assert.deepEqual(new Set(await actions()), new Set(["current"]));
     });
 
     await step("Envoy hot restarts in a read-only, unprivileged container without a failed request", async () => {
-      await docker.must(
+      await docker.mustRun(
         "load",
         "--input",
         (await writeImages([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
@@ -141,8 +149,8 @@ Deno.test({
       Deno.mkdirSync(directory.at("etc"));
       const bootstrap = writeBootstrap(directory.at("etc/envoy.yaml"), bootstrapOf("first"));
       const baseId = freeBaseId();
-      await docker.must(
-        ...["run", "--detach", "--name", "envoy", "--network", "host", ...LEAST],
+      await docker.mustRun(
+        ...["run", "--detach", "--name", "envoy", "--network", "host", ...LEAST_PRIVILEGE],
         ...[
           "--volume",
           `${directory.at("programs")}:/opt/epochd:ro`,
@@ -157,10 +165,10 @@ Deno.test({
         ...["--ready-marker", "/run/epochd/ready", "--base-id", String(baseId)],
         ...["--drain-time", "2s", "--parent-shutdown-time", "4s"],
       );
-      const exec = (...command: string[]) => docker.try("exec", "envoy", ...command);
+      const exec = (...command: string[]) => docker.tryRun("exec", "envoy", ...command);
       const probe = ["/opt/epochd/epochd-probe", "--ready-marker", "/run/epochd/ready"];
       await until("the container is ready", async () => (await exec(...probe)).code === 0).catch(async (error) => {
-        throw new Error(`${error}\n${JSON.stringify(await docker.try("logs", "envoy"))}`);
+        throw new Error(`${error}\n${JSON.stringify(await docker.tryRun("logs", "envoy"))}`);
       });
 
       await using _upstream = startUpstream(upstreamPort);
@@ -177,9 +185,9 @@ Deno.test({
       assert.equal((await held.outcome).kind, "complete");
       assert.deepEqual([report.failed, report.generations], [0, ["first", "second"]], JSON.stringify(report.failures));
 
-      await docker.must("stop", "--time", "120", "envoy");
-      const state = JSON.parse(await docker.must("inspect", "--format", "{{json .State}}", "envoy"));
-      const log = await docker.try("logs", "--tail", "20", "envoy");
+      await docker.mustRun("stop", "--time", "120", "envoy");
+      const state = JSON.parse(await docker.mustRun("inspect", "--format", "{{json .State}}", "envoy"));
+      const log = await docker.tryRun("logs", "--tail", "20", "envoy");
       assert.deepEqual([state.ExitCode, state.OOMKilled], [0, false], log.stderr);
       await until("Envoy's hot restart sockets are closed", () => domainSockets(baseId).length === 0);
     });

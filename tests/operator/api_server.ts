@@ -51,7 +51,7 @@ export class ApiServer implements AsyncDisposable {
       // Disable ServiceAccount admission, because no controller creates the pods' default service account.
       ...["--authorization-mode=RBAC", "--allow-privileged", "--disable-admission-plugins=ServiceAccount"],
     ]);
-    const client = clientOf(directory, admin);
+    const client = createHttpClient(directory, admin);
     const api = new ApiServer(directory, `https://127.0.0.1:${port}`, client, [server, etcd]);
     try {
       await until("the API server is ready", async () => {
@@ -59,7 +59,7 @@ export class ApiServer implements AsyncDisposable {
         await response.body?.cancel();
         return response.ok;
       }, { timeoutMs: 180_000, everyMs: 200 });
-      api.kubeconfig("admin");
+      api.writeKubeconfig("admin");
       return api;
     } catch (error) {
       await api[Symbol.asyncDispose]();
@@ -68,7 +68,7 @@ export class ApiServer implements AsyncDisposable {
   }
 
   /** Writes a kubeconfig for the user whose certificate is NAME.crt in the test directory, and returns its path. */
-  kubeconfig(name: string): string {
+  writeKubeconfig(name: string): string {
     const file = (end: string) => this.directory.at(`${name}.${end}`);
     const authority = this.directory.at("ca.crt");
     return this.directory.write(
@@ -86,13 +86,13 @@ export class ApiServer implements AsyncDisposable {
 
   /** Sends a request as the cluster admin and returns the JSON response. `type` is the content type, for patches. */
   // deno-lint-ignore no-explicit-any
-  async ask(method: string, path: string, body?: unknown, type?: string): Promise<any> {
+  async request(method: string, path: string, body?: unknown, type?: string): Promise<any> {
     return await request(this.client, method, `${this.url}${path}`, body, type);
   }
 
   /** Sends a dry-run request as `user`. Returns "allowed", or the error message if it is rejected. */
   async dryRun(user: Certificate, method: string, path: string, body?: unknown): Promise<string> {
-    const client = clientOf(this.directory, user);
+    const client = createHttpClient(this.directory, user);
     try {
       const type = "application/strategic-merge-patch+json";
       await request(client, method, `${this.url}${path}?dryRun=All`, body, type);
@@ -121,7 +121,7 @@ export class ApiServer implements AsyncDisposable {
   }
 
   /** Runs `act` while the API server is frozen with SIGSTOP. */
-  async silentDuring(act: () => Promise<void>): Promise<void> {
+  async freezeDuring(act: () => Promise<void>): Promise<void> {
     const [{ pid }] = this.children as [Deno.ChildProcess];
     Deno.kill(pid, "SIGSTOP");
     try {
@@ -145,12 +145,12 @@ export class ApiServer implements AsyncDisposable {
 async function request(client: Deno.HttpClient, method: string, url: string, body: unknown, type = "application/json") {
   const init = body === undefined ? {} : { body: JSON.stringify(body), headers: { "content-type": type } };
   const response = await fetch(url, { method, client, ...init });
-  const answer = await response.json();
-  if (!response.ok) throw new Error(`${method} ${url}: ${answer.message}`);
-  return answer;
+  const result = await response.json();
+  if (!response.ok) throw new Error(`${method} ${url}: ${result.message}`);
+  return result;
 }
 
-function clientOf(directory: TempDir, { certPath, keyPath }: Certificate): Deno.HttpClient {
+function createHttpClient(directory: TempDir, { certPath, keyPath }: Certificate): Deno.HttpClient {
   const [cert, key] = [Deno.readTextFileSync(certPath), Deno.readTextFileSync(keyPath)];
   return Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(directory.at("ca.crt"))], cert, key });
 }

@@ -9,110 +9,110 @@ import { Kubernetes } from "../../lib/operator/kubernetes.ts";
 import { binariesObstacle } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
-import { digestOf, FIRST, FleetScene } from "./scene.ts";
+import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./scene.ts";
 
-const obstacle = await binariesObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
-const suffix = obstacle === undefined ? "" : ` (${obstacle})`;
+const skipReason = await binariesObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
+const suffix = skipReason === undefined ? "" : ` (${skipReason})`;
 const REPOSITORY = "envoyproxy/envoy";
 const NEW_IMAGE = `${REPOSITORY}:distroless-v1.41.0`;
 
 Deno.test({
   name: `the operator rolls out changes to a fleet node by node${suffix}`,
-  ignore: obstacle !== undefined,
+  ignore: skipReason !== undefined,
   async fn(t) {
-    await using scene = await FleetScene.start(5, { bad: "bad_traffic" });
-    const { nodes, api } = scene;
+    await using fixture = await OperatorFixture.start(5, { bad: "bad_traffic" });
+    const { nodes, api } = fixture;
     const served = () => nodes.world.nodes.map(({ bootstrap }) => bootstrap);
-    await scene.ask();
-    scene.operate("one");
-    scene.operate("two");
+    await fixture.createFleet();
+    fixture.startOperator("one");
+    fixture.startOperator("two");
 
     await t.step("the bootstrap that all nodes start with is recorded as proven", async () => {
-      const { proven, nodes: count, updated } = await scene.phase(
+      const { proven, nodes: count, updated } = await fixture.waitForPhase(
         "Current",
         ({ proven }) => proven.bootstrap !== undefined,
       );
-      assert.equal(proven.bootstrap, digestOf(FIRST));
+      assert.equal(proven.bootstrap, digestOf(INITIAL_BOOTSTRAP));
       assert.deepEqual([count, updated], [5, 5]);
     });
 
     await t.step(
       "every replica serves the fleet status, but only the leader exports node metrics",
       async () => {
-        for (const port of scene.ports) {
+        for (const port of fixture.ports) {
           await until("/fleets matches epochd fleet status --json", async () => {
             const served = await (await fetch(`http://127.0.0.1:${port}/fleets`)).json();
-            const { stdout } = await scene.epochdFleet("status", "--json");
+            const { stdout } = await fixture.runFleetCommand("status", "--json");
             assert.deepEqual(served, JSON.parse(stdout));
             return true;
           });
         }
-        const told = await Promise.all(scene.ports.map(async (port) => {
+        const reported = await Promise.all(fixture.ports.map(async (port) => {
           const text = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
           return /^epochd_fleet_nodes\{fleet="edge",.*phase="current",.*\} 5$/m.test(text);
         }));
-        assert.deepEqual(told.toSorted(), [false, true]);
+        assert.deepEqual(reported.toSorted(), [false, true]);
       },
     );
 
     await t.step("a good bootstrap rolls out to all nodes", async () => {
-      await scene.editBootstrap("two");
-      await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("two"));
+      await fixture.editBootstrap("two");
+      await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"));
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
     });
 
     await t.step("a bad bootstrap is rolled back on the canary and reaches no other node", async () => {
-      await scene.editBootstrap("bad");
-      const { conditions, failed, failures } = await scene.phase("Stopped");
+      await fixture.editBootstrap("bad");
+      const { conditions, failed, failures } = await fixture.waitForPhase("Stopped");
       assert.deepEqual([failed, failures.at(-1).reason], [1, "VerdictBad"]);
       const stopped = conditions.find(({ type }: { type: string }) => type === "Stopped");
       assert.deepEqual([stopped.status, stopped.reason], ["True", "VerdictBad"]);
       assert.equal(nodes.world.exposed.get(digestOf("bad"))?.size, 1);
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
-      const { items } = await api.ask("GET", "/api/v1/namespaces/edge/events");
-      const told = items.find(({ type }: { type: string }) => type === "Warning");
-      assert.deepEqual([told.reason, told.involvedObject.name], ["VerdictBad", failures.at(-1).pod]);
-      const shown = await scene.epochdFleet("status", "edge");
+      const { items } = await api.request("GET", "/api/v1/namespaces/edge/events");
+      const reported = items.find(({ type }: { type: string }) => type === "Warning");
+      assert.deepEqual([reported.reason, reported.involvedObject.name], ["VerdictBad", failures.at(-1).pod]);
+      const shown = await fixture.runFleetCommand("status", "edge");
       assert.equal(shown.code, 1);
       assert.match(shown.stdout, /^edge: Stopped, 0 of 5 nodes\n[^]* node1 \(pod-node1\): 40 % 5xx/);
-      await nodes.renew((await nodes.pods()).at(-1)!);
+      await nodes.replacePod((await nodes.pods()).at(-1)!);
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
-      assert.deepEqual((await scene.status()).failures, failures);
+      assert.deepEqual((await fixture.status()).failures, failures);
       assert.equal(nodes.world.exposed.get(digestOf("bad"))?.size, 1);
-      await scene.editBootstrap("two");
-      await scene.phase("Current");
+      await fixture.editBootstrap("two");
+      await fixture.waitForPhase("Current");
     });
 
     await t.step("a new image rolls out through the standby slots despite leader changes", async () => {
-      await scene.editImages(NEW_IMAGE);
-      const isDone = async () => (await scene.status()).proven?.images?.a === NEW_IMAGE;
+      await fixture.editImages(NEW_IMAGE);
+      const isDone = async () => (await fixture.status()).proven?.images?.a === NEW_IMAGE;
       // Each kill delays the rollout by the Lease duration of 15 s.
       for (let died = 0; died < 2; died++) {
-        await scene.changeOfPods(died + 1);
-        await scene.killLeader();
+        await fixture.waitForPodChanges(died + 1);
+        await fixture.killLeader();
       }
       await until("every node has the new image", isDone, { timeoutMs: 180_000, everyMs: 500 });
       for (const { images } of nodes.world.nodes) assert.deepEqual(images, { a: NEW_IMAGE, b: NEW_IMAGE });
     });
 
     await t.step("a rollout continues after the API server was unresponsive", async () => {
-      await scene.editBootstrap("three");
-      await scene.phase("Rolling");
-      await api.silentDuring(() => pause(5_000));
-      await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("three"));
+      await fixture.editBootstrap("three");
+      await fixture.waitForPhase("Rolling");
+      await api.freezeDuring(() => pause(5_000));
+      await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("three"));
     });
 
     await t.step("epochd fleet pauses and resumes a rollout, and queries hosts directly with --hosts", async () => {
-      assert.equal((await scene.epochdFleet("pause", "edge")).code, 0);
-      await scene.editBootstrap("four");
-      await scene.phase("Paused");
-      assert.equal((await scene.epochdFleet("resume", "edge")).code, 0);
-      await scene.phase("Current", ({ proven }) => proven.bootstrap === digestOf("four"));
+      assert.equal((await fixture.runFleetCommand("pause", "edge")).code, 0);
+      await fixture.editBootstrap("four");
+      await fixture.waitForPhase("Paused");
+      assert.equal((await fixture.runFleetCommand("resume", "edge")).code, 0);
+      await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("four"));
       const { directory } = api;
       const port = nodes.port + (nodes.world.nodes[0]!.serving === "b" ? 1 : 0);
       const hosts = directory.write("hosts", `${nodes.address}:${port} # the first\n127.0.0.1:1\n`);
       const files = ["--hosts", hosts, "--key", directory.at("read.key"), "--ca", directory.at("ca.crt")];
-      const shown = JSON.parse((await scene.epochdFleet("status", ...files, "--json")).stdout);
+      const shown = JSON.parse((await fixture.runFleetCommand("status", ...files, "--json")).stdout);
       assert.deepEqual(shown[0].status.members.map(({ state }: { state: string }) => state), ["current", "silent"]);
     });
 
@@ -121,7 +121,7 @@ Deno.test({
       async () => {
         const containers = [{ name: "ready", args: ["--hold", "--more"] }];
         const path = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
-        await api.ask(
+        await api.request(
           "PATCH",
           path,
           { spec: { template: { spec: { containers } } } },
@@ -129,20 +129,23 @@ Deno.test({
         );
         const needs = (expected: string) => ({ conditions }: { conditions: { type: string; status: string }[] }) =>
           conditions.some(({ type, status }) => type === "NeedsNewPods" && status === expected);
-        await scene.phase("Current", needs("True"));
-        nodes.mostAway = 0;
-        await scene.change({ recreate: true });
-        await scene.phase("Current", needs("False"));
+        await fixture.waitForPhase("Current", needs("True"));
+        nodes.maxNodesWithoutPod = 0;
+        await fixture.patchSpec({ recreate: true });
+        await fixture.waitForPhase("Current", needs("False"));
         for (const { spec } of await nodes.pods()) assert.deepEqual(spec!.containers[2]!.args, ["--hold", "--more"]);
-        assert.ok(nodes.mostAway > 0 && nodes.mostAway <= 2, `${nodes.mostAway} nodes had no pod at the same time`);
+        assert.ok(
+          nodes.maxNodesWithoutPod > 0 && nodes.maxNodesWithoutPod <= 2,
+          `${nodes.maxNodesWithoutPod} nodes had no pod at the same time`,
+        );
       },
     );
 
     await t.step("the operator's service account has only the permissions that it needs", async () => {
       const pod = "/api/v1/namespaces/edge/pods/pod-node1";
-      const patch = (body: unknown, path = pod) => api.dryRun(scene.account, "PATCH", path, body);
+      const patch = (body: unknown, path = pod) => api.dryRun(fixture.account, "PATCH", path, body);
       const image = (name: string, image: string) => patch({ spec: { containers: [{ name, image }] } });
-      const { securityContext } = (await api.ask("GET", pod)).spec.containers[0];
+      const { securityContext } = (await api.request("GET", pod)).spec.containers[0];
       const pull = (more: object) => {
         const command = ["envoy", "--version"];
         const container = { name: "epochd-pull-x", image: `${REPOSITORY}:x`, command, securityContext, ...more };
@@ -167,7 +170,7 @@ Deno.test({
       }
       assert.match(await pull({ terminationMessagePath: "/etc/passwd" }), /do nothing else/);
       assert.match(await image("envoy-b", `${REPOSITORY}:5000/other`), /only change the image of a slot/);
-      const { tolerations = [] } = (await api.ask("GET", pod)).spec;
+      const { tolerations = [] } = (await api.request("GET", pod)).spec;
       for (
         const spec of [{ activeDeadlineSeconds: 1 }, {
           tolerations: [...tolerations, { key: "more", operator: "Exists" }],
@@ -176,17 +179,20 @@ Deno.test({
         assert.match(await patch({ spec }), /only change images and ephemeral containers/, JSON.stringify(spec));
       }
       const containers = [{ name: "envoy-b", image: "other/thing:1" }];
-      await api.ask("POST", "/api/v1/namespaces/edge/pods", { metadata: { name: "stranger" }, spec: { containers } });
+      await api.request("POST", "/api/v1/namespaces/edge/pods", {
+        metadata: { name: "stranger" },
+        spec: { containers },
+      });
       const stranger = "/api/v1/namespaces/edge/pods/stranger";
       assert.match(
         await patch({ metadata: { annotations: { "epochd.dev/x": "1" } } }, stranger),
         /a pod of this release/,
       );
       for (const path of ["secrets", "configmaps/edge-epochd-settings", "pods/pod-node1/log"]) {
-        assert.match(await api.dryRun(scene.account, "GET", `/api/v1/namespaces/edge/${path}`), /forbidden/i, path);
+        assert.match(await api.dryRun(fixture.account, "GET", `/api/v1/namespaces/edge/${path}`), /forbidden/i, path);
       }
       const handOn = (name: string, text: string) =>
-        api.dryRun(scene.account, "PATCH", `/api/v1/namespaces/edge/configmaps/edge-epochd-${name}`, {
+        api.dryRun(fixture.account, "PATCH", `/api/v1/namespaces/edge/configmaps/edge-epochd-${name}`, {
           data: { "envoy.yaml": text },
         });
       assert.equal(await handOn("admitted", "four"), "allowed");
@@ -202,9 +208,9 @@ Deno.test({
     await t.step("a pod with an invalid status is reported as silent and does not block the rollout", async () => {
       const epochs = [{ role: "newest", epoch: 0, bootstrapDigest: digestOf("five"), liveForMs: 1e300 }];
       nodes.forgedStatus = JSON.stringify({ services: { envoy: { phase: "serving", epochs } } });
-      const { members } = await scene.phase("Current", ({ members }) => members[0].state === "silent");
+      const { members } = await fixture.waitForPhase("Current", ({ members }) => members[0].state === "silent");
       assert.match(members[0].problem, /its status is invalid: epochs\.0\.liveForMs/);
-      await scene.editBootstrap("five");
+      await fixture.editBootstrap("five");
       await until(
         "the other nodes have the new bootstrap",
         () => served().slice(1).every((digest) => digest === digestOf("five")),
@@ -216,7 +222,7 @@ Deno.test({
       const matchExpressions = [{ key: "app", operator: "In", values: ["inner"] }];
       const labels = { app: "inner" };
       const spec = { containers: [{ name: "envoy", image: `${REPOSITORY}:x` }] };
-      const { apiVersion, kind, metadata: { name, uid } } = await api.ask(
+      const { apiVersion, kind, metadata: { name, uid } } = await api.request(
         "POST",
         "/apis/apps/v1/namespaces/edge/daemonsets",
         {
@@ -231,10 +237,10 @@ Deno.test({
           { name: "relabelled", labels: { app: "debug" }, ownerReferences },
           { name: "impostor", labels },
         ]
-      ) await api.ask("POST", "/api/v1/namespaces/edge/pods", { metadata, spec });
+      ) await api.request("POST", "/api/v1/namespaces/edge/pods", { metadata, spec });
       const config = new KubeConfig();
       config.loadFromFile(api.directory.at("admin.conf"));
-      const { pods } = await new Kubernetes(config, "edge").workload({ kind, name });
+      const { pods } = await new Kubernetes(config, "edge").readWorkload({ kind, name });
       assert.deepEqual(pods.map(({ metadata }) => metadata!.name), ["own"]);
     });
 
@@ -247,8 +253,8 @@ Deno.test({
           [{ canary: 0 }, /canary/],
           [{ workload: { kind: "StatefulSet", name: "x" } }, /Unsupported value/],
         ] as const
-      ) await assert.rejects(scene.ask(spec, "other"), expected);
-      await assert.rejects(scene.change({ workload: { name: "other" } }), /workload is immutable/);
+      ) await assert.rejects(fixture.createFleet(spec, "other"), expected);
+      await assert.rejects(fixture.patchSpec({ workload: { name: "other" } }), /workload is immutable/);
     });
   },
 });

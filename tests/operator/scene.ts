@@ -8,7 +8,7 @@ import { parseAllDocuments } from "yaml";
 import { sha256 } from "../../lib/base/content.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { projectDir } from "../../tools/toolchain.ts";
-import { template } from "../chart/helm.ts";
+import { renderChart } from "../chart/helm.ts";
 import { kubectlPath } from "../cluster/support/binaries.ts";
 import { type Certificate, makeCertificate } from "../support/certificates.ts";
 import { type CommandResult, epochdCommand } from "../support/epochd.ts";
@@ -21,10 +21,10 @@ import { KEY, SERVER_NAME, SimulatedNodes } from "./simulated_nodes.ts";
 const FLEET = "/apis/epochd.dev/v1alpha1/namespaces/edge/envoyfleets/edge";
 const ACCOUNT = "/CN=system:serviceaccount:edge:edge-epochd-operator";
 /** The nodes' initial bootstrap, as the chart renders it. */
-export const FIRST = "one\n";
-const PATIENCE: UntilOptions = { timeoutMs: 120_000, everyMs: 200 };
+export const INITIAL_BOOTSTRAP = "one\n";
+const WAIT_OPTIONS: UntilOptions = { timeoutMs: 120_000, everyMs: 200 };
 
-export class FleetScene implements AsyncDisposable {
+export class OperatorFixture implements AsyncDisposable {
   /** The running operator processes, by leader election identity. */
   readonly #operators = new Map<string, Deno.ChildProcess>();
   /** The listen port of every operator started so far, including killed ones. */
@@ -35,7 +35,7 @@ export class FleetScene implements AsyncDisposable {
   /**
    * Starts the API server and `count` simulated nodes. `flaws` maps a bootstrap text or an image name to how it fails.
    */
-  static async start(count: number, flaws: Readonly<Record<string, Flaw>> = {}): Promise<FleetScene> {
+  static async start(count: number, flaws: Readonly<Record<string, Flaw>> = {}): Promise<OperatorFixture> {
     await compile();
     const api = await ApiServer.start();
     try {
@@ -44,9 +44,9 @@ export class FleetScene implements AsyncDisposable {
         "-f",
         `${projectDir}/tests/chart/values/operator.yaml`,
         "--set",
-        `envoy.bootstrap=${FIRST.trim()}`,
+        `envoy.bootstrap=${INITIAL_BOOTSTRAP.trim()}`,
       ];
-      const { code, stdout, stderr } = await template("--namespace", "edge", ...values);
+      const { code, stdout, stderr } = await renderChart("--namespace", "edge", ...values);
       if (code !== 0) throw new Error(stderr);
       const documents = parseAllDocuments(stdout).map((document) => document.toJS()).filter((one) => one?.kind);
       const apply = async (objects: readonly unknown[]) => {
@@ -59,16 +59,23 @@ export class FleetScene implements AsyncDisposable {
       };
       await apply([{ apiVersion: "v1", kind: "Namespace", metadata: { name: "edge" } }]);
       await apply(documents.filter(({ kind }) => kind !== "Deployment"));
-      const set = await api.ask("GET", "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd");
+      const set = await api.request("GET", "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd");
       const port = freePortPair();
       const known = Object.entries(flaws).map(([what, flaw]) =>
         [what.includes("/") ? what : digestOf(what), flaw] as const
       );
-      const nodes = await SimulatedNodes.start(api, port, count, set.spec.template, digestOf(FIRST), new Map(known));
+      const nodes = await SimulatedNodes.start(
+        api,
+        port,
+        count,
+        set.spec.template,
+        digestOf(INITIAL_BOOTSTRAP),
+        new Map(known),
+      );
       // Write these files only once, so that a starting operator never reads them half written.
       api.directory.write("read.key", KEY);
-      api.kubeconfig("operator");
-      return new FleetScene(api, nodes, makeCertificate(api.directory, "operator", { subject: ACCOUNT }));
+      api.writeKubeconfig("operator");
+      return new OperatorFixture(api, nodes, makeCertificate(api.directory, "operator", { subject: ACCOUNT }));
     } catch (error) {
       await api[Symbol.asyncDispose]();
       throw error;
@@ -76,30 +83,30 @@ export class FleetScene implements AsyncDisposable {
   }
 
   /** Creates an EnvoyFleet, with `spec` overriding the test defaults. */
-  async ask(spec: Readonly<Record<string, unknown>> = {}, name = "edge"): Promise<void> {
+  async createFleet(spec: Readonly<Record<string, unknown>> = {}, name = "edge"): Promise<void> {
     const wanted = { workload: { name: "edge-epochd" }, canary: 1, wave: 2, hold: "1s", deadline: "1m", ...spec };
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name }, spec: wanted };
-    await this.api.ask("POST", FLEET.slice(0, -"/edge".length), object);
+    await this.api.request("POST", FLEET.slice(0, -"/edge".length), object);
   }
 
-  async change(spec: Readonly<Record<string, unknown>>): Promise<void> {
-    await this.api.ask("PATCH", FLEET, { spec }, "application/merge-patch+json");
+  async patchSpec(spec: Readonly<Record<string, unknown>>): Promise<void> {
+    await this.api.request("PATCH", FLEET, { spec }, "application/merge-patch+json");
   }
 
   async editBootstrap(text: string): Promise<void> {
     const path = "/api/v1/namespaces/edge/configmaps/edge-epochd-bootstrap";
-    await this.api.ask("PATCH", path, { data: { "envoy.yaml": text } }, "application/merge-patch+json");
-    this.nodes.see(digestOf(text));
+    await this.api.request("PATCH", path, { data: { "envoy.yaml": text } }, "application/merge-patch+json");
+    this.nodes.deliverBootstrap(digestOf(text));
   }
 
   async editImages(image: string): Promise<void> {
     const containers = ["envoy-a", "envoy-b"].map((name) => ({ name, image }));
     const path = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
     const body = { spec: { template: { spec: { containers } } } };
-    await this.api.ask("PATCH", path, body, "application/strategic-merge-patch+json");
+    await this.api.request("PATCH", path, body, "application/strategic-merge-patch+json");
   }
 
-  operate(identity: string): Deno.ChildProcess {
+  startOperator(identity: string): Deno.ChildProcess {
     const key = this.api.directory.at("read.key");
     const port = freePort();
     this.ports.push(port);
@@ -130,18 +137,18 @@ export class FleetScene implements AsyncDisposable {
   async killLeader(): Promise<void> {
     const lease = "/apis/coordination.k8s.io/v1/namespaces/edge/leases/edge-epochd-operator";
     const leader = await until("a running operator is the leader", async () => {
-      const { spec } = await this.api.ask("GET", lease);
+      const { spec } = await this.api.request("GET", lease);
       return this.#operators.get(spec.holderIdentity) && spec.holderIdentity;
-    }, PATIENCE);
+    }, WAIT_OPTIONS);
     const child = this.#operators.get(leader)!;
     this.#operators.delete(leader);
     child.kill("SIGKILL");
     await child.status;
-    this.operate(`${leader}-next`);
+    this.startOperator(`${leader}-next`);
   }
 
   /** Waits until the pods have been modified `count` more times. */
-  async changeOfPods(count: number): Promise<void> {
+  async waitForPodChanges(count: number): Promise<void> {
     const versions = async () =>
       (await this.nodes.pods()).map(({ spec, metadata }) => JSON.stringify([spec, metadata?.annotations]));
     let before = await versions();
@@ -149,12 +156,12 @@ export class FleetScene implements AsyncDisposable {
       before = await until("a pod is changed", async () => {
         const now = await versions();
         return now.join() === before.join() ? undefined : now;
-      }, PATIENCE);
+      }, WAIT_OPTIONS);
     }
   }
 
   /** Runs `epochd fleet ARGS` as the cluster admin. */
-  async epochdFleet(...args: string[]): Promise<Pick<CommandResult, "code" | "stdout">> {
+  async runFleetCommand(...args: string[]): Promise<Pick<CommandResult, "code" | "stdout">> {
     const [program, ...first] = epochdCommand();
     const env = { KUBECONFIG: this.api.directory.at("admin.conf"), PATH: dirname(kubectlPath) };
     const { code, stdout } = await new Deno.Command(program, { args: [...first, "fleet", ...args], env, stdin: "null" })
@@ -164,14 +171,14 @@ export class FleetScene implements AsyncDisposable {
 
   // deno-lint-ignore no-explicit-any
   async status(): Promise<any> {
-    return (await this.api.ask("GET", FLEET)).status ?? {};
+    return (await this.api.request("GET", FLEET)).status ?? {};
   }
 
   // deno-lint-ignore no-explicit-any
-  async phase(phase: string, where: (status: any) => boolean = () => true, options = PATIENCE) {
-    return await until(`the fleet is ${phase}`, async () => {
+  async waitForPhase(waitForPhase: string, where: (status: any) => boolean = () => true, options = WAIT_OPTIONS) {
+    return await until(`the fleet is ${waitForPhase}`, async () => {
       const status = await this.status();
-      return status.phase === phase && where(status) ? status : undefined;
+      return status.phase === waitForPhase && where(status) ? status : undefined;
     }, options);
   }
 

@@ -5,9 +5,9 @@
  * @module
  */
 import type { V1Pod, V1PodTemplateSpec } from "@kubernetes/client-node";
-import type { Reading, Slot } from "../../lib/fleet/model.ts";
+import type { Slot, SlotStatus } from "../../lib/fleet/model.ts";
 import { sha256 } from "../../lib/base/content.ts";
-import { ACTIVE_SLOT, ADMITTED, imagesOf } from "../../lib/operator/objects.ts";
+import { ACTIVE_SLOT_ANNOTATION, APPROVALS_ANNOTATION, getSlotImages } from "../../lib/operator/objects.ts";
 import { makeCertificate } from "../support/certificates.ts";
 import { type Flaw, FleetWorld } from "../support/fleet_world.ts";
 import { pause, until } from "../support/until.ts";
@@ -18,17 +18,17 @@ export const KEY = "epochd_read_test";
 const PODS = "/api/v1/namespaces/edge/pods";
 const DAEMON_SET = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
 /** Simulated time runs this many times faster than real time. */
-const HASTE = 10;
-const LOOK_MS = 200;
+const SPEEDUP = 10;
+const TICK_MS = 200;
 
 export class SimulatedNodes implements AsyncDisposable {
   readonly world: FleetWorld;
   readonly #listeners: readonly Deno.TlsListener[];
-  #looks: Promise<void> = Promise.resolve();
+  #simulation: Promise<void> = Promise.resolve();
   /** Number of requests that the simulated epochd APIs have received. */
-  asked = 0;
+  requestCount = 0;
   /** The largest number of nodes that had no pod at the same time. */
-  mostAway = 0;
+  maxNodesWithoutPod = 0;
   /** Replaces the body of the status that the first node serves. */
   forgedStatus: string | undefined;
   #ended = false;
@@ -36,7 +36,7 @@ export class SimulatedNodes implements AsyncDisposable {
   private constructor(private readonly api: ApiServer, readonly port: number, world: FleetWorld) {
     this.world = world;
     const { certPath, keyPath } = makeCertificate(api.directory, "pods", {
-      alternatives: `DNS:${SERVER_NAME},IP:${addressOf(0)}`,
+      alternatives: `DNS:${SERVER_NAME},IP:${nodeAddress(0)}`,
     });
     const pair = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
     this.#listeners = (["a", "b"] as const).map((slot, at) => {
@@ -55,31 +55,31 @@ export class SimulatedNodes implements AsyncDisposable {
     bootstrap: string,
     flaws: ReadonlyMap<string, Flaw>,
   ): Promise<SimulatedNodes> {
-    const world = new FleetWorld(count, { images: imagesOf(template.spec!), bootstrap }, flaws);
+    const world = new FleetWorld(count, { images: getSlotImages(template.spec!), bootstrap }, flaws);
     const nodes = new SimulatedNodes(api, port, world);
     for (const at of world.nodes.keys()) await nodes.#makePod(at, template);
     const status = { desiredNumberScheduled: count, currentNumberScheduled: count, numberReady: count };
-    await api.ask("PATCH", `${DAEMON_SET}/status`, { status }, "application/merge-patch+json");
-    nodes.#looks = nodes.#live();
+    await api.request("PATCH", `${DAEMON_SET}/status`, { status }, "application/merge-patch+json");
+    nodes.#simulation = nodes.#runSimulation();
     return nodes;
   }
 
   async #makePod(at: number, template: V1PodTemplateSpec): Promise<void> {
     const { name } = this.world.nodes[at]!;
-    const { apiVersion, kind, metadata: owner } = await this.api.ask("GET", DAEMON_SET);
+    const { apiVersion, kind, metadata: owner } = await this.api.request("GET", DAEMON_SET);
     const ownerReferences = [{ apiVersion, kind, name: owner.name, uid: owner.uid, controller: true }];
     const metadata = { name: `pod-${name}`, labels: template.metadata!.labels, ownerReferences };
-    await this.api.ask("POST", PODS, { metadata, spec: { ...template.spec, nodeName: name } });
-    const status = { phase: "Running", podIP: addressOf(at), conditions: [{ type: "Ready", status: "True" }] };
-    await this.api.ask("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
+    await this.api.request("POST", PODS, { metadata, spec: { ...template.spec, nodeName: name } });
+    const status = { phase: "Running", podIP: nodeAddress(at), conditions: [{ type: "Ready", status: "True" }] };
+    await this.api.request("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
   }
 
   /**
    * Creates a replacement pod from the current template, with the bootstrap that the operator published for new pods.
    */
-  async #makeNext(at: number): Promise<void> {
-    const { spec } = await this.api.ask("GET", DAEMON_SET);
-    const { data } = await this.api.ask("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted");
+  async #makeReplacementPod(at: number): Promise<void> {
+    const { spec } = await this.api.request("GET", DAEMON_SET);
+    const { data } = await this.api.request("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted");
     const text = data?.["envoy.yaml"];
     if (text !== undefined) this.world.forNewPods = sha256(text);
     this.world.renew(at);
@@ -88,69 +88,71 @@ export class SimulatedNodes implements AsyncDisposable {
 
   /** The IP address of the first node's pod. */
   get address(): string {
-    return addressOf(0);
+    return nodeAddress(0);
   }
 
   async pods(): Promise<readonly V1Pod[]> {
-    return (await this.api.ask("GET", PODS)).items;
+    return (await this.api.request("GET", PODS)).items;
   }
 
   /** Deletes a pod and waits for its replacement. */
-  async renew({ metadata }: V1Pod): Promise<void> {
+  async replacePod({ metadata }: V1Pod): Promise<void> {
     const path = `${PODS}/${metadata!.name}`;
-    await this.api.ask("DELETE", path);
+    await this.api.request("DELETE", path);
     await until("the replacement pod exists", async () => {
-      const { metadata: now, status } = await this.api.ask("GET", path);
+      const { metadata: now, status } = await this.api.request("GET", path);
       return now.uid !== metadata!.uid && status.podIP !== undefined;
     });
   }
 
   /** Simulates kubelet delivering an edited bootstrap, given by its digest, to all pods. */
-  see(bootstrap: string): void {
+  deliverBootstrap(bootstrap: string): void {
     this.world.goal = { ...this.world.goal, bootstrap };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#ended = true;
     for (const listener of this.#listeners) listener.close();
-    await this.#looks;
+    await this.#simulation;
   }
 
-  async #live(): Promise<void> {
+  async #runSimulation(): Promise<void> {
     let lastMs = performance.now();
     while (!this.#ended) {
-      await pause(LOOK_MS);
+      await pause(TICK_MS);
       const pods = await this.pods().catch(() => undefined) ?? [];
-      if (pods.length > 0) await this.#replace(pods).catch(() => {});
+      if (pods.length > 0) await this.#replaceDeletedPods(pods).catch(() => {});
       for (const pod of pods) {
         const node = this.world.nodes.find(({ name }) => name === pod.spec!.nodeName);
         if (node === undefined || pod.metadata!.deletionTimestamp !== undefined) continue;
         const annotations = pod.metadata!.annotations ?? {};
-        node.images = imagesOf(pod.spec!);
-        const active = annotations[ACTIVE_SLOT];
+        node.images = getSlotImages(pod.spec!);
+        const active = annotations[ACTIVE_SLOT_ANNOTATION];
         if (active === "a" || active === "b") node.activeSlot = active;
-        node.admitted = annotations[ADMITTED]?.split(",") ?? [];
-        await this.#pull(pod).catch(() => {});
+        node.admitted = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];
+        await this.#pullImages(pod).catch(() => {});
       }
       const nowMs = performance.now();
-      this.world.pass((nowMs - lastMs) * HASTE);
+      this.world.pass((nowMs - lastMs) * SPEEDUP);
       lastMs = nowMs;
     }
   }
 
   /** Simulates kubelet removing deleted pods and the DaemonSet controller replacing them. */
-  async #replace(pods: readonly V1Pod[]): Promise<void> {
+  async #replaceDeletedPods(pods: readonly V1Pod[]): Promise<void> {
     const ending = pods.filter(({ metadata }) => metadata!.deletionTimestamp !== undefined);
     const podless = [...this.world.nodes.keys()].filter((at) =>
       pods.every(({ spec }) => spec!.nodeName !== this.world.nodes[at]!.name)
     );
-    this.mostAway = Math.max(this.mostAway, ending.length + podless.length);
-    for (const { metadata } of ending) await this.api.ask("DELETE", `${PODS}/${metadata!.name}?gracePeriodSeconds=0`);
-    for (const at of podless) await this.#makeNext(at);
+    this.maxNodesWithoutPod = Math.max(this.maxNodesWithoutPod, ending.length + podless.length);
+    for (const { metadata } of ending) {
+      await this.api.request("DELETE", `${PODS}/${metadata!.name}?gracePeriodSeconds=0`);
+    }
+    for (const at of podless) await this.#makeReplacementPod(at);
   }
 
   /** Simulates kubelet pulling the images of new ephemeral containers and reporting their status. */
-  async #pull({ metadata, spec, status }: V1Pod): Promise<void> {
+  async #pullImages({ metadata, spec, status }: V1Pod): Promise<void> {
     const containers = spec!.ephemeralContainers ?? [];
     if (containers.length === (status?.ephemeralContainerStatuses ?? []).length) return;
     const ephemeralContainerStatuses = containers.map(({ name, image }) => ({
@@ -164,19 +166,19 @@ export class SimulatedNodes implements AsyncDisposable {
         : { terminated: { exitCode: 0 } },
     }));
     const path = `${PODS}/${metadata!.name}/status`;
-    await this.api.ask("PATCH", path, { status: { ephemeralContainerStatuses } }, "application/merge-patch+json");
+    await this.api.request("PATCH", path, { status: { ephemeralContainerStatuses } }, "application/merge-patch+json");
   }
 
   async #serve(listener: Deno.TlsListener, slot: Slot): Promise<void> {
     while (!this.#ended) {
       const connection = await listener.accept().catch(() => undefined);
-      if (connection !== undefined) void this.#answer(connection, slot).catch(() => {});
+      if (connection !== undefined) void this.#handleRequest(connection, slot).catch(() => {});
     }
   }
 
-  async #answer(connection: Deno.TlsConn, slot: Slot): Promise<void> {
-    this.asked++;
-    const at = placeOf((connection.localAddr as Deno.NetAddr).hostname);
+  async #handleRequest(connection: Deno.TlsConn, slot: Slot): Promise<void> {
+    this.requestCount++;
+    const at = nodeIndexForAddress((connection.localAddr as Deno.NetAddr).hostname);
     const pod = this.world.fleet.pods[at];
     const reading = pod?.readings[slot];
     try {
@@ -185,7 +187,7 @@ export class SimulatedNodes implements AsyncDisposable {
       if (reading === undefined || reading.kind === "silent") return;
       const isKnown = request.includes(`authorization: Bearer ${KEY}\r\n`);
       const forged = at === 0 ? this.forgedStatus : undefined;
-      const body = forged ?? (isKnown ? JSON.stringify({ services: { envoy: statusOf(reading) } }) : "{}");
+      const body = forged ?? (isKnown ? JSON.stringify({ services: { envoy: toServiceStatus(reading) } }) : "{}");
       const head = `HTTP/1.1 ${isKnown ? 200 : 401} x\r\ncontent-length: ${body.length}\r\n\r\n`;
       await connection.write(new TextEncoder().encode(head + body));
     } finally {
@@ -195,15 +197,15 @@ export class SimulatedNodes implements AsyncDisposable {
 }
 
 /** Returns the pod IP address of a node index. Every address in 127.0.0.0/8 reaches the local listener. */
-const addressOf = (at: number) => `127.20.${Math.floor(at / 250)}.${at % 250 + 1}`;
+const nodeAddress = (at: number) => `127.20.${Math.floor(at / 250)}.${at % 250 + 1}`;
 
-function placeOf(address: string): number {
+function nodeIndexForAddress(address: string): number {
   const [, , high, low] = address.split(".").map(Number);
   return high! * 250 + low! - 1;
 }
 
 /** Converts a simulated slot status into a service entry of epochd's `GET /v1/status` response. */
-function statusOf(reading: Exclude<Reading, { kind: "silent" }>): unknown {
+function toServiceStatus(reading: Exclude<SlotStatus, { kind: "silent" }>): unknown {
   const refused = reading.refusals.map(({ detail, bootstrap, isVerdict, mark }) => ({
     refusal: { name: isVerdict ? "verdict_bad" : "bootstrap_invalid", detail },
     bootstrapDigest: bootstrap,

@@ -10,7 +10,7 @@ import { formatManifest, manifestName, programFiles } from "../../lib/install/ma
 import { version } from "../../lib/base/version.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
-import { contentOf, type ReleaseFile } from "../../tools/release/content.ts";
+import { listReleaseFiles, type ReleaseFile } from "../../tools/release/content.ts";
 import { PACKAGERS, writePackages } from "../../tools/release/packages.ts";
 
 import { projectDir } from "../../tools/toolchain.ts";
@@ -25,7 +25,7 @@ import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
-import { boot, type Booted, whyNoSystemd } from "../systemd/host.ts";
+import { bootSystemd, type SystemdInstance, systemdSkipReason } from "../systemd/host.ts";
 
 interface Family {
   readonly program: string;
@@ -43,34 +43,39 @@ const families: Readonly<Record<(typeof PACKAGERS)[number], Family>> = {
 
 for (const packager of PACKAGERS) {
   const { program, install, remove } = families[packager];
-  const why = whyNoSystemd() ?? debianProgram(program).obstacle;
+  const skipReason = systemdSkipReason() ?? debianProgram(program).obstacle;
   Deno.test({
     name: `${packager}: an upgrade drops no request, and removal leaves only the user's files${
-      why === undefined ? "" : ` (skipped: ${why})`
+      skipReason === undefined ? "" : ` (skipped: ${skipReason})`
     }`,
-    ignore: why !== undefined,
+    ignore: skipReason !== undefined,
     async fn() {
       const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
       await using _ = startUpstream(upstreamPort);
       const directory = tempDir();
       const baseId = freeBaseId();
-      await pack(directory, packager);
+      await preparePackages(directory, packager);
       directory.write("put/etc/envoy/envoy.yaml", bootstrapText({ listenPort, adminPort, upstreamPort }));
-      await using here = await boot(join(projectDir, "tests/packages/host.sh"), directory, baseId);
+      await using here = await bootSystemd(join(projectDir, "tests/packages/host.sh"), directory, baseId);
 
-      await must(here, ...install, `/packages/${version}.${packager}`);
+      await mustRun(here, ...install, `/packages/${version}.${packager}`);
       assert.equal(
         await here.show("ActiveState"),
         "inactive",
         "the package must not start epochd before it is configured",
       );
-      await must(here, "sh", "-c", `sed -i 's/base_id: 1/base_id: ${baseId}\\n    ${TIMES}/' /etc/epochd/epochd.yaml`);
-      await must(here, "systemctl", "enable", "--now", "epochd");
+      await mustRun(
+        here,
+        "sh",
+        "-c",
+        `sed -i 's/base_id: 1/base_id: ${baseId}\\n    ${TIMES}/' /etc/epochd/epochd.yaml`,
+      );
+      await mustRun(here, "systemctl", "enable", "--now", "epochd");
       assert.equal(await here.show("StatusText"), "epoch 0 (Envoy 1.40.0) serves");
       const first = await here.show("MainPID");
 
       const traffic = startTraffic({ port: listenPort });
-      await must(here, ...install, `/packages/${OTHER_VERSION}.${packager}`);
+      await mustRun(here, ...install, `/packages/${OTHER_VERSION}.${packager}`);
       await until(
         "only the new epochd's epoch is running",
         async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
@@ -78,14 +83,14 @@ for (const packager of PACKAGERS) {
       assertNoFailures(await traffic.stop());
       assert.notEqual(await here.show("MainPID"), first);
       assert.equal(await here.show("NRestarts"), "0");
-      const status = JSON.parse(await must(here, "epochd", "status", "--json"));
+      const status = JSON.parse(await mustRun(here, "epochd", "status", "--json"));
       assert.deepEqual([status.version, status.executable], [OTHER_VERSION, "/usr/lib/epochd/epochd"]);
-      assert.match(await must(here, "cat", "/etc/epochd/epochd.yaml"), new RegExp(`base_id: ${baseId}`));
+      assert.match(await mustRun(here, "cat", "/etc/epochd/epochd.yaml"), new RegExp(`base_id: ${baseId}`));
 
-      await must(here, "sh", "-c", "echo mine >/etc/epochd/mine");
-      await must(here, ...remove);
+      await mustRun(here, "sh", "-c", "echo mine >/etc/epochd/mine");
+      await mustRun(here, ...remove);
       assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);
-      const left = (await must(here, "find", "/mnt/upper", "-path", "*epochd*", "-not", "-type", "c")).trim().split(
+      const left = (await mustRun(here, "find", "/mnt/upper", "-path", "*epochd*", "-not", "-type", "c")).trim().split(
         "\n",
       );
       const expected = [
@@ -104,7 +109,7 @@ for (const packager of PACKAGERS) {
 
 const TIMES = ["drain_time: 2s", "parent_shutdown_time: 4s", "concurrency: 1"].join("\\n    ");
 
-async function must(here: Booted, ...command: readonly string[]): Promise<string> {
+async function mustRun(here: SystemdInstance, ...command: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await here.run(...command);
   assert.equal(code, 0, `${command.join(" ")}: ${stderr}${stdout}`);
   return stdout;
@@ -113,7 +118,7 @@ async function must(here: Booted, ...command: readonly string[]): Promise<string
 /**
  * Fills `put/`, which is copied into the test system, with Envoy, packages of two versions and minimal systemd units.
  */
-async function pack(directory: TempDir, packager: string): Promise<void> {
+async function preparePackages(directory: TempDir, packager: string): Promise<void> {
   await compile();
   for (
     const path of ["put/packages", "put/usr/local/bin", "put/etc/systemd/system/epochd.service.d", "put/etc/envoy"]
@@ -126,8 +131,10 @@ async function pack(directory: TempDir, packager: string): Promise<void> {
     "put/etc/systemd/system/epochd.service.d/10-host.conf",
     "[Unit]\nDefaultDependencies=no\nWants=\nAfter=\n[Service]\nStandardOutput=null\nStandardError=null\n",
   );
-  const content = await contentOf(OWN_PROCESSOR, undefined);
-  for (const [name, files] of [[version, content], [OTHER_VERSION, await other(directory, content)]] as const) {
+  const content = await listReleaseFiles(OWN_PROCESSOR, undefined);
+  for (
+    const [name, files] of [[version, content], [OTHER_VERSION, await withOtherVersion(directory, content)]] as const
+  ) {
     const [work, out] = [directory.at(`work-${name}`), directory.at(`out-${name}`)];
     for (const path of [work, out]) await Deno.mkdir(path);
     await writePackages({ processor: OWN_PROCESSOR, content: files, timeSeconds: 0, work, out, version: name });
@@ -138,7 +145,7 @@ async function pack(directory: TempDir, packager: string): Promise<void> {
 }
 
 /** Returns the release files with epochd replaced by a build of another version, and the checksum manifest updated. */
-async function other(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
+async function withOtherVersion(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
   const epochd = await writeOtherVersion(directory.at("epochd"));
   const digests = await Promise.all(
     programFiles.map((name) => digestOf(name === "epochd" ? epochd : join(distDir, name))),

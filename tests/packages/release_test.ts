@@ -12,19 +12,21 @@ import { projectDir, toolsDir } from "../../tools/toolchain.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 
-const why = ["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))
+const skipReason = ["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))
   .find(({ obstacle }) => obstacle !== undefined)?.obstacle;
 
 Deno.test({
-  name: `make release is reproducible, signed, and readable by dpkg, rpm and skopeo${why ? ` (skipped: ${why})` : ""}`,
-  ignore: why !== undefined,
+  name: `make release is reproducible, signed, and readable by dpkg, rpm and skopeo${
+    skipReason ? ` (skipped: ${skipReason})` : ""
+  }`,
+  ignore: skipReason !== undefined,
   async fn() {
     await using first = tempDir();
     await using second = tempDir();
     await using keys = tempDir();
     await run("minisign", "-G", "-W", "-p", keys.at("public"), "-s", keys.at("secret"));
     const secret = Deno.readTextFileSync(keys.at("secret"));
-    for (const folder of [first, second]) await release(folder, secret);
+    for (const folder of [first, second]) await buildReleaseIn(folder, secret);
     const [one, other] = [first, second].map((folder) => folder.at("dist/release")) as [string, string];
     for (const name of ["SHA256SUMS", "SHA256SUMS.minisig"]) {
       assert.equal(Deno.readTextFileSync(join(one, name)), Deno.readTextFileSync(join(other, name)));
@@ -71,7 +73,7 @@ Deno.test({
 });
 
 /** Copies the sources into `folder` without .git, as in a source archive, and builds the release there. */
-async function release(folder: TempDir, secretKey: string): Promise<void> {
+async function buildReleaseIn(folder: TempDir, secretKey: string): Promise<void> {
   const list = await run("git", "-C", projectDir, "ls-files", "--cached", "--others", "--exclude-standard");
   for (const path of list.trim().split("\n")) {
     await Deno.mkdir(dirname(folder.at(path)), { recursive: true });

@@ -1,8 +1,8 @@
 // Owns: the operator's page of fleets in a real browser, as the operator's own listener serves it, of 200 simulated nodes. Must not: need a cluster.
 import assert from "node:assert/strict";
 import { nextStep } from "../../lib/fleet/next_step.ts";
-import { type FleetStatus, statusOf } from "../../lib/fleet/status.ts";
-import { Listener } from "../../lib/operator/listener.ts";
+import { buildFleetStatus, type FleetStatus } from "../../lib/fleet/status.ts";
+import { OperatorServer } from "../../lib/operator/listener.ts";
 import { chromiumObstacle, openBrowser } from "../support/peers/chromium.ts";
 import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
@@ -22,7 +22,7 @@ Deno.test({
     const world = new FleetWorld(NODES, OLD, new Map());
     world.nowMs = Date.now();
     for (const node of world.nodes) node.liveAtMs = world.nowMs - 100_000_000;
-    const listener = new Listener({ host: "127.0.0.1", port: 0 });
+    const listener = new OperatorServer({ host: "127.0.0.1", port: 0 });
     let status: FleetStatus | undefined;
     /** What the operator does until there is nothing to do, and what it writes then. */
     const operate = () => {
@@ -31,8 +31,8 @@ Deno.test({
         const step = nextStep(world.fleet);
         world.apply(step);
         if (step.kind !== "wait") continue;
-        status = statusOf(world.fleet, step, 1, status);
-        return listener.show([{ name: "edge", status }]);
+        status = buildFleetStatus(world.fleet, step, 1, status);
+        return listener.setFleets([{ name: "edge", status }]);
       }
     };
     await using browser = await openBrowser();

@@ -5,17 +5,17 @@ import {
   type Fleet,
   type FleetSpec,
   type Goal,
+  type ImagePull,
   type Images,
-  type Memory,
   otherSlot,
+  type PersistedFleetState,
   type Pod,
-  type Pull,
-  type Reading,
-  type Refused,
+  type RefusedChange,
   type Slot,
+  type SlotStatus,
   type Step,
 } from "../../lib/fleet/model.ts";
-import { isFor, markIn } from "../../lib/fleet/permission.ts";
+import { getRetryToken, isApprovalFor } from "../../lib/fleet/permission.ts";
 
 export const SPEC: FleetSpec = {
   canary: { kind: "nodes", value: 1 },
@@ -42,12 +42,12 @@ interface Node {
   liveAtMs: number;
   /** What it had before the last handoff, as long as that is not judged. */
   before?: { readonly bootstrap: string; readonly serving: Slot };
-  refused: Refused[];
+  refused: RefusedChange[];
   /** Of the permission by which it has its bootstrap. */
   mark?: string | undefined;
   admitted?: readonly string[];
   moves: Pod["moves"];
-  pulls: Record<string, Pull>;
+  pulls: Record<string, ImagePull>;
   silent: boolean;
   /** Default: as long as it is not silent. */
   isReady?: boolean;
@@ -56,7 +56,7 @@ interface Node {
 export class FleetWorld {
   nowMs = 0;
   spec: FleetSpec = SPEC;
-  memory: Memory = { proven: {}, failures: [] };
+  memory: PersistedFleetState = { proven: {}, failures: [] };
   nodes: Node[];
   /** The bootstrap that the operator has handed on to new pods. */
   forNewPods?: string;
@@ -89,7 +89,7 @@ export class FleetWorld {
       memory: this.memory,
       nowMs: this.nowMs,
       pods: this.nodes.map(this.#pod),
-      podless: 0,
+      nodesWithoutPod: 0,
     };
   }
 
@@ -140,10 +140,12 @@ export class FleetWorld {
 
   #react(node: Node): void {
     const { bootstrap } = this.goal;
-    const permission = node.admitted?.find((word) => isFor(word, bootstrap));
-    if (node.bootstrap !== bootstrap && permission !== undefined && mayTake(node, bootstrap, markIn(permission))) {
+    const permission = node.admitted?.find((word) => isApprovalFor(word, bootstrap));
+    if (
+      node.bootstrap !== bootstrap && permission !== undefined && mayTake(node, bootstrap, getRetryToken(permission))
+    ) {
       node.refused = node.refused.filter((one) => one.bootstrap !== bootstrap);
-      node.mark = markIn(permission);
+      node.mark = getRetryToken(permission);
       if (this.flaws.get(bootstrap) === "refused") {
         node.refused.push({ bootstrap, detail: "bootstrap_invalid" });
       } else this.#handOver(node, { bootstrap });
@@ -189,7 +191,7 @@ export class FleetWorld {
     const refusals = node.refused.map((one) => one);
     const isBad = this.flaws.get(node.images[node.serving]) === "bad_traffic";
     const isPending = this.nowMs - node.liveAtMs < VERDICT_MS;
-    const serves: Reading = {
+    const serves: SlotStatus = {
       kind: "serves",
       epoch: 0,
       drains: false,
@@ -199,8 +201,8 @@ export class FleetWorld {
       refusals,
     };
     const standby = otherSlot(node.serving);
-    const stands: Reading = { kind: "stands_by", able: this.#isAble(node, standby) ? "yes" : "no", refusals: [] };
-    const silent: Reading = { kind: "silent", problem: "connection refused" };
+    const stands: SlotStatus = { kind: "stands_by", able: this.#isAble(node, standby) ? "yes" : "no", refusals: [] };
+    const silent: SlotStatus = { kind: "silent", problem: "connection refused" };
     return {
       name: `pod-${node.name}`,
       node: node.name,

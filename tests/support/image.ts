@@ -1,6 +1,6 @@
 // Owns: container images made of single files, as docker archives, without a daemon or a registry. Must not: know what is in them.
 import { createHash } from "node:crypto";
-import { imageConfig, type ImageSpec, writeLayer } from "../../tools/image.ts";
+import { buildImageConfig, type ImageSpec, writeLayer } from "../../tools/image.ts";
 import { writeTar } from "../../tools/tar.ts";
 
 export type { ImageFile, ImageSpec } from "../../tools/image.ts";
@@ -9,7 +9,7 @@ export type { ImageFile, ImageSpec } from "../../tools/image.ts";
 export async function writeImage(spec: ImageSpec, out: string): Promise<void> {
   const layerPath = `${out}.layer`;
   try {
-    const config = imageConfig(spec, await writeLayer(spec, layerPath));
+    const config = buildImageConfig(spec, await writeLayer(spec, layerPath));
     const configName = `${createHash("sha256").update(config).digest("hex")}.json`;
     const manifest = [{ Config: configName, RepoTags: [spec.name], Layers: ["layer.tar"] }];
     await writeTar(out, [

@@ -1,8 +1,8 @@
 // Owns: the images of tests: Envoy as its distroless image has it, and epochd as the Dockerfile makes it. Must not: load them.
 import { compile } from "../../tools/compile.ts";
-import { glibcFiles } from "../../tools/glibc.ts";
+import { listGlibcFiles } from "../../tools/glibc.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
-import { IMAGE_USER, programImage } from "../../tools/release/image.ts";
+import { buildImageSpec, IMAGE_USER } from "../../tools/release/image.ts";
 import { envoyPath, type EnvoyVersion } from "./envoy/envoys.ts";
 import { type ImageSpec, writeImage } from "./image.ts";
 
@@ -12,7 +12,7 @@ export async function envoyImage(version: EnvoyVersion, name: string): Promise<I
   return {
     name,
     files: [
-      ...(await glibcFiles(envoy)).map((file) => ({ ...file, mode: 0o755 })),
+      ...(await listGlibcFiles(envoy)).map((file) => ({ ...file, mode: 0o755 })),
       { path: "/usr/local/bin/envoy", from: envoy, mode: 0o755 },
     ],
     directories: { "/tmp": 0o1777, "/etc/envoy": 0o755 },
@@ -24,12 +24,12 @@ export async function envoyImage(version: EnvoyVersion, name: string): Promise<I
 /** From dist/, which is built where it is not current. */
 export async function epochdImage(name: string): Promise<ImageSpec> {
   await compile();
-  return await programImage("epochd", name, OWN_PROCESSOR);
+  return await buildImageSpec("epochd", name, OWN_PROCESSOR);
 }
 
 export async function operatorImage(name: string): Promise<ImageSpec> {
   await compile();
-  return await programImage("epochd-operator", name, OWN_PROCESSOR);
+  return await buildImageSpec("epochd-operator", name, OWN_PROCESSOR);
 }
 
 /** Writes each image into the directory and returns the archives' paths. */

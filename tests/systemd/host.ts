@@ -23,7 +23,7 @@ const SYSTEMD = "/lib/systemd/systemd";
 export const unitDir: string = join(projectDir, "deploy/systemd");
 
 /** Returns why a private systemd cannot run on this machine, or undefined if it can. */
-export function whyNoSystemd(): string | undefined {
+export function systemdSkipReason(): string | undefined {
   if (Deno.uid() !== 0) return "needs root";
   try {
     Deno.statSync(SYSTEMD);
@@ -41,12 +41,12 @@ export interface HostOptions {
   readonly bootstrap: BootstrapOptions;
 }
 
-export interface Host extends Booted {
+export interface Host extends SystemdInstance {
   /** Path at which the test can edit the bootstrap that epochd reads inside the namespaces. */
   readonly bootstrapPath: string;
 }
 
-export interface Booted extends AsyncDisposable {
+export interface SystemdInstance extends AsyncDisposable {
   readonly directory: TempDir;
   run(...command: readonly string[]): Promise<CommandResult>;
   /** Returns one property of the epochd unit from `systemctl show`. */
@@ -63,8 +63,8 @@ export async function startHost({ outlives = false, bootstrap }: HostOptions): P
   // The unit's user must be able to reach the executables in this directory.
   await Deno.chmod(directory.path, 0o755);
   const baseId = freeBaseId();
-  await layOut(directory, baseId, outlives, bootstrap);
-  const booted = await boot(join(projectDir, "tests/systemd/host.sh"), directory, baseId);
+  await writeHostFiles(directory, baseId, outlives, bootstrap);
+  const booted = await bootSystemd(join(projectDir, "tests/systemd/host.sh"), directory, baseId);
   return { ...booted, bootstrapPath: directory.at("etc-copy/envoy/envoy.yaml") };
 }
 
@@ -72,16 +72,16 @@ export async function startHost({ outlives = false, bootstrap }: HostOptions): P
  * Runs `script DIRECTORY` in new namespaces, where it must exec systemd. Disposing the result also deletes the
  * directory.
  */
-export async function boot(script: string, directory: TempDir, baseId: number): Promise<Booted> {
+export async function bootSystemd(script: string, directory: TempDir, baseId: number): Promise<SystemdInstance> {
   const child = new Deno.Command("unshare", {
     args: [...NAMESPACES, "--fork", "--kill-child=SIGKILL", script, directory.path],
     stdin: "null",
     stdout: "null",
     stderr: "piped",
   }).spawn();
-  let said = "";
+  let bootLog = "";
   const read = (async () => {
-    for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) said += text;
+    for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) bootLog += text;
   })();
   const init = () => childrenOf(child.pid)[0]?.pid;
   const run = async (...command: readonly string[]) => {
@@ -90,12 +90,12 @@ export async function boot(script: string, directory: TempDir, baseId: number): 
     const decoder = new TextDecoder();
     return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
   };
-  const host: Booted = {
+  const host: SystemdInstance = {
     directory,
     run,
     show: async (property) => (await run("systemctl", "show", "epochd", "--value", "-p", property)).stdout.trim(),
     log: () => Deno.readTextFileSync(directory.at("epochd.log")),
-    pids: (name) => descendants(init()).filter((pid) => nameOf(pid) === name),
+    pids: (name) => listDescendants(init()).filter((pid) => readProcessName(pid) === name),
     async [Symbol.asyncDispose]() {
       await run("systemctl", "stop", "epochd").catch(() => {});
       const pid = init();
@@ -112,12 +112,12 @@ export async function boot(script: string, directory: TempDir, baseId: number): 
     await until("systemd has started", async () => (await run("systemctl", "is-active", "idle.target")).code === 0);
   } catch (error) {
     await host[Symbol.asyncDispose]();
-    throw new Error(`systemd did not come up: ${said}`, { cause: error });
+    throw new Error(`systemd did not come up: ${bootLog}`, { cause: error });
   }
   return host;
 }
 
-async function layOut(
+async function writeHostFiles(
   dir: TempDir,
   baseId: number,
   outlives: boolean,
@@ -140,8 +140,9 @@ async function layOut(
     await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
   }
   // The 10 m parent shutdown time is never reached, because with until_empty the old Envoy exits once it is idle.
-  const [drain, boundTime] = outlives ? ["on_supervisor_death: serve", "4s"] : ["drain: until_empty", "10m"];
-  const times = `drain_time: 2s\n    parent_shutdown_time: ${boundTime}\n    concurrency: 1\n    watch_config: false`;
+  const [drain, parentShutdownTime] = outlives ? ["on_supervisor_death: serve", "4s"] : ["drain: until_empty", "10m"];
+  const times =
+    `drain_time: 2s\n    parent_shutdown_time: ${parentShutdownTime}\n    concurrency: 1\n    watch_config: false`;
   dir.write(
     "etc/epochd/epochd.yaml",
     example.replace("base_id: 1", `base_id: ${baseId}`).replace("watch_binary: true", times)
@@ -150,12 +151,12 @@ async function layOut(
   dir.write("etc/envoy/envoy.yaml", bootstrapText(bootstrap));
 }
 
-function descendants(pid: number | undefined): number[] {
+function listDescendants(pid: number | undefined): number[] {
   if (pid === undefined || !isAlive(pid)) return [];
-  return childrenOf(pid).flatMap((child) => [child.pid, ...descendants(child.pid)]);
+  return childrenOf(pid).flatMap((child) => [child.pid, ...listDescendants(child.pid)]);
 }
 
-function nameOf(pid: number): string {
+function readProcessName(pid: number): string {
   try {
     return Deno.readTextFileSync(`/proc/${pid}/comm`).trim();
   } catch {

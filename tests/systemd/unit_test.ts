@@ -12,14 +12,14 @@ import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until } from "../support/until.ts";
 import { blackHole } from "../support/xds/xds.ts";
-import { type Host, startHost, unitDir, whyNoSystemd } from "./host.ts";
+import { type Host, startHost, systemdSkipReason, unitDir } from "./host.ts";
 
-const why = whyNoSystemd();
-const suffix = why === undefined ? "" : ` (skipped: ${why})`;
+const skipReason = systemdSkipReason();
+const suffix = skipReason === undefined ? "" : ` (skipped: ${skipReason})`;
 const test = (name: string, fn: () => Promise<void>) =>
-  Deno.test({ name: `${name}${suffix}`, ignore: why !== undefined, fn });
+  Deno.test({ name: `${name}${suffix}`, ignore: skipReason !== undefined, fn });
 
-async function host(outlives = false): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
+async function startHostWithUpstream(outlives = false): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const ports = { listenPort, adminPort, upstreamPort };
@@ -43,7 +43,7 @@ const EPOCHD = "/usr/local/bin/epochd";
  * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
  * machine.
  */
-async function hang(here: Host, pid: number): Promise<void> {
+async function freezeEpochd(here: Host, pid: number): Promise<void> {
   Deno.kill(pid, "SIGSTOP");
   const asMain = ["systemd-notify", `--pid=${await here.show("MainPID")}`, "WATCHDOG_USEC=1000000"];
   const { code, stderr } = await here.run("env", "NOTIFY_SOCKET=/run/systemd/notify", ...asMain);
@@ -51,7 +51,7 @@ async function hang(here: Host, pid: number): Promise<void> {
 }
 
 test("the unit starts, reloads, upgrades, rolls back and stops without a failed request or a restart", async () => {
-  const { here, port } = await host();
+  const { here, port } = await startHostWithUpstream();
   await using _ = here;
   const started = await here.run("systemctl", "start", "epochd");
   assert.equal(started.code, 0, started.stderr);
@@ -108,7 +108,7 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
 });
 
 test("systemd keeps retrying a failed start until it succeeds", async () => {
-  const { here } = await host();
+  const { here } = await startHostWithUpstream();
   await using _ = here;
   const good = Deno.readTextFileSync(here.bootstrapPath);
   // An invalid bootstrap makes epochd exit with code 3 within milliseconds, as a missing certificate would.
@@ -122,12 +122,12 @@ test("systemd keeps retrying a failed start until it succeeds", async () => {
 });
 
 test("systemd restarts an epochd that hangs or is killed", async () => {
-  const { here } = await host();
+  const { here } = await startHostWithUpstream();
   await using _ = here;
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   for (const [signal, restarts] of [["SIGSTOP", "1"], ["SIGKILL", "2"]] as const) {
     const [pid] = here.pids("epochd") as [number];
-    if (signal === "SIGSTOP") await hang(here, pid);
+    if (signal === "SIGSTOP") await freezeEpochd(here, pid);
     else Deno.kill(pid, signal);
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
@@ -138,7 +138,7 @@ test("systemd restarts an epochd that hangs or is killed", async () => {
 });
 
 test("killing the new epochd before it takes over leaves the unit unchanged and drops no request", async () => {
-  const { here, port, ports } = await host();
+  const { here, port, ports } = await startHostWithUpstream();
   await using _ = here;
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   const main = await here.show("MainPID");
@@ -150,9 +150,13 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } as const;
   Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, xds }));
   const command = here.run(EPOCHD, "upgrade", "--to", other);
-  const next = await until("the new epochd process has started", () => here.pids("epochd").find((pid) => isNext(pid)), {
-    everyMs: 1,
-  });
+  const next = await until(
+    "the new epochd process has started",
+    () => here.pids("epochd").find((pid) => isUpgradedEpochd(pid)),
+    {
+      everyMs: 1,
+    },
+  );
   Deno.kill(next, "SIGKILL");
   const { code, stderr } = await command;
   assert.equal(code, 1);
@@ -166,7 +170,7 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
 });
 
 test("with outlive.conf, no request fails when epochd is killed, hangs or is upgraded", async () => {
-  const { here, port } = await host(true);
+  const { here, port } = await startHostWithUpstream(true);
   await using _ = here;
   const started = await here.run("systemctl", "start", "epochd");
   assert.equal(started.code, 0, started.stderr);
@@ -174,7 +178,7 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
   const isAlone = async (epoch: number) => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serves`;
   const main = () => here.pids("epochd").at(-1)!;
   for (const [signal, restarts, epoch] of [["SIGKILL", "1", 1], ["SIGSTOP", "2", 2]] as const) {
-    if (signal === "SIGSTOP") await hang(here, main());
+    if (signal === "SIGSTOP") await freezeEpochd(here, main());
     else Deno.kill(main(), signal);
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
@@ -198,7 +202,7 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
   assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);
 });
 
-function isNext(pid: number): boolean {
+function isUpgradedEpochd(pid: number): boolean {
   try {
     const args = Deno.readTextFileSync(`/proc/${pid}/cmdline`).split("\0");
     return /\.next-\d+\/epochd$/.test(args[0]!) && args[1] === "run";
@@ -207,7 +211,7 @@ function isNext(pid: number): boolean {
   }
 }
 
-const analyze = (() => {
+const hasSystemdAnalyze = (() => {
   try {
     const { success } = new Deno.Command("systemd-analyze", { args: ["--version"], stdout: "null" }).outputSync();
     return success;
@@ -218,9 +222,9 @@ const analyze = (() => {
 
 Deno.test({
   name: `the unit's exposure score in systemd-analyze security is below 4${
-    analyze ? "" : " (skipped: no systemd-analyze)"
+    hasSystemdAnalyze ? "" : " (skipped: no systemd-analyze)"
   }`,
-  ignore: !analyze,
+  ignore: !hasSystemdAnalyze,
   async fn(context) {
     const { stdout } = await new Deno.Command("systemd-analyze", {
       args: ["security", "--offline=true", "--no-pager", `${unitDir}/epochd.service`],

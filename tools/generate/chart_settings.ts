@@ -32,9 +32,9 @@ export const chartSettings: readonly (readonly [string, Flag])[] = runFlags
  * Generates settings.json, which maps each non-static setting to its section and key in epochd.yaml. The chart passes
  * static settings as flags instead, so that changing one replaces the pods.
  */
-export function settingsInFile(): string {
-  const places = chartSettings
+export function generateChartSettings(): string {
+  const locations = chartSettings
     .filter(([, { field }]) => field.lifecycle !== "static")
     .map(([name, { section, field }]) => [name, { section, key: field.key }]);
-  return JSON.stringify(Object.fromEntries(places));
+  return JSON.stringify(Object.fromEntries(locations));
 }

@@ -11,13 +11,13 @@ import { statusSchema } from "../../lib/fleet/status.ts";
 type Json = { [key: string]: unknown };
 
 /** Converts a Zod schema into the structural subset of JSON Schema that Kubernetes accepts in a CRD. */
-function structural(schema: z.ZodType): Json {
+function toStructuralSchema(schema: z.ZodType): Json {
   const made = z.toJSONSchema(schema, { io: "input", unrepresentable: "any" }) as Json;
-  return clean(made) as Json;
+  return adaptForKubernetes(made) as Json;
 }
 
-function clean(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(clean);
+function adaptForKubernetes(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(adaptForKubernetes);
   if (typeof value !== "object" || value === null) return value;
   const { $schema: _schema, additionalProperties: _more, intOrString, ...rest } = value as Json;
   if (intOrString === true) {
@@ -37,11 +37,11 @@ function clean(value: unknown): unknown {
   if (rest.maximum === Number.MAX_SAFE_INTEGER) delete rest.maximum;
   if (rest.type === "integer") rest.format = "int64";
   return Object.fromEntries(
-    Object.entries(rest).map(([key, inner]) => [key, key === "default" ? inner : clean(inner)]),
+    Object.entries(rest).map(([key, inner]) => [key, key === "default" ? inner : adaptForKubernetes(inner)]),
   );
 }
 
-export function crdYaml(): string {
+export function generateCrd(): string {
   const column = (name: string, type: string, jsonPath: string) => ({ name, type, jsonPath });
   const crd = {
     apiVersion: "apiextensions.k8s.io/v1",
@@ -68,8 +68,8 @@ export function crdYaml(): string {
             type: "object",
             required: ["spec"],
             properties: {
-              spec: { ...structural(specSchema), "x-kubernetes-validations": specRules },
-              status: structural(statusSchema),
+              spec: { ...toStructuralSchema(specSchema), "x-kubernetes-validations": specRules },
+              status: toStructuralSchema(statusSchema),
             },
           },
         },

@@ -10,7 +10,7 @@ interface Panel {
   readonly type?: "timeseries" | "stat" | "state-timeline";
   readonly unit?: string;
   /** The panel's queries, each a PromQL expression and its legend. */
-  readonly shows: readonly (readonly [expr: string, legend: string])[];
+  readonly queries: readonly (readonly [expr: string, legend: string])[];
 }
 
 const pods = 'namespace=~"$namespace",pod=~"$pod"';
@@ -22,10 +22,10 @@ const ready = `max by (namespace, pod, service) (epochd_ready{${own}})`;
 const columns = 3;
 const [width, height] = [24 / columns, 8];
 
-const increased = (metric: string, by: string) => `sum by (${by}) (increase(${metric}{${own}}[$__rate_interval]))`;
+const increaseQuery = (metric: string, by: string) => `sum by (${by}) (increase(${metric}{${own}}[$__rate_interval]))`;
 
 /** Returns the p50 and p99 queries for a histogram. The window is one hour because handoffs are rare. */
-function quantiles(metric: string, what: string): Panel["shows"] {
+function quantileQueries(metric: string, what: string): Panel["queries"] {
   return [0.5, 0.99].map((share) => [
     `histogram_quantile(${share}, sum by (le) (rate(${metric}_bucket{${own}}[1h])))`,
     `${what} p${share * 100}`,
@@ -36,37 +36,37 @@ const panels: readonly Panel[] = [
   {
     title: "Ready pods",
     type: "stat",
-    shows: [[`sum(epochd_ready{${own}})`, "ready"], [`count(${ready} == 0) or vector(0)`, "not ready"]],
+    queries: [[`sum(epochd_ready{${own}})`, "ready"], [`count(${ready} == 0) or vector(0)`, "not ready"]],
   },
   {
     title: "Readiness",
     description: "1 while the service is ready, else 0",
     type: "state-timeline",
-    shows: [[ready, "{{pod}} {{service}}"]],
+    queries: [[ready, "{{pod}} {{service}}"]],
   },
   {
     title: "Epoch",
-    shows: [[
+    queries: [[
       `max by (pod, service, envoy_version) (epochd_epoch{${own}})`,
       "{{pod}} {{service}} {{envoy_version}}",
     ]],
   },
   {
     title: "Handoffs by result",
-    shows: [[increased("epochd_handoffs_total", "result, source"), "{{result}} ({{source}})"]],
+    queries: [[increaseQuery("epochd_handoffs_total", "result, source"), "{{result}} ({{source}})"]],
   },
   {
     title: "Triggers by outcome",
-    shows: [[increased("epochd_triggers_total", "answer, source"), "{{answer}} ({{source}})"]],
+    queries: [[increaseQuery("epochd_triggers_total", "answer, source"), "{{answer}} ({{source}})"]],
   },
   {
     title: "Durations: preflight, start, handoff",
     description: "Over the last hour; empty if there was no handoff",
     unit: "s",
-    shows: [
-      ...quantiles("epochd_preflight_seconds", "preflight"),
-      ...quantiles("epochd_epoch_start_seconds", "spawn to LIVE"),
-      ...quantiles("epochd_handoff_seconds", "handoff"),
+    queries: [
+      ...quantileQueries("epochd_preflight_seconds", "preflight"),
+      ...quantileQueries("epochd_epoch_start_seconds", "spawn to LIVE"),
+      ...quantileQueries("epochd_handoff_seconds", "handoff"),
     ],
   },
   {
@@ -74,35 +74,35 @@ const panels: readonly Panel[] = [
     description:
       "Time from the new Envoy being LIVE to the old one's exit. Connections still open at the parent shutdown time are closed",
     unit: "s",
-    shows: quantiles("epochd_drain_seconds", "drain"),
+    queries: quantileQueries("epochd_drain_seconds", "drain"),
   },
-  { title: "Envoys by role", shows: [[`sum by (role) (epochd_epochs{${own}})`, "{{role}}"]] },
-  { title: "Phases", shows: [[`sum by (phase) (epochd_phase{${own}}) > 0`, "{{phase}}"]] },
+  { title: "Envoys by role", queries: [[`sum by (role) (epochd_epochs{${own}})`, "{{role}}"]] },
+  { title: "Phases", queries: [[`sum by (phase) (epochd_phase{${own}}) > 0`, "{{phase}}"]] },
   {
     title: "Refusals",
-    shows: [
-      [increased("epochd_refusals_total", "reason"), "{{reason}}"],
+    queries: [
+      [increaseQuery("epochd_refusals_total", "reason"), "{{reason}}"],
       [`sum(epochd_refused_contents{${own}})`, "currently refused changes"],
     ],
   },
   {
     title: "Child exits",
-    shows: [
-      [increased("epochd_child_exits_total", "role, how"), "{{role}} {{how}}"],
-      [increased("epochd_newest_deaths_total", "answer"), "serving epoch died, {{answer}}"],
+    queries: [
+      [increaseQuery("epochd_child_exits_total", "role, how"), "{{role}} {{how}}"],
+      [increaseQuery("epochd_newest_deaths_total", "answer"), "serving epoch died, {{answer}}"],
     ],
   },
   {
     title: "Time without service",
     description: "Time in which no Envoy accepted connections",
     unit: "s",
-    shows: [[increased("epochd_service_gap_seconds_sum", "pod, service"), "{{pod}} {{service}}"]],
+    queries: [[increaseQuery("epochd_service_gap_seconds_sum", "pod, service"), "{{pod}} {{service}}"]],
   },
   {
     title: "Problems",
-    shows: [
-      [increased("epochd_epoch_hangs_total", "pod"), "{{pod}} hung"],
-      [increased("epochd_marker_failures_total", "pod"), "{{pod}} marker not written"],
+    queries: [
+      [increaseQuery("epochd_epoch_hangs_total", "pod"), "{{pod}} hung"],
+      [increaseQuery("epochd_marker_failures_total", "pod"), "{{pod}} marker not written"],
       [
         `sum by (pod) (increase(epochd_segment_repairs_total{${own},result="failed"}[$__rate_interval]))`,
         "{{pod}} segment not repaired",
@@ -117,35 +117,35 @@ const panels: readonly Panel[] = [
   {
     title: "Memory of epochd",
     unit: "bytes",
-    shows: [[`max by (pod) (process_resident_memory_bytes{${pods}})`, "{{pod}}"]],
+    queries: [[`max by (pod) (process_resident_memory_bytes{${pods}})`, "{{pod}}"]],
   },
   {
     title: "CPU of epochd",
     description: "CPU cores used by epochd, excluding Envoy",
-    shows: [[`max by (pod) (rate(process_cpu_seconds_total{${pods}}[$__rate_interval]))`, "{{pod}}"]],
+    queries: [[`max by (pod) (rate(process_cpu_seconds_total{${pods}}[$__rate_interval]))`, "{{pod}}"]],
   },
   // The fleet panels start a new row.
   {
     title: "Fleets",
     description: "The phase of each EnvoyFleet; empty without the operator",
     type: "state-timeline",
-    shows: [[`max by (namespace, fleet, phase) (epochd_fleet_phase{${fleets}}) == 1`, "{{fleet}} {{phase}}"]],
+    queries: [[`max by (namespace, fleet, phase) (epochd_fleet_phase{${fleets}}) == 1`, "{{fleet}} {{phase}}"]],
   },
   {
     title: "Fleet nodes by rollout state",
-    shows: [[`sum by (fleet, phase) (epochd_fleet_nodes{${fleets}})`, "{{fleet}} {{phase}}"]],
+    queries: [[`sum by (fleet, phase) (epochd_fleet_nodes{${fleets}})`, "{{fleet}} {{phase}}"]],
   },
   {
     title: "Fleet nodes by Envoy version and bootstrap",
-    shows: [[
+    queries: [[
       `sum by (fleet, version, digest) (epochd_fleet_nodes{${fleets}})`,
       "{{fleet}} Envoy {{version}}, bootstrap {{digest}}",
     ]],
   },
 ];
 
-export function dashboardDocument(): string {
-  const shown = panels.map((panel, index) => JSON.stringify(rendered(panel, index)));
+export function generateDashboard(): string {
+  const shown = panels.map((panel, index) => JSON.stringify(renderPanel(panel, index)));
   const head = JSON.stringify({
     uid: "epochd",
     title: "epochd",
@@ -155,13 +155,13 @@ export function dashboardDocument(): string {
     editable: true,
     refresh: "30s",
     time: { from: "now-6h", to: "now" },
-    templating: { list: variables() },
+    templating: { list: buildTemplateVariables() },
   });
   // Write one panel per line to keep diffs readable.
   return `${head.slice(0, -1)},\n"panels": [\n${shown.join(",\n")}\n]}\n`;
 }
 
-function variables(): readonly unknown[] {
+function buildTemplateVariables(): readonly unknown[] {
   const query = (name: string, of: string) => ({
     name,
     type: "query",
@@ -184,7 +184,10 @@ function variables(): readonly unknown[] {
 
 const datasource = { type: "prometheus", uid: "${datasource}" };
 
-function rendered({ title, description, type = "timeseries", unit = "short", shows }: Panel, index: number) {
+function renderPanel(
+  { title, description, type = "timeseries", unit = "short", queries: shows }: Panel,
+  index: number,
+) {
   return {
     id: index + 1,
     title,

@@ -6,7 +6,7 @@
  */
 import { join } from "node:path";
 import { projectDir } from "../toolchain.ts";
-import { table } from "./markdown.ts";
+import { renderTable } from "./markdown.ts";
 
 interface Figure {
   readonly name: string;
@@ -41,38 +41,40 @@ const CLAIMS: readonly RegExp[] = [
 
 const COMPILED = ", compiled";
 
-export function figuresTable(): string {
-  const { figures } = read<{ readonly figures: readonly Figure[] }>("bench/report.json");
+export function generateFiguresTable(): string {
+  const { figures } = readJson<{ readonly figures: readonly Figure[] }>("bench/report.json");
   const claimed = CLAIMS.flatMap((claim) => {
     const found = figures.filter(({ name }) => claim.test(name));
     if (found.length === 0) throw new Error(`bench/report.json has no figure ${claim}: run make bench`);
     return found;
   });
-  const rows = [...claimed, ...missedOf(figures, claimed)].map(({ name, value, unit, bound, passed }) => [
+  const rows = [...claimed, ...findMissedFigures(figures, claimed)].map(({ name, value, unit, bound, passed }) => [
     name.replace(COMPILED, ""),
     `${Number(value.toFixed(2))} ${unit}`,
     passed ? bound : `${bound}: **missed**`,
   ]);
-  return table(["figure", "measured", "bound"], [soakRow(read<Soak>("bench/soak.json")), ...rows]);
+  return renderTable(["figure", "measured", "bound"], [buildSoakRow(readJson<Soak>("bench/soak.json")), ...rows]);
 }
 
 /** Returns the other figures that missed their limit. If a figure has a compiled variant, only that one counts. */
-function missedOf(figures: readonly Figure[], claimed: readonly Figure[]): readonly Figure[] {
+function findMissedFigures(figures: readonly Figure[], claimed: readonly Figure[]): readonly Figure[] {
   const hasCompiled = ({ name }: Figure) => figures.some((other) => other.name === name + COMPILED);
   return figures.filter((figure) => !figure.passed && !claimed.includes(figure) && !hasCompiled(figure));
 }
 
-function soakRow({ load, byTrigger }: Soak): string[] {
+function buildSoakRow({ load, byTrigger }: Soak): string[] {
   const sum = (of: "asked" | "done") => byTrigger.reduce((total, one) => total + one[of], 0);
   const failed = load.requestsFailed + load.streamsBroken + sum("asked") - sum("done");
-  const what = `failed in ${count(sum("asked"))} handoffs under load, ${count(load.traffic.requests)} requests`;
+  const what = `failed in ${formatCount(sum("asked"))} handoffs under load, ${
+    formatCount(load.traffic.requests)
+  } requests`;
   return [what, `${failed} requests, streams and handoffs`, "0"];
 }
 
-function count(of: number): string {
+function formatCount(of: number): string {
   return of.toLocaleString("en");
 }
 
-function read<T>(path: string): T {
+function readJson<T>(path: string): T {
   return JSON.parse(Deno.readTextFileSync(join(projectDir, path)));
 }

@@ -5,23 +5,23 @@
  */
 import { Metrics } from "../../lib/observe/metrics/metrics.ts";
 import { OperatorMetrics } from "../../lib/operator/metrics.ts";
-import { table } from "./markdown.ts";
+import { renderTable } from "./markdown.ts";
 
-interface Described {
+interface MetricDescription {
   readonly name: string;
   readonly help: string;
   readonly type: string;
   readonly labelNames: readonly string[];
 }
 
-export function metricsDocument(): string {
+export function generateMetricsDoc(): string {
   const { registry } = new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,
     connectionsCut: () => new Map(),
     connectionsDraining: () => Promise.resolve({}),
   });
-  const rows = rowsOf(registry);
+  const rows = buildMetricRows(registry);
   const [own, process] = [
     rows.filter(([name]) => name!.startsWith("`epochd_")),
     rows.filter(([name]) => !name!.startsWith("`epochd_")),
@@ -60,19 +60,19 @@ Queries for alerts:
 
 ## epochd
 
-${table(["metric", "type", "labels", "meaning"], own)}
+${renderTable(["metric", "type", "labels", "meaning"], own)}
 ## The process
 
-${table(["metric", "type", "labels", "meaning"], process)}
+${renderTable(["metric", "type", "labels", "meaning"], process)}
 ## The operator
 
 \`GET /metrics\` of \`epochd-operator\`, on port 9903 of its pods. Only the operator that leads tells of fleets.
 
-${table(["metric", "type", "labels", "meaning"], rowsOf(new OperatorMetrics().registry))}`;
+${renderTable(["metric", "type", "labels", "meaning"], buildMetricRows(new OperatorMetrics().registry))}`;
 }
 
-function rowsOf(registry: Pick<Metrics["registry"], "getMetricsAsArray">): readonly (readonly string[])[] {
-  const described = registry.getMetricsAsArray() as unknown as readonly Described[];
+function buildMetricRows(registry: Pick<Metrics["registry"], "getMetricsAsArray">): readonly (readonly string[])[] {
+  const described = registry.getMetricsAsArray() as unknown as readonly MetricDescription[];
   return described.map(({ name, help, type, labelNames }) => [
     `\`${name}\``,
     type,

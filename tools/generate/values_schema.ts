@@ -11,38 +11,38 @@ import { chartSettings } from "./chart_settings.ts";
 type Schema = Readonly<Record<string, unknown>>;
 
 const text: Schema = { type: "string" };
-const filled: Schema = { type: "string", minLength: 1 };
+const nonEmptyText: Schema = { type: "string", minLength: 1 };
 const flag: Schema = { type: "boolean" };
 const anything: Schema = {};
 const list = (items: Schema): Schema => ({ type: "array", items });
 const map: Schema = { type: "object" };
-const texts: Schema = { type: "object", additionalProperties: { type: "string" } };
+const stringMap: Schema = { type: "object", additionalProperties: { type: "string" } };
 const atLeast = (minimum: number): Schema => ({ type: "integer", minimum });
-const share: Schema = {
+const countOrPercent: Schema = {
   anyOf: [{ type: "integer", minimum: 1 }, { type: "string", pattern: "^[1-9][0-9]?%$|^100%$" }],
 };
 
-function closed(properties: Record<string, Schema>, required = Object.keys(properties)): Schema {
+function strictObject(properties: Record<string, Schema>, required = Object.keys(properties)): Schema {
   return { type: "object", additionalProperties: false, required, properties };
 }
 
 const imageParts: Record<string, Schema> = {
-  repository: filled,
+  repository: nonEmptyText,
   tag: text,
   digest: { type: "string", pattern: "^(sha256:[0-9a-f]{64})?$" },
   pullPolicy: { enum: ["Always", "IfNotPresent", "Never"] },
 };
-const image = closed(imageParts);
-const partialImage = closed(imageParts, []);
+const image = strictObject(imageParts);
+const partialImage = strictObject(imageParts, []);
 const hostPath: Schema = { type: "string", pattern: "^(/.+)?$" };
 
-export function valuesSchema(): string {
-  const values = closed({
+export function generateValuesSchema(): string {
+  const values = strictObject({
     nameOverride: text,
     fullnameOverride: text,
     kind: { enum: ["DaemonSet", "Deployment"] },
     replicas: atLeast(1),
-    hotRestart: closed({
+    hotRestart: strictObject({
       enabled: flag,
       slots: flag,
       crossPod: flag,
@@ -50,26 +50,26 @@ export function valuesSchema(): string {
       stateHostPath: hostPath,
       shmHostPath: hostPath,
     }),
-    settings: settings(),
+    settings: buildSettingsSchema(),
     terminationGracePeriodSeconds: atLeast(1),
-    envoy: closed({
+    envoy: strictObject({
       image,
-      slots: closed({ a: partialImage, b: partialImage }),
-      path: filled,
+      slots: strictObject({ a: partialImage, b: partialImage }),
+      path: nonEmptyText,
       args: list({ type: ["string", "number"] }),
       existingConfigMap: text,
-      configMapKey: filled,
+      configMapKey: nonEmptyText,
       bootstrap: text,
     }),
-    epochd: closed({ image, initResources: map, volumeSizeLimit: filled }),
+    epochd: strictObject({ image, initResources: map, volumeSizeLimit: nonEmptyText }),
     imagePullSecrets: list(map),
     hostNetwork: flag,
     ports: list(map),
-    readinessProbe: closed({
+    readinessProbe: strictObject({
       periodSeconds: atLeast(1),
       timeoutSeconds: atLeast(1),
       failureThreshold: atLeast(1),
-      maxAge: inputOf(serviceFields.watchdog),
+      maxAge: toInputSchema(serviceFields.watchdog),
     }),
     plainReadinessProbe: map,
     shareProcessNamespace: flag,
@@ -79,35 +79,38 @@ export function valuesSchema(): string {
       properties: { runAsUser: atLeast(1), runAsGroup: atLeast(0) },
     },
     resources: map,
-    rollout: closed({
-      maxUnavailable: share,
-      maxSurge: share,
+    rollout: strictObject({
+      maxUnavailable: countOrPercent,
+      maxSurge: countOrPercent,
       minReadySeconds: atLeast(0),
       onConfigChange: { enum: ["hotRestart", "roll"] },
     }),
-    serviceAccount: closed({ create: flag, name: text, annotations: texts }),
-    podDisruptionBudget: closed({ enabled: flag, minAvailable: atLeast(1) }),
-    networkPolicy: closed({ enabled: flag, ingress: list(map), egress: list(map) }),
-    metrics: metrics(),
-    operator: closed({
+    serviceAccount: strictObject({ create: flag, name: text, annotations: stringMap }),
+    podDisruptionBudget: strictObject({ enabled: flag, minAvailable: atLeast(1) }),
+    networkPolicy: strictObject({ enabled: flag, ingress: list(map), egress: list(map) }),
+    metrics: buildMetricsSchema(),
+    operator: strictObject({
       enabled: flag,
       replicas: atLeast(1),
       image,
       crd: flag,
       admissionPolicy: flag,
       mayDeletePods: flag,
-      api: closed({ serverName: text, caKey: text, key: closed({ secretName: text, key: filled }) }),
+      api: strictObject({ serverName: text, caKey: text, key: strictObject({ secretName: text, key: nonEmptyText }) }),
       resources: map,
     }),
-    podAnnotations: texts,
-    podLabels: texts,
-    nodeSelector: texts,
+    podAnnotations: stringMap,
+    podLabels: stringMap,
+    nodeSelector: stringMap,
     tolerations: list(map),
     affinity: map,
     priorityClassName: text,
     extraEnv: list(map),
     mounts: list({
-      anyOf: [closed({ secret: filled, path: filled }), closed({ configMap: filled, path: filled })],
+      anyOf: [
+        strictObject({ secret: nonEmptyText, path: nonEmptyText }),
+        strictObject({ configMap: nonEmptyText, path: nonEmptyText }),
+      ],
     }),
     extraVolumes: list(map),
     extraVolumeMounts: list(map),
@@ -119,40 +122,46 @@ export function valuesSchema(): string {
   return JSON.stringify({ $schema: "http://json-schema.org/draft-07/schema#", $comment: comment, ...values });
 }
 
-function metrics(): Schema {
-  const spoken: Schema = { type: "string", pattern: "^([0-9]+(ms|[smhdwy]))+$" };
-  const named = closed({ name: filled, key: filled });
-  const kept: Schema = {
-    anyOf: [closed({ secret: named }), closed({ configMap: named })],
+function buildMetricsSchema(): Schema {
+  const prometheusDuration: Schema = { type: "string", pattern: "^([0-9]+(ms|[smhdwy]))+$" };
+  const keyRef = strictObject({ name: nonEmptyText, key: nonEmptyText });
+  const secretOrConfigMap: Schema = {
+    anyOf: [strictObject({ secret: keyRef }), strictObject({ configMap: keyRef })],
   };
-  return closed({
+  return strictObject({
     enabled: flag,
     scheme: { enum: ["http", "https"] },
-    address: filled,
+    address: nonEmptyText,
     port: { type: "integer", minimum: 1, maximum: 65535 },
-    tls: closed({ secretName: text, certKey: filled, keyKey: filled }),
-    keys: closed({ secretName: text, key: filled }),
-    podMonitor: closed({
+    tls: strictObject({ secretName: text, certKey: nonEmptyText, keyKey: nonEmptyText }),
+    keys: strictObject({ secretName: text, key: nonEmptyText }),
+    podMonitor: strictObject({
       enabled: flag,
-      labels: texts,
-      interval: spoken,
-      authorization: closed({ secretName: text, key: filled }),
+      labels: stringMap,
+      interval: prometheusDuration,
+      authorization: strictObject({ secretName: text, key: nonEmptyText }),
       // The Prometheus Operator's SafeTLSConfig, which has no file paths.
-      tlsConfig: closed({ ca: kept, cert: kept, keySecret: named, serverName: filled, insecureSkipVerify: flag }, []),
+      tlsConfig: strictObject({
+        ca: secretOrConfigMap,
+        cert: secretOrConfigMap,
+        keySecret: keyRef,
+        serverName: nonEmptyText,
+        insecureSkipVerify: flag,
+      }, []),
     }),
-    prometheusRule: closed({
+    prometheusRule: strictObject({
       enabled: flag,
-      labels: texts,
+      labels: stringMap,
       selector: text,
-      notReadyFor: spoken,
-      driftFor: spoken,
-      runbookUrl: filled,
+      notReadyFor: prometheusDuration,
+      driftFor: prometheusDuration,
+      runbookUrl: nonEmptyText,
     }),
-    dashboard: closed({ enabled: flag, labels: texts, annotations: texts }),
+    dashboard: strictObject({ enabled: flag, labels: stringMap, annotations: stringMap }),
   });
 }
 
-function settings(): Schema {
+function buildSettingsSchema(): Schema {
   const sections = {
     service: serviceFields,
     api: apiFields,
@@ -163,13 +172,13 @@ function settings(): Schema {
   const properties: Record<string, Schema> = {};
   for (const [name, { section, field }] of chartSettings) {
     const schema = (sections[section] as Readonly<Record<string, z.core.$ZodType>>)[field.key]!;
-    properties[name] = { description: field.description, ...inputOf(schema) };
+    properties[name] = { description: field.description, ...toInputSchema(schema) };
   }
-  return closed(properties, ["base_id", "drain_time", "parent_shutdown_time"]);
+  return strictObject(properties, ["base_id", "drain_time", "parent_shutdown_time"]);
 }
 
 /** Converts a setting's input type to JSON Schema, keeping only the validation keywords. */
-function inputOf(schema: z.core.$ZodType): Schema {
+function toInputSchema(schema: z.core.$ZodType): Schema {
   const { anyOf, type, pattern, enum: choices, minimum, maximum, minLength, items } = z.toJSONSchema(schema, {
     io: "input",
     target: "draft-7",

@@ -8,7 +8,7 @@ import { dirname, join, relative } from "node:path";
 import { projectDir } from "../toolchain.ts";
 import { type TarEntry, writeTar } from "../tar.ts";
 import type { ReleaseFile } from "./content.ts";
-import { compress } from "./image.ts";
+import { gzipFile } from "./image.ts";
 
 export type ArchiveFile = Required<Pick<ReleaseFile, "path" | "from" | "mode">>;
 
@@ -16,12 +16,12 @@ export async function writeArchive(folder: string, files: readonly ArchiveFile[]
   const entries = new Map<string, TarEntry>();
   for (const { path, from, mode } of files.toSorted((a, b) => a.path < b.path ? -1 : 1)) {
     const name = `${folder}/${path}`;
-    for (const parent of foldersOf(name)) entries.set(parent, { name: parent, mode: 0o755 });
+    for (const parent of listParentDirectories(name)) entries.set(parent, { name: parent, mode: 0o755 });
     entries.set(name, { name, from, mode });
   }
   const raw = `${out}.tar`;
   await writeTar(raw, [...entries.values()]);
-  await compress(raw, out);
+  await gzipFile(raw, out);
   await Deno.remove(raw);
 }
 
@@ -34,7 +34,7 @@ export async function writeChart(out: string): Promise<void> {
 }
 
 /** Returns all parent directories of a path, outermost first. */
-export function foldersOf(path: string): readonly string[] {
-  const above = dirname(path);
-  return above === "." || above === "/" ? [] : [...foldersOf(above), above];
+export function listParentDirectories(path: string): readonly string[] {
+  const parent = dirname(path);
+  return parent === "." || parent === "/" ? [] : [...listParentDirectories(parent), parent];
 }

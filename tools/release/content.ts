@@ -9,7 +9,7 @@ import { manifestName, modeOf, programFiles } from "../../lib/install/manifest.t
 import { distOf } from "../compile.ts";
 import type { Processor } from "../processor.ts";
 import { projectDir } from "../toolchain.ts";
-import { epochdPage, printed, probePage } from "./man.ts";
+import { captureEpochdOutput, renderEpochdManPage, renderProbeManPage } from "./man.ts";
 
 export interface ReleaseFile {
   /** Path in the tar.gz archive. Undefined if the file is only in the packages. */
@@ -26,7 +26,10 @@ export const SIGNATURE = ".minisig";
 const HOME = "/usr/lib/epochd";
 const DOC = "/usr/share/doc/epochd";
 
-export async function contentOf(processor: Processor, signature: string | undefined): Promise<readonly ReleaseFile[]> {
+export async function listReleaseFiles(
+  processor: Processor,
+  signature: string | undefined,
+): Promise<readonly ReleaseFile[]> {
   const dist = distOf(processor);
   const programs = [...programFiles, manifestName].map((name): ReleaseFile => ({
     path: name,
@@ -34,19 +37,28 @@ export async function contentOf(processor: Processor, signature: string | undefi
     mode: modeOf(name),
     installed: `${HOME}/${name}`,
   }));
-  const signed = signature === undefined ? [] : [text(`epochd${SIGNATURE}`, signature, `${HOME}/epochd${SIGNATURE}`)];
-  return [...programs, ...signed, ...await systemd(), ...await completions(), ...await pages(), ...documents()];
+  const signed = signature === undefined
+    ? []
+    : [generatedFile(`epochd${SIGNATURE}`, signature, `${HOME}/epochd${SIGNATURE}`)];
+  return [
+    ...programs,
+    ...signed,
+    ...await listSystemdFiles(),
+    ...await generateCompletions(),
+    ...await generateManPages(),
+    ...listDocuments(),
+  ];
 }
 
-async function systemd(): Promise<readonly ReleaseFile[]> {
+async function listSystemdFiles(): Promise<readonly ReleaseFile[]> {
   const folder = join(projectDir, "deploy/systemd");
   const unit = await Deno.readTextFile(join(folder, "epochd.service"));
   return [
     { path: "systemd/epochd.service", from: join(folder, "epochd.service"), mode: 0o644 },
-    text(undefined, unit.replaceAll("/usr/local/bin/", "/usr/bin/"), "/usr/lib/systemd/system/epochd.service"),
-    file(join(folder, "epochd.sysusers.conf"), "systemd/epochd.sysusers.conf", "/usr/lib/sysusers.d/epochd.conf"),
-    file(join(folder, "epochd.yaml"), "systemd/epochd.yaml", "/etc/epochd/epochd.yaml"),
-    file(
+    generatedFile(undefined, unit.replaceAll("/usr/local/bin/", "/usr/bin/"), "/usr/lib/systemd/system/epochd.service"),
+    copiedFile(join(folder, "epochd.sysusers.conf"), "systemd/epochd.sysusers.conf", "/usr/lib/sysusers.d/epochd.conf"),
+    copiedFile(join(folder, "epochd.yaml"), "systemd/epochd.yaml", "/etc/epochd/epochd.yaml"),
+    copiedFile(
       join(folder, "epochd.service.d/outlive.conf"),
       "systemd/epochd.service.d/outlive.conf",
       `${DOC}/epochd.service.d/outlive.conf`,
@@ -54,40 +66,40 @@ async function systemd(): Promise<readonly ReleaseFile[]> {
   ];
 }
 
-async function completions(): Promise<readonly ReleaseFile[]> {
-  const places = {
+async function generateCompletions(): Promise<readonly ReleaseFile[]> {
+  const paths = {
     bash: ["epochd.bash", "/usr/share/bash-completion/completions/epochd"],
     zsh: ["_epochd", "/usr/share/zsh/site-functions/_epochd"],
     fish: ["epochd.fish", "/usr/share/fish/vendor_completions.d/epochd.fish"],
   } as const;
   return await Promise.all(
-    Object.entries(places).map(async ([shell, [name, installed]]) =>
-      text(`completions/${name}`, await printed("completions", shell), installed)
+    Object.entries(paths).map(async ([shell, [name, installed]]) =>
+      generatedFile(`completions/${name}`, await captureEpochdOutput("completions", shell), installed)
     ),
   );
 }
 
-async function pages(): Promise<readonly ReleaseFile[]> {
+async function generateManPages(): Promise<readonly ReleaseFile[]> {
   return [
-    text("man/epochd.1", await epochdPage(), "/usr/share/man/man1/epochd.1"),
-    text("man/epochd-probe.1", probePage(), "/usr/share/man/man1/epochd-probe.1"),
+    generatedFile("man/epochd.1", await renderEpochdManPage(), "/usr/share/man/man1/epochd.1"),
+    generatedFile("man/epochd-probe.1", renderProbeManPage(), "/usr/share/man/man1/epochd-probe.1"),
   ];
 }
 
-function documents(): readonly ReleaseFile[] {
+function listDocuments(): readonly ReleaseFile[] {
   const top = ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md"].map((name) => join(projectDir, name));
   const inner = globSync(join(projectDir, "docs/*.md")).sort();
   return [
-    ...top.map((path) => file(path, basename(path), `${DOC}/${basename(path)}`)),
-    ...inner.map((path) => file(path, `docs/${basename(path)}`, `${DOC}/docs/${basename(path)}`)),
+    ...top.map((path) => copiedFile(path, basename(path), `${DOC}/${basename(path)}`)),
+    ...inner.map((path) => copiedFile(path, `docs/${basename(path)}`, `${DOC}/docs/${basename(path)}`)),
   ];
 }
 
-function file(from: string, path: string, installed: string): ReleaseFile {
+function copiedFile(from: string, path: string, installed: string): ReleaseFile {
   return { path, from, mode: 0o644, installed };
 }
 
-function text(path: string | undefined, content: string, installed: string): ReleaseFile {
+function generatedFile(path: string | undefined, content: string, installed: string): ReleaseFile {
   const from = new TextEncoder().encode(content);
   return { path, from, mode: 0o644, installed };
 }

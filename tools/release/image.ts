@@ -13,8 +13,8 @@ import { digestOf } from "../../lib/install/file_copy.ts";
 import { modeOf } from "../../lib/install/manifest.ts";
 import { bringOther } from "../compile_toolchain.ts";
 import { distOf } from "../compile.ts";
-import { glibcFiles, type SystemFile } from "../glibc.ts";
-import { imageConfig, type ImageFile, type ImageSpec, writeLayer } from "../image.ts";
+import { listGlibcFiles, type SystemFile } from "../glibc.ts";
+import { buildImageConfig, type ImageFile, type ImageSpec, writeLayer } from "../image.ts";
 import { IMAGE_FILES, imageHome, type ImageProgram } from "../image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "../processor.ts";
 import { writeTar } from "../tar.ts";
@@ -25,12 +25,14 @@ export const IMAGE_USER = "65532:65532";
 const TYPE = "application/vnd.oci.image";
 
 /** Describes the container image of one program for one CPU architecture. `name` includes the tag. */
-export async function programImage(program: ImageProgram, name: string, processor: Processor): Promise<ImageSpec> {
+export async function buildImageSpec(program: ImageProgram, name: string, processor: Processor): Promise<ImageSpec> {
   const dist = distOf(processor);
   const programs = IMAGE_FILES[program].map((file): ImageFile => {
     return { path: `${imageHome}/${file}`, from: join(dist, file), mode: modeOf(file) };
   });
-  const system = processor === OWN_PROCESSOR ? await glibcFiles(join(dist, program)) : await otherGlibc(processor);
+  const system = processor === OWN_PROCESSOR
+    ? await listGlibcFiles(join(dist, program))
+    : await listCrossGlibcFiles(processor);
   return {
     name,
     processor,
@@ -42,7 +44,7 @@ export async function programImage(program: ImageProgram, name: string, processo
 }
 
 /** Returns a fixed list of glibc files for another CPU architecture, whose loader cannot be run here to list them. */
-async function otherGlibc(processor: Processor): Promise<readonly SystemFile[]> {
+async function listCrossGlibcFiles(processor: Processor): Promise<readonly SystemFile[]> {
   const libraries = await bringOther(processor);
   const { triplet } = PROCESSORS[processor];
   const loader = processor === "aarch64" ? "/lib/ld-linux-aarch64.so.1" : "/lib64/ld-linux-x86-64.so.2";
@@ -74,8 +76,8 @@ export async function writeOciArchive(specs: readonly ImageSpec[], work: string,
   for (const spec of specs) {
     const architecture = PROCESSORS[spec.processor ?? OWN_PROCESSOR].image;
     const layer = join(work, `layer-${architecture}.tar`);
-    const config = await add("config.v1+json", imageConfig(spec, await writeLayer(spec, layer)));
-    await compress(layer, `${layer}.gz`);
+    const config = await add("config.v1+json", buildImageConfig(spec, await writeLayer(spec, layer)));
+    await gzipFile(layer, `${layer}.gz`);
     const layers = [await add("layer.v1.tar+gzip", `${layer}.gz`)];
     const manifest = { schemaVersion: 2, mediaType: `${TYPE}.manifest.v1+json`, config, layers };
     manifests.push({ ...await add("manifest.v1+json", json(manifest)), platform: { architecture, os: "linux" } });
@@ -99,7 +101,7 @@ export async function writeOciArchive(specs: readonly ImageSpec[], work: string,
 }
 
 /** Gzips a file reproducibly, with no file name or timestamp in the header. */
-export async function compress(from: string, to: string): Promise<void> {
+export async function gzipFile(from: string, to: string): Promise<void> {
   if (!existsSync(from)) throw new Error(`${from} does not exist`);
   await pipeline(createReadStream(from), createGzip({ level: 6 }), createWriteStream(to));
 }

@@ -9,7 +9,7 @@ import { help as probeHelp } from "../../lib/native/probe/words.ts";
 import { version } from "../../lib/base/version.ts";
 
 /** Runs an epochd command in this process and returns its standard output. */
-export async function printed(...args: string[]): Promise<string> {
+export async function captureEpochdOutput(...args: string[]): Promise<string> {
   let text = "";
   const terminal = { ...openTerminal(), colour: false, out: (part: string) => void (text += part) };
   const code = await main(args, terminal);
@@ -17,13 +17,13 @@ export async function printed(...args: string[]): Promise<string> {
   return text;
 }
 
-export async function epochdPage(): Promise<string> {
+export async function renderEpochdManPage(): Promise<string> {
   const sections = [];
-  for (const path of ["", ...await commandsBelow("")]) {
-    const text = await printed(...wordsOf(path), "--help");
-    sections.push(`.SH ${path === "" ? "USAGE" : `EPOCHD ${path.toUpperCase()}`}`, verbatim(text));
+  for (const path of ["", ...await listSubcommands("")]) {
+    const text = await captureEpochdOutput(...splitCommandPath(path), "--help");
+    sections.push(`.SH ${path === "" ? "USAGE" : `EPOCHD ${path.toUpperCase()}`}`, formatVerbatim(text));
   }
-  return page("epochd", "keeps Envoy serving while everything about it changes", [
+  return renderManPage("epochd", "keeps Envoy serving while everything about it changes", [
     ...sections,
     ".SH SEE ALSO",
     ".BR epochd\\-probe (1),",
@@ -31,10 +31,10 @@ export async function epochdPage(): Promise<string> {
   ]);
 }
 
-export function probePage(): string {
-  return page("epochd-probe", "checks whether epochd is ready", [
+export function renderProbeManPage(): string {
+  return renderManPage("epochd-probe", "checks whether epochd is ready", [
     ".SH USAGE",
-    verbatim(probeHelp),
+    formatVerbatim(probeHelp),
     ".SH SEE ALSO",
     ".BR epochd (1)",
   ]);
@@ -45,32 +45,33 @@ export function probePage(): string {
  */
 const WITHOUT_PAGE: readonly string[] = ["help", "envoy"];
 
-async function commandsBelow(path: string): Promise<readonly string[]> {
-  const [, list = ""] = /^Commands:\n((?: .*\n)+)/m.exec(await printed(...wordsOf(path), "--help")) ?? [];
+async function listSubcommands(path: string): Promise<readonly string[]> {
+  const [, list = ""] =
+    /^Commands:\n((?: .*\n)+)/m.exec(await captureEpochdOutput(...splitCommandPath(path), "--help")) ?? [];
   const names = Array.from(list.matchAll(/^ {2}([a-z][a-z-]*)/gm), ([, name]) => name!)
     .filter((name) => !WITHOUT_PAGE.includes(name));
   const paths = [];
   for (const name of names) {
     const inner = `${path} ${name}`.trim();
-    paths.push(inner, ...await commandsBelow(inner));
+    paths.push(inner, ...await listSubcommands(inner));
   }
   return paths;
 }
 
-function wordsOf(path: string): string[] {
+function splitCommandPath(path: string): string[] {
   return path === "" ? [] : path.split(" ");
 }
 
-function page(name: string, purpose: string, lines: readonly string[]): string {
+function renderManPage(name: string, purpose: string, lines: readonly string[]): string {
   const title = `.TH ${name.toUpperCase()} 1 "" "epochd ${version}" "User Commands"`;
-  return [title, ".SH NAME", `${escaped(name)} \\- ${escaped(purpose)}`, ...lines, ""].join("\n");
+  return [title, ".SH NAME", `${escapeRoff(name)} \\- ${escapeRoff(purpose)}`, ...lines, ""].join("\n");
 }
 
 /** Formats text as a roff block that keeps its line breaks and spacing. */
-function verbatim(text: string): string {
-  return [".nf", ...text.trimEnd().split("\n").map((line) => `\\&${escaped(line)}`), ".fi"].join("\n");
+function formatVerbatim(text: string): string {
+  return [".nf", ...text.trimEnd().split("\n").map((line) => `\\&${escapeRoff(line)}`), ".fi"].join("\n");
 }
 
-function escaped(text: string): string {
+function escapeRoff(text: string): string {
   return text.replaceAll("\\", "\\e").replaceAll("-", "\\-").replaceAll("'", "\\(aq");
 }

@@ -8,7 +8,7 @@ import config from "../../deno.json" with { type: "json" };
 import { type Processor, PROCESSORS } from "../processor.ts";
 import { run, runPython } from "../run.ts";
 import { projectDir, toolsDir } from "../toolchain.ts";
-import { foldersOf } from "./archive.ts";
+import { listParentDirectories } from "./archive.ts";
 import type { ReleaseFile } from "./content.ts";
 
 export const PACKAGERS = ["deb", "rpm"] as const;
@@ -30,7 +30,7 @@ export async function writePackages(options: PackageOptions): Promise<void> {
   const time = new Date(timeSeconds * 1000).toISOString();
   const folder = join(projectDir, "deploy/packages");
   const path = join(work, `nfpm-${PROCESSORS[processor].image}.json`);
-  const described = {
+  const nfpmConfig = {
     name: "epochd",
     arch: PROCESSORS[processor].image,
     version,
@@ -40,7 +40,7 @@ export async function writePackages(options: PackageOptions): Promise<void> {
     description: "Keeps Envoy serving while its bootstrap, flags, executable or supervisor change",
     license: config.license,
     mtime: time,
-    contents: await contentsOf(content, work),
+    contents: await buildNfpmContents(content, work),
     scripts: {
       postinstall: join(folder, "after-install.sh"),
       preremove: join(folder, "before-remove.sh"),
@@ -52,7 +52,7 @@ export async function writePackages(options: PackageOptions): Promise<void> {
     },
     rpm: { buildhost: "localhost" },
   };
-  await Deno.writeTextFile(path, JSON.stringify(described));
+  await Deno.writeTextFile(path, JSON.stringify(nfpmConfig));
   await runPython("tools/setup.py", "--release", "--no-envoy");
   for (const packager of PACKAGERS) {
     await run(join(toolsDir, "bin/nfpm"), ["package", "--config", path, "--packager", packager, "--target", out], {
@@ -61,7 +61,7 @@ export async function writePackages(options: PackageOptions): Promise<void> {
   }
 }
 
-async function contentsOf(content: readonly ReleaseFile[], work: string): Promise<readonly unknown[]> {
+async function buildNfpmContents(content: readonly ReleaseFile[], work: string): Promise<readonly unknown[]> {
   const installed = content.flatMap(({ installed, ...file }) =>
     installed === undefined ? [] : [{ ...file, installed }]
   );
@@ -80,7 +80,9 @@ async function contentsOf(content: readonly ReleaseFile[], work: string): Promis
   });
   // List epochd's directories in the package, or they would be left behind on removal.
   const own = new Set(
-    installed.flatMap(({ installed }) => foldersOf(installed)).filter((path) => /\/epochd(\/|$)/.test(path)),
+    installed.flatMap(({ installed }) => listParentDirectories(installed)).filter((path) =>
+      /\/epochd(\/|$)/.test(path)
+    ),
   );
   return [...[...own].sort().map((dst) => ({ dst, type: "dir", file_info: { mode: 0o755 } })), ...files, ...links];
 }

@@ -10,7 +10,7 @@ import { Enums, Models, Serialize, Spec } from "@cyclonedx/cyclonedx-library";
 import { describeRuntime } from "../../lib/base/build.ts";
 import config from "../../deno.json" with { type: "json" };
 import type { Runtime } from "../compile_toolchain.ts";
-import { outputOf } from "../run.ts";
+import { captureStdout } from "../run.ts";
 import { projectDir } from "../toolchain.ts";
 
 interface Part {
@@ -30,9 +30,9 @@ interface NpmPackage {
 }
 
 /** Returns the CycloneDX document, as JSON, for executables that contain `runtime`. */
-export async function sbom(runtime: Runtime, timeSeconds: number): Promise<string> {
+export async function generateSbom(runtime: Runtime, timeSeconds: number): Promise<string> {
   const parts: readonly Part[] = [
-    ...await npmParts(),
+    ...await listNpmParts(),
     {
       name: "denort",
       version: runtime.version,
@@ -40,7 +40,7 @@ export async function sbom(runtime: Runtime, timeSeconds: number): Promise<strin
       purl: `pkg:github/denoland/deno@v${runtime.version}`,
       description: `Deno's runtime with V8, inside every compiled executable; origin: ${describeRuntime(runtime)}`,
     },
-    ...substituteParts(runtime),
+    ...listSubstituteRuntimeParts(runtime),
     {
       name: "musl",
       licence: "MIT",
@@ -56,27 +56,27 @@ export async function sbom(runtime: Runtime, timeSeconds: number): Promise<strin
   const bom = new Models.Bom({
     metadata: new Models.Metadata({
       timestamp: new Date(timeSeconds * 1000),
-      component: component(Enums.ComponentType.Application, {
+      component: toComponent(Enums.ComponentType.Application, {
         name: "epochd",
         version: config.version,
         licence: config.license,
       }),
     }),
   });
-  for (const part of parts) bom.components.add(component(Enums.ComponentType.Library, part));
+  for (const part of parts) bom.components.add(toComponent(Enums.ComponentType.Library, part));
   const serializer = new Serialize.JsonSerializer(new Serialize.JSON.Normalize.Factory(Spec.Spec1dot6));
   return `${serializer.serialize(bom, { sortLists: true, space: 2 })}\n`;
 }
 
 /** Lists the package that supplied the substitute runtime, so that scanners match advisories against it. */
-function substituteParts({ substitutePin }: Runtime): readonly Part[] {
+function listSubstituteRuntimeParts({ substitutePin }: Runtime): readonly Part[] {
   if (substitutePin === undefined) return [];
   const [name, version] = substitutePin.split("==") as [string, string];
   const description = "denort was extracted from this package's executable; none of its JavaScript is included";
   return [{ name, version, licence: "MIT", purl: `pkg:pypi/${name}@${version}`, description }];
 }
 
-function component(type: Enums.ComponentType, { name, version, licence, purl, description }: Part): Models.Component {
+function toComponent(type: Enums.ComponentType, { name, version, licence, purl, description }: Part): Models.Component {
   return new Models.Component(type, name, {
     bomRef: `${name}@${version ?? ""}`,
     version,
@@ -90,11 +90,11 @@ function component(type: Enums.ComponentType, { name, version, licence, purl, de
  * Lists the npm packages that the executables import, directly or transitively. Test and tool dependencies are
  * excluded.
  */
-async function npmParts(): Promise<readonly Part[]> {
+async function listNpmParts(): Promise<readonly Part[]> {
   const found = new Map<string, NpmPackage>();
   for (const entry of ["main.ts", "operator.ts"]) {
     const { modules, npmPackages } = JSON.parse(
-      await outputOf(Deno.execPath(), ["info", "--json", join(projectDir, entry)]),
+      await captureStdout(Deno.execPath(), ["info", "--json", join(projectDir, entry)]),
     ) as {
       readonly modules: readonly { readonly npmPackage?: string }[];
       readonly npmPackages: Readonly<Record<string, NpmPackage>>;

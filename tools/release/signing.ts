@@ -11,7 +11,7 @@ export interface Signer {
 }
 
 /** Creates a signer from the environment, or returns undefined if MINISIGN_SECRET_KEY is not set. */
-export function signerOf(environment: Pick<typeof Deno.env, "get">): Signer | undefined {
+export function createSigner(environment: Pick<typeof Deno.env, "get">): Signer | undefined {
   const key = environment.get("MINISIGN_SECRET_KEY");
   if (key === undefined || key === "") return undefined;
   const password = environment.get("MINISIGN_PASSWORD") ?? "";

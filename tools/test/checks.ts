@@ -43,9 +43,11 @@ async function lintDocumentation(): Promise<Result> {
   if (files.length === 0) return { isOk: true, text: "" };
   const { isOk, text } = await runDeno(["doc", "--quiet", "--lint", ...files]);
   const findings = text.split(/^(?=error)/m).filter((part) => part.startsWith("error["));
-  const grave = findings.filter((part) => !part.startsWith("error[missing-jsdoc]") || /^ *\d+ \| export /m.test(part));
+  const relevant = findings.filter((part) =>
+    !part.startsWith("error[missing-jsdoc]") || /^ *\d+ \| export /m.test(part)
+  );
   const isBroken = !isOk && findings.length === 0;
-  return { isOk: !isBroken && grave.length === 0, text: isBroken ? text : grave.join("\n") };
+  return { isOk: !isBroken && relevant.length === 0, text: isBroken ? text : relevant.join("\n") };
 }
 
 async function runDeno(args: readonly string[]): Promise<Result> {

@@ -28,7 +28,7 @@ const ERROR_LENGTH = 1_000;
  * Prints the test summary and returns the totals. Each of `failedSteps` (static checks, preparation) counts as one
  * failure.
  */
-export function report(
+export function printSummary(
   outcomes: readonly FileOutcome[],
   failedSteps: readonly string[],
   print: (line: string) => void,
@@ -37,7 +37,7 @@ export function report(
   for (const suite of new Set(outcomes.map(({ suite }) => suite))) {
     const own = outcomes.filter((outcome) => outcome.suite === suite);
     const seconds = (own.reduce((sum, file) => sum + file.durationMs, 0) / 1000).toFixed(1);
-    printRow(print, suite, [count(own, "passed"), failures(own).length, count(own, "skipped"), seconds]);
+    printRow(print, suite, [countCases(own, "passed"), listFailures(own).length, countCases(own, "skipped"), seconds]);
   }
   const slowest = outcomes.filter(({ durationMs }) => durationMs >= 1000).sort((a, b) => b.durationMs - a.durationMs);
   if (slowest.length > 1) {
@@ -46,22 +46,22 @@ export function report(
       print(`${(durationMs / 1000).toFixed(1).padStart(7)}  ${path}`);
     }
   }
-  for (const { name } of casesOf(outcomes, "skipped")) print(`skipped: ${name}`);
+  for (const { name } of filterCases(outcomes, "skipped")) print(`skipped: ${name}`);
 
-  const failed = failures(outcomes);
+  const failed = listFailures(outcomes);
   for (const step of failedSteps) print(`\nFAILED ${step}`);
   for (const { path, name, error } of failed) {
-    print(`\nFAILED ${path}: ${name ?? OUTSIDE}\n  alone: ${commandFor(path, name)}`);
+    print(`\nFAILED ${path}: ${name ?? WHOLE_FILE_FAILURE}\n  alone: ${formatRerunCommand(path, name)}`);
     if (error !== undefined) print(error.trim().slice(0, ERROR_LENGTH).replaceAll(/^/gm, "  | "));
   }
   return {
-    passed: count(outcomes, "passed"),
+    passed: countCases(outcomes, "passed"),
     failed: failed.length + failedSteps.length,
-    skipped: count(outcomes, "skipped"),
+    skipped: countCases(outcomes, "skipped"),
   };
 }
 
-const OUTSIDE = "the file failed to load, threw outside a test, or timed out";
+const WHOLE_FILE_FAILURE = "the file failed to load, threw outside a test, or timed out";
 
 interface FailedTest {
   /** Path of the test file. */
@@ -71,7 +71,7 @@ interface FailedTest {
   readonly error?: string;
 }
 
-function failures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
+function listFailures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
   return [
     ...outcomes.filter(({ isBroken }) => isBroken).map(({ path }) => ({ path })),
     ...outcomes.flatMap(({ path, cases }) =>
@@ -84,19 +84,19 @@ function failures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
  * Returns the command that reruns one test. Its filter is the longest part of the name that has no character special to
  * make, the shell or Deno.
  */
-function commandFor(path: string, name: string | undefined): string {
+function formatRerunCommand(path: string, name: string | undefined): string {
   if (name === undefined) return `make test ARGS='${path}'`;
   const [test = name] = name.split(" > ");
   const [part = ""] = test.split(/['"`$\\/#]/).toSorted((a, b) => b.length - a.length);
   return `make test ARGS='${path} --filter "${part.slice(0, FILTER_LENGTH).trim()}"'`;
 }
 
-function casesOf(outcomes: readonly FileOutcome[], outcome: TestCase["outcome"]): readonly TestCase[] {
+function filterCases(outcomes: readonly FileOutcome[], outcome: TestCase["outcome"]): readonly TestCase[] {
   return outcomes.flatMap(({ cases }) => cases).filter((one) => one.outcome === outcome);
 }
 
-function count(outcomes: readonly FileOutcome[], outcome: TestCase["outcome"]): number {
-  return casesOf(outcomes, outcome).length;
+function countCases(outcomes: readonly FileOutcome[], outcome: TestCase["outcome"]): number {
+  return filterCases(outcomes, outcome).length;
 }
 
 function printRow(print: (line: string) => void, title: string, cells: readonly (string | number)[]): void {

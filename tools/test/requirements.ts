@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { outputOf, run } from "../run.ts";
+import { captureStdout, run } from "../run.ts";
 
 export interface Requirements {
   /** The suite needs root. The runner skips it for any other user. */
@@ -34,7 +34,11 @@ export const CLUSTER_PACKAGES: readonly string[] = [
 /** Returns the packages that dpkg does not list as installed. Without dpkg, that is all of them. */
 export async function findMissingPackages(packages: readonly string[]): Promise<readonly string[]> {
   if (packages.length === 0) return [];
-  const listed = await outputOf("dpkg-query", ["--show", "--showformat=${Package} ${db:Status-Status}\n", ...packages]);
+  const listed = await captureStdout("dpkg-query", [
+    "--show",
+    "--showformat=${Package} ${db:Status-Status}\n",
+    ...packages,
+  ]);
   const lines = listed.split("\n");
   return packages.filter((name) => !lines.includes(`${name} installed`));
 }
@@ -49,6 +53,6 @@ export async function installPackages(packages: readonly string[]): Promise<void
     run("apt-get", ["-qq", "-o", "DPkg::Lock::Timeout=300", ...args], { env: { DEBIAN_FRONTEND: "noninteractive" } });
   await aptGet("update");
   // Since Debian 13 the Docker client is a separate package.
-  const needsClient = packages.includes("docker.io") && await outputOf("apt-cache", ["show", "docker-cli"]) !== "";
+  const needsClient = packages.includes("docker.io") && await captureStdout("apt-cache", ["show", "docker-cli"]) !== "";
   await aptGet("install", "--yes", "--no-install-recommends", ...packages, ...(needsClient ? ["docker-cli"] : []));
 }

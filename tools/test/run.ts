@@ -30,7 +30,7 @@ export interface RunOptions {
   readonly output?: (text: Uint8Array) => void;
 }
 
-export async function denoTest({ path, suite }: TestFile, { filter, output }: RunOptions = {}): Promise<Run> {
+export async function runDenoTest({ path, suite }: TestFile, { filter, output }: RunOptions = {}): Promise<Run> {
   const startMs = performance.now();
   const junit = await Deno.makeTempFile({ prefix: "epochd-test-", suffix: ".xml" });
   try {
@@ -46,10 +46,10 @@ export async function denoTest({ path, suite }: TestFile, { filter, output }: Ru
       stderr: output === undefined ? "inherit" : "piped",
       signal: AbortSignal.timeout(FILE_TIMEOUT_MS + (suite.needs?.go ? GO_BUILD_TIMEOUT_MS : 0)),
     });
-    const isOk = output === undefined ? (await command.spawn().status).success : await collect(command, output);
+    const isOk = output === undefined ? (await command.spawn().status).success : await runBuffered(command, output);
     const text = await Deno.readTextFile(junit);
     // Deno reports tests that `--filter` excludes as skipped, so drop them.
-    const cases = casesIn(text).filter(({ outcome }) => filter === undefined || outcome !== "skipped");
+    const cases = parseJunitCases(text).filter(({ outcome }) => filter === undefined || outcome !== "skipped");
     const isBroken = !isOk && !cases.some(({ outcome }) => outcome === "failed");
     return { cases, isBroken, durationMs: performance.now() - startMs };
   } finally {
@@ -71,7 +71,7 @@ export function failSkippedTests(run: Run): Run {
   };
 }
 
-async function collect(command: Deno.Command, output: (text: Uint8Array) => void): Promise<boolean> {
+async function runBuffered(command: Deno.Command, output: (text: Uint8Array) => void): Promise<boolean> {
   const { success, stdout, stderr } = await command.output();
   output(stdout);
   if (!success) output(stderr);
@@ -82,23 +82,23 @@ async function collect(command: Deno.Command, output: (text: Uint8Array) => void
  * Parses the test cases in a JUnit report. A test step is a separate case named `TEST > STEP`, and a file that failed
  * to load has no cases.
  */
-function casesIn(junit: string): readonly TestCase[] {
+function parseJunitCases(junit: string): readonly TestCase[] {
   return junit.split("<testcase ").slice(1).map((text): TestCase => {
     const isFailed = /<(failure|error)\b/.test(text);
     return {
-      name: attribute(text, "name"),
+      name: readAttribute(text, "name"),
       outcome: isFailed ? "failed" : text.includes("<skipped") ? "skipped" : "passed",
-      ...(isFailed ? { error: attribute(text, "message") } : {}),
+      ...(isFailed ? { error: readAttribute(text, "message") } : {}),
     };
   });
 }
 
 /** Returns the value of the first XML attribute with this name, or "" if there is none. */
-function attribute(text: string, name: string): string {
-  return unescape(text.match(new RegExp(`\\b${name}="([^"]*)"`))?.[1] ?? "");
+function readAttribute(text: string, name: string): string {
+  return unescapeXml(text.match(new RegExp(`\\b${name}="([^"]*)"`))?.[1] ?? "");
 }
 
-function unescape(text: string): string {
+function unescapeXml(text: string): string {
   const entities: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" };
   return text.replace(/&(amp|lt|gt|quot|apos);/g, (_, entity: string) => entities[entity]!);
 }

@@ -2,8 +2,8 @@ import { getFromRemoteSupervisor, type RemoteAddress } from "../../api/client/re
 import { readTextNow } from "../../base/content.ts";
 import { messageOf, reason } from "../../base/errors.ts";
 import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
-import { readingOf, readingsOf } from "../../fleet/reading.ts";
-import { type Member, memberOfReading } from "../../fleet/status.ts";
+import { parseFirstServiceStatus, parseServiceStatuses } from "../../fleet/reading.ts";
+import { type Member, slotStatusToMember } from "../../fleet/status.ts";
 
 /** The flags of `epochd fleet status --hosts`. Each value is a file path. */
 export interface HostsFlags {
@@ -65,9 +65,9 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
 
 /** Converts a supervisor's status into one fleet member per service. The service is named only if there are several. */
 function toFleetMembers(node: string, status: unknown): readonly Member[] {
-  const readings = readingsOf(status);
-  if (readings.size < 2) return [{ node, ...memberOfReading(readingOf(status), Date.now()) }];
-  return [...readings].map(([service, reading]) => ({ node, service, ...memberOfReading(reading, Date.now()) }));
+  const readings = parseServiceStatuses(status);
+  if (readings.size < 2) return [{ node, ...slotStatusToMember(parseFirstServiceStatus(status), Date.now()) }];
+  return [...readings].map(([service, reading]) => ({ node, service, ...slotStatusToMember(reading, Date.now()) }));
 }
 
 interface HostEntry extends Pick<ListenAddress, "host" | "port"> {

@@ -67,7 +67,7 @@ Deno.test(
     config.loadFromClusterAndUser(cluster, { name: "test" });
     config.applySecurityAuthentication = () => Promise.resolve();
     await assert.rejects(
-      new Kubernetes(config, "edge").fleets(),
+      new Kubernetes(config, "edge").listFleets(),
       (error) => isApiServerError(error) && /is larger than/.test(String(error)),
     );
   },

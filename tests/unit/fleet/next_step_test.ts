@@ -1,6 +1,6 @@
 /** A fleet's way, step by step: what the operator does, and what it waits for. */
 import assert from "node:assert/strict";
-import { nextStep, taken } from "../../../lib/fleet/next_step.ts";
+import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
 import { type Flaw, FleetWorld, SPEC, stepText } from "../../support/fleet_world.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
@@ -173,7 +173,7 @@ Deno.test("recreate: pods are deleted in waves, and one that is not there yet co
       ...(pods[pod.name] === "ends" ? { terminating: true, endsAtMs: fleet.nowMs + 30_000 } : {}),
       differences: ["old", "ends"].includes(pods[pod.name]!) ? ["containers[ready].image"] : [],
     }));
-    return stepText(nextStep({ ...fleet, goal, pods: all, podless: 4 - all.length }));
+    return stepText(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
   };
   const old = { "pod-node2": "old", "pod-node3": "old", "pod-node4": "old" } as const;
   assert.equal(look({ "pod-node1": "old", ...old }), "pod-node1 delete");
@@ -299,12 +299,12 @@ Deno.test("the nodes of a wave begin on one look, and never more than the wave",
   world.goal = { ...OLD, bootstrap: "two" };
   const look = () => {
     const begun: string[] = [];
-    let fleet: ReturnType<typeof taken> = world.fleet;
+    let fleet: ReturnType<typeof predictFleetAfter> = world.fleet;
     while (fleet !== undefined) {
       const step = nextStep(fleet);
       world.apply(step);
       if (step.kind === "change" && step.mark?.arrived === false) begun.push(step.pod);
-      fleet = taken(fleet, step);
+      fleet = predictFleetAfter(fleet, step);
     }
     world.pass(60_000);
     return begun;

@@ -1,9 +1,9 @@
 /** What people write in an EnvoyFleet, and what they read there. */
 import assert from "node:assert/strict";
-import { readSpec } from "../../../lib/fleet/resource.ts";
-import { memoryOf, statusOf, statusSchema, unusableStatus } from "../../../lib/fleet/status.ts";
+import { parseFleetSpec } from "../../../lib/fleet/resource.ts";
+import { buildFleetStatus, buildUnusableStatus, readPersistedState, statusSchema } from "../../../lib/fleet/status.ts";
 import { formatFleets } from "../../../lib/cli/output/fleet_text.ts";
-import { readingOf } from "../../../lib/fleet/reading.ts";
+import { parseFirstServiceStatus } from "../../../lib/fleet/reading.ts";
 import { nextStep } from "../../../lib/fleet/next_step.ts";
 import { FleetWorld, SPEC } from "../../support/fleet_world.ts";
 
@@ -11,18 +11,18 @@ const GOAL = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 
 Deno.test("a spec that names a workload alone has every default; shares, names and times are read", () => {
   const workload = { kind: "DaemonSet", name: "edge" };
-  const read = readSpec({ workload: { name: "edge" } });
+  const read = parseFleetSpec({ workload: { name: "edge" } });
   assert.deepEqual(read, {
     kind: "read",
     workload,
     spec: { ...SPEC, wave: { kind: "percent", value: 25 }, holdMs: 60_000, deadlineMs: 900_000 },
   });
-  const other = readSpec({ workload, canaryNodes: ["n1"], wave: 3, resumedAt: "2026-01-01T00:00:00Z" });
+  const other = parseFleetSpec({ workload, canaryNodes: ["n1"], wave: 3, resumedAt: "2026-01-01T00:00:00Z" });
   assert.ok(other.kind === "read");
   assert.deepEqual(other.spec.canary, { kind: "named", nodes: ["n1"] });
   assert.equal(other.spec.resumedAtMs, Date.UTC(2026, 0));
   for (const wrong of [{}, { workload, wave: "0%" }, { workload, canary: 0 }, { workload, hold: "soon" }]) {
-    assert.equal(readSpec(wrong).kind, "refused", JSON.stringify(wrong));
+    assert.equal(parseFleetSpec(wrong).kind, "refused", JSON.stringify(wrong));
   }
 });
 
@@ -36,12 +36,12 @@ Deno.test("the status keeps what the operator has to remember, and an unchanged 
     world.apply(nextStep(world.fleet));
     world.pass(1_000);
   }
-  const status = statusOf(world.fleet, nextStep(world.fleet), 7, undefined);
+  const status = buildFleetStatus(world.fleet, nextStep(world.fleet), 7, undefined);
   assert.deepEqual(statusSchema.parse(status), status);
-  assert.deepEqual(memoryOf(status), world.memory);
+  assert.deepEqual(readPersistedState(status), world.memory);
   assert.deepEqual([status.phase, status.nodes, status.updated, status.failed], ["Stopped", 3, 0, 1]);
   world.pass(3_000);
-  assert.deepEqual(statusOf(world.fleet, nextStep(world.fleet), 7, status), status);
+  assert.deepEqual(buildFleetStatus(world.fleet, nextStep(world.fleet), 7, status), status);
 
   const lines = formatFleets([{ name: "edge", status }], world.nowMs, (colour, text) => `<${colour}>${text}</>`).split(
     "\n",
@@ -53,7 +53,8 @@ Deno.test("the status keeps what the operator has to remember, and an unchanged 
 
 Deno.test("what epochd says of a container: serves, stands by, is busy; a verdict that was bad and is mended speaks of before", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
-  const service = (more: object) => readingOf({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
+  const service = (more: object) =>
+    parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
   const verdict = (verdict: object) => {
     const reading = service({ verdict });
     return reading.kind === "serves" ? reading.verdict : undefined;
@@ -76,14 +77,14 @@ Deno.test("what epochd says of a container: serves, stands by, is busy; a verdic
   const standby = service({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
   assert.deepEqual(standby, { kind: "stands_by", able: "no", refusals: [{ detail: "why" }] });
   assert.equal(service({ phase: "starting" }).kind, "busy");
-  assert.equal(readingOf({}).kind, "silent");
+  assert.equal(parseFirstServiceStatus({}).kind, "silent");
 });
 
 Deno.test("a node that is silent while nothing changes is shown as silent, and not counted", () => {
   const world = new FleetWorld(3, GOAL, new Map());
   for (let turn = 0; turn < 10; turn++) world.apply(nextStep(world.fleet));
   world.nodes[1]!.silent = true;
-  const { phase, updated, members } = statusOf(world.fleet, nextStep(world.fleet), 1, undefined);
+  const { phase, updated, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);
   assert.deepEqual([phase, updated], ["Current", 2]);
   assert.deepEqual(members?.map(({ state }) => state), ["current", "silent", "current"]);
 });
@@ -91,11 +92,11 @@ Deno.test("a node that is silent while nothing changes is shown as silent, and n
 Deno.test("a fleet that the operator can't work on says why, once, and loses nothing that is remembered", () => {
   const proven = { bootstrap: "one" };
   const before = { phase: "Current", nodes: 3, updated: 3, failed: 0, proven };
-  const status = unusableStatus("it is away", 2, 0, before);
+  const status = buildUnusableStatus("it is away", 2, 0, before);
   assert.deepEqual(statusSchema.parse(status), status);
   assert.deepEqual([status.phase, status.proven, status.conditions?.[0]?.message], ["Unusable", proven, "it is away"]);
-  assert.deepEqual(unusableStatus("it is away", 2, 60_000, status), status);
-  assert.equal(unusableStatus("it is away", 2, 0, undefined).nodes, 0);
+  assert.deepEqual(buildUnusableStatus("it is away", 2, 60_000, status), status);
+  assert.equal(buildUnusableStatus("it is away", 2, 0, undefined).nodes, 0);
 });
 
 Deno.test("a status with an impossible value is a silent pod", () => {
@@ -114,14 +115,16 @@ Deno.test("a status with an impossible value is a silent pod", () => {
       { phase: { toString: 1 } },
     ]
   ) {
-    const reading = readingOf({ services: { envoy: { phase: "serving", epochs: [epoch], ...wrong } } });
+    const reading = parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...wrong } } });
     assert.match(reading.kind === "silent" ? reading.problem : reading.kind, /^its status is invalid: /);
   }
-  for (const status of [null, 7, [], { services: { envoy: null } }]) assert.equal(readingOf(status).kind, "silent");
+  for (const status of [null, 7, [], { services: { envoy: null } }]) {
+    assert.equal(parseFirstServiceStatus(status).kind, "silent");
+  }
 });
 
 Deno.test("long text in a status is cut", () => {
   const refused = [{ refusal: { name: "bootstrap_invalid", detail: "x".repeat(1e6) } }];
-  const reading = readingOf({ services: { envoy: { phase: "starting", epochs: [], refused } } });
+  const reading = parseFirstServiceStatus({ services: { envoy: { phase: "starting", epochs: [], refused } } });
   assert.equal(reading.kind === "busy" && reading.refusals[0]!.detail.length, 500);
 });

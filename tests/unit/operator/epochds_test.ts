@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { V1Pod } from "@kubernetes/client-node";
-import { Epochds } from "../../../lib/operator/epochds.ts";
+import { PodStatusPoller } from "../../../lib/operator/epochds.ts";
 
 /** Without an address it is silent at once, and says why; `host` is what it says instead. */
 function pod(ready: boolean, host?: string): V1Pod {
@@ -16,7 +16,7 @@ Deno.test("Epochds + a pod that was asked before it was Ready is asked again onc
   const key = () => {
     throw new Error(`asked ${reads.length}`);
   };
-  const epochds = new Epochds({ port: 1, serverName: "epochd", authority: () => undefined, key });
+  const epochds = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (const one of [pod(false), pod(false, "127.0.0.1"), pod(true, "127.0.0.1"), pod(true, "127.0.0.1")]) {
     const { a } = (await epochds.read([one], () => false))(one);
     reads.push(a?.kind === "silent" ? a.problem : "no silence");
@@ -29,7 +29,7 @@ Deno.test("reading one fleet keeps the cached readings of another", async () => 
   const key = () => {
     throw new Error(`request ${++requests}`);
   };
-  const epochds = new Epochds({ port: 1, serverName: "epochd", authority: () => undefined, key });
+  const epochds = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (const uid of ["a", "b", "a", "b"]) {
     await epochds.read([{ ...pod(true, "127.0.0.1"), metadata: { uid } }], () => false);
   }

@@ -1,12 +1,12 @@
 /** One leads at a time: by a Lease as the API server keeps it, and clocks that agree on nothing but seconds. */
 import assert from "node:assert/strict";
 import type { V1Lease } from "@kubernetes/client-node";
-import { Leader, LEASE_SECONDS, type Leases } from "../../../lib/operator/leader.ts";
+import { LeaderElection, LEASE_SECONDS, type Leases } from "../../../lib/operator/leader.ts";
 
 class Kept implements Leases {
   #lease: V1Lease | undefined;
   #version = 0;
-  lease = () => this.#lease === undefined ? this.#refuse(404) : Promise.resolve(structuredClone(this.#lease));
+  readLease = () => this.#lease === undefined ? this.#refuse(404) : Promise.resolve(structuredClone(this.#lease));
   createLease = (body: V1Lease) => this.#lease === undefined ? this.#keep(body) : this.#refuse(409);
   replaceLease = (body: V1Lease) =>
     body.metadata?.resourceVersion === `${this.#version}` ? this.#keep(body) : this.#refuse(409);
@@ -22,24 +22,27 @@ class Kept implements Leases {
 Deno.test("the first leads; the other one takes over when the Lease is not renewed, or at once when it is left", async () => {
   const kept = new Kept();
   let nowMs = 0;
-  const [one, two] = ["one", "two"].map((name) => new Leader(kept, "lease", name, () => nowMs)) as [Leader, Leader];
+  const [one, two] = ["one", "two"].map((name) => new LeaderElection(kept, "lease", name, () => nowMs)) as [
+    LeaderElection,
+    LeaderElection,
+  ];
   const both = async () => {
-    await Promise.all([one.campaign(), two.campaign()]);
-    return [one.leads, two.leads];
+    await Promise.all([one.acquireOrRenew(), two.acquireOrRenew()]);
+    return [one.isLeader, two.isLeader];
   };
   assert.deepEqual(await both(), [true, false]);
   nowMs += LEASE_SECONDS * 900;
-  assert.equal(one.leads, false, "who could not renew does nothing, before another one may lead");
+  assert.equal(one.isLeader, false, "who could not renew does nothing, before another one may lead");
   assert.deepEqual(await both(), [true, false]);
   for (let second = 0; second < LEASE_SECONDS; second++) {
     nowMs += 1_000;
-    await two.campaign();
-    assert.ok(!(one.leads && two.leads));
+    await two.acquireOrRenew();
+    assert.ok(!(one.isLeader && two.isLeader));
   }
   // It saw the last renewal a second late.
   nowMs += 2_000;
-  await two.campaign();
-  assert.deepEqual([one.leads, two.leads], [false, true]);
-  await two.leave();
+  await two.acquireOrRenew();
+  assert.deepEqual([one.isLeader, two.isLeader], [false, true]);
+  await two.release();
   assert.deepEqual(await both(), [true, false]);
 });

@@ -1,12 +1,12 @@
 /** What the operator answers, and to whom. */
 import assert from "node:assert/strict";
-import { Listener } from "../../../lib/operator/listener.ts";
+import { OperatorServer } from "../../../lib/operator/listener.ts";
 import { main } from "../../../lib/operator/main.ts";
 import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 Deno.test("metrics and health are for all, fleets for those who come from the pod itself by a name of its own", async () => {
-  const listener = new Listener({ host: "0.0.0.0", port: 0 });
+  const listener = new OperatorServer({ host: "0.0.0.0", port: 0 });
   try {
     const ask = async (path: string, method = "GET", host = "localhost") => {
       const connection = HttpConnection.over(await Deno.connect({ port: listener.port }), host);
@@ -25,7 +25,7 @@ Deno.test("metrics and health are for all, fleets for those who come from the po
     ]);
     assert.match((await ask("/metrics")).body, /^epochd_operator_leads 0$/m);
     const fleets = [{ name: "edge", status: { phase: "Current" } }];
-    listener.show(fleets);
+    listener.setFleets(fleets);
     const { body, headers } = await ask("/fleets");
     assert.deepEqual([JSON.parse(body), headers.get("age")], [fleets, "0"]);
     assert.equal(await statusOf("/fleets", "POST"), 405);
@@ -48,7 +48,7 @@ Deno.test("metrics and health are for all, fleets for those who come from the po
 
 Deno.test("an address that is taken is named, and nothing is begun", async () => {
   await using directory = tempDir();
-  const listener = new Listener({ host: "127.0.0.1", port: 0 });
+  const listener = new OperatorServer({ host: "127.0.0.1", port: 0 });
   try {
     const config = {
       "clusters": [{ name: "here", cluster: { server: "http://127.0.0.1:1" } }],

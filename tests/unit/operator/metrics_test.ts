@@ -23,9 +23,9 @@ Deno.test("each node is counted once, by digest, version, phase and verdict; an 
   const metrics = new OperatorMetrics();
   const lines = async (name: string) =>
     (await metrics.registry.metrics()).split("\n").filter((line) => line.startsWith(`${name}{`)).toSorted();
-  metrics.leads(true);
+  metrics.setLeader(true);
   // A new one has no status yet.
-  metrics.fleets([{ name: "edge", status }, { name: "new", status: {} }]);
+  metrics.setFleets([{ name: "edge", status }, { name: "new", status: {} }]);
   const nodes = (digest: string, version: string, phase: string, verdict: string, count: number) =>
     `epochd_fleet_nodes{fleet="edge",digest="${digest}",version="${version}",phase="${phase}",verdict="${verdict}"} ${count}`;
   const expected = [
@@ -37,8 +37,8 @@ Deno.test("each node is counted once, by digest, version, phase and verdict; an 
   const phases = (await lines("epochd_fleet_phase")).filter((line) => line.endsWith(" 1"));
   assert.deepEqual(phases, ['epochd_fleet_phase{fleet="edge",phase="Canary"} 1']);
 
-  metrics.fleets([{ name: "edge", status: { ...status, members: members.slice(1) } }]);
+  metrics.setFleets([{ name: "edge", status: { ...status, members: members.slice(1) } }]);
   assert.deepEqual(await lines("epochd_fleet_nodes"), expected.slice(0, 2), "a node that has gone is forgotten");
-  metrics.leads(false);
+  metrics.setLeader(false);
   assert.deepEqual([await lines("epochd_fleet_nodes"), await lines("epochd_fleet_phase")], [[], []]);
 });

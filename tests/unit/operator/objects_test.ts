@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import type { V1PodSpec } from "@kubernetes/client-node";
 import {
-  bootstrapPlace,
-  differences,
+  buildPodPatch,
+  buildPullContainer,
+  findBootstrapSource,
   formatSelector,
   isControlledBy,
-  patchOf,
-  podOf,
-  pullContainer,
+  listTemplateDifferences,
+  toFleetPod,
 } from "../../../lib/operator/objects.ts";
 
 const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-approved", "/x"];
@@ -24,7 +24,7 @@ const spec: V1PodSpec = {
 };
 
 Deno.test("the bootstrap's ConfigMap and key are found by epochd's arguments, also where the volume renames the key", () => {
-  assert.deepEqual(bootstrapPlace(spec), {
+  assert.deepEqual(findBootstrapSource(spec), {
     configMap: "edge-bootstrap",
     key: "envoy.yaml",
     isGated: true,
@@ -32,22 +32,22 @@ Deno.test("the bootstrap's ConfigMap and key are found by epochd's arguments, al
   });
   const items = [{ key: "main", path: "envoy.yaml" }];
   const renamed = { ...spec, volumes: [{ name: "boot", configMap: { name: "edge", items } }] };
-  assert.equal(bootstrapPlace(renamed)?.key, "main");
+  assert.equal(findBootstrapSource(renamed)?.key, "main");
   const withMore = slot("envoy-a");
   withMore.args = [...args, "--gate-bootstrap", "/etc/more/envoy.yaml"];
   withMore.volumeMounts.push({ name: "more", mountPath: "/etc/more" });
   const volumes = [...spec.volumes!, { name: "more", configMap: { name: "edge-admitted", optional: true } }];
-  const place = bootstrapPlace({ containers: [withMore], volumes });
+  const place = findBootstrapSource({ containers: [withMore], volumes });
   assert.deepEqual(place?.forNewPods, { configMap: "edge-admitted", key: "envoy.yaml" });
-  assert.equal(bootstrapPlace({ containers: [{ name: "x" }] }), undefined);
-  assert.equal(bootstrapPlace({ ...spec, volumes: [{ name: "boot", emptyDir: {} }] }), undefined);
+  assert.equal(findBootstrapSource({ containers: [{ name: "x" }] }), undefined);
+  assert.equal(findBootstrapSource({ ...spec, volumes: [{ name: "boot", emptyDir: {} }] }), undefined);
 });
 
 Deno.test("what a patch leaves at a pod is read again by the next leader", () => {
   const mark = { aspect: "bootstrap", target: "bootstrap:ab", sinceMs: 1_700_000_000_123, arrived: false } as const;
-  const patch = patchOf({ kind: "change", pod: "p", action: { kind: "admit", digests: ["ab", "cd"] }, mark }, {});
+  const patch = buildPodPatch({ kind: "change", pod: "p", action: { kind: "admit", digests: ["ab", "cd"] }, mark }, {});
   const { metadata } = patch as { metadata: { annotations: Record<string, string> } };
-  const { moves, admitted } = podOf({ metadata: { name: "p", ...metadata }, spec }, { spec }, {});
+  const { moves, admitted } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, { spec }, {});
   const { aspect, ...move } = mark;
   assert.deepEqual([moves, admitted], [{ [aspect]: move }, ["ab", "cd"]]);
 });
@@ -57,11 +57,11 @@ Deno.test("a container that ends for another image is not taken for the slot tha
   const running = (containerID: string) => ({ containerStatuses: [{ name: "envoy-b", containerID }] as never });
   const before = { metadata: { name: "p" }, spec, status: running("old") };
   const action = { kind: "set_image", slot: "b", image: "envoy:2" } as const;
-  const { metadata } = patchOf({ kind: "change", pod: "p", action }, before) as {
+  const { metadata } = buildPodPatch({ kind: "change", pod: "p", action }, before) as {
     metadata: { annotations: Record<string, string> };
   };
   const seen = (id: string) =>
-    podOf({ metadata: { name: "p", ...metadata }, spec, status: running(id) }, { spec }, { b: standby }).readings.b
+    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: running(id) }, { spec }, { b: standby }).readings.b
       ?.kind;
   assert.deepEqual([seen("old"), seen("new")], ["silent", "stands_by"]);
 });
@@ -70,11 +70,11 @@ Deno.test("an image that was pulled for a change before is pulled again: the nod
   const mark = { aspect: "images", target: "images:envoy:2", sinceMs: 1_700_000_000_123, arrived: false } as const;
   const begun = (sinceMs: number) => {
     const action = { kind: "pull", image: "envoy:2" } as const;
-    return patchOf({ kind: "change", pod: "p", action, mark: { ...mark, sinceMs } }, {}) as {
+    return buildPodPatch({ kind: "change", pod: "p", action, mark: { ...mark, sinceMs } }, {}) as {
       metadata: { annotations: Record<string, string> };
     };
   };
-  const container = pullContainer("envoy:2", { spec }, mark);
+  const container = buildPullContainer("envoy:2", { spec }, mark);
   const ephemeralContainerStatuses = [{ name: container.name, state: { terminated: { exitCode: 0 } } }] as never;
   const pulls = (sinceMs: number) => {
     const metadata = { name: "p", ...begun(sinceMs).metadata };
@@ -84,8 +84,8 @@ Deno.test("an image that was pulled for a change before is pulled again: the nod
       status: { ephemeralContainerStatuses },
     };
     // A leader that found the mark and no container makes the same one.
-    assert.equal(pullContainer("envoy:2", pod, undefined).name === container.name, sinceMs === mark.sinceMs);
-    return podOf(pod, { spec }, {}).pulls;
+    assert.equal(buildPullContainer("envoy:2", pod, undefined).name === container.name, sinceMs === mark.sinceMs);
+    return toFleetPod(pod, { spec }, {}).pulls;
   };
   assert.deepEqual(pulls(mark.sinceMs), { "envoy:2": { kind: "done" } });
   assert.deepEqual(pulls(mark.sinceMs + 60_000), {});
@@ -97,11 +97,11 @@ Deno.test("a pod differs where the template says something else, and not by imag
   pod.containers[0]!.volumeMounts!.push(added);
   pod.containers[1]!.image = "envoy:2";
   pod.containers.push({ name: "istio-proxy", image: "x" });
-  assert.deepEqual(differences(spec, pod), []);
+  assert.deepEqual(listTemplateDifferences(spec, pod), []);
   const wanted = structuredClone(spec);
   wanted.containers[0]!.args = [...args, "--base-id", "3"];
   wanted.containers[2]!.image = "epochd:2";
-  assert.deepEqual(differences(wanted, pod), ["containers[envoy-a].args", "containers[ready].image"]);
+  assert.deepEqual(listTemplateDifferences(wanted, pod), ["containers[envoy-a].args", "containers[ready].image"]);
 });
 
 Deno.test("a selector includes its matchExpressions", () => {
