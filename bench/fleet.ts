@@ -2,7 +2,7 @@
  * What the operator costs in a fleet of simulated nodes on a real API server: `fleet.ts [NODES]`, default 200. Prints JSON.
  * Owns the measurement. Must not: judge it.
  */
-import { digestOf, OperatorFixture } from "../tests/operator/scene.ts";
+import { digestOf, OperatorFixture } from "../tests/operator/fixture.ts";
 import { pause } from "../tests/support/until.ts";
 
 const count = Number(Deno.args[0] ?? 200);

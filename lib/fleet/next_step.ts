@@ -14,9 +14,9 @@ import {
   isRolloutStopped,
   type PodRolloutState,
   type Rollout,
-} from "./course.ts";
+} from "./rollout.ts";
 import { type Fleet, type FleetSpec, type Images, type NodeCount, type Pod, SLOTS, type Step } from "./model.ts";
-import { isApprovalFor, uniqueApprovals } from "./permission.ts";
+import { isApprovalFor, uniqueApprovals } from "./approval.ts";
 import { computeProgress, findServingSlot, isUnreachable } from "./progress.ts";
 
 /** Returns the single next step for the fleet, which is a `wait` if there is nothing to do. */

@@ -16,7 +16,7 @@ import {
   SLOTS,
   type SlotStatus,
 } from "./model.ts";
-import { getRetryToken, isApprovalFor } from "./permission.ts";
+import { getRetryToken, isApprovalFor } from "./approval.ts";
 
 export type Progress =
   | { readonly kind: "there" }

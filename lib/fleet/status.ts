@@ -5,7 +5,7 @@
  */
 
 import * as z from "zod";
-import { findActiveRollout, hasPassedCanaryChecks, isRolloutStopped, type Rollout } from "./course.ts";
+import { findActiveRollout, hasPassedCanaryChecks, isRolloutStopped, type Rollout } from "./rollout.ts";
 import type { Failure, Fleet, PersistedFleetState, Pod, SlotStatus, Step } from "./model.ts";
 import { findServingSlot } from "./progress.ts";
 

@@ -10,11 +10,11 @@ import { hostPort } from "../base/address.ts";
 import { messageOf, reason } from "../base/errors.ts";
 import { runtime, version } from "../base/version.ts";
 import { type ListenAddress, listenAddressExamples, parseListenAddress } from "../settings/address.ts";
-import { PodStatusPoller } from "./epochds.ts";
-import { FleetReconciler } from "./fleets.ts";
+import { PodStatusPoller } from "./status_poller.ts";
+import { FleetReconciler } from "./reconciler.ts";
 import { Kubernetes } from "./kubernetes.ts";
 import { LeaderElection } from "./leader.ts";
-import { OperatorServer } from "./listener.ts";
+import { OperatorServer } from "./server.ts";
 import { createOperatorLog, type OperatorLog } from "./log.ts";
 
 interface Flags {

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { parse, parseAllDocuments, stringify } from "yaml";
-import { OperatorServer } from "../../lib/operator/listener.ts";
+import { OperatorServer } from "../../lib/operator/server.ts";
 import { createFixture } from "../integration/fixture.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { debianProgram } from "../support/system/debian_program.ts";

@@ -15,8 +15,8 @@ import { operatorImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
 import { until, type UntilOptions } from "../support/until.ts";
-import { createApiSecrets } from "./access.ts";
-import { badImage, fleetBootstrap } from "./bad_news.ts";
+import { createApiSecrets } from "./api_secrets.ts";
+import { badImage, fleetBootstrap } from "./bad_versions.ts";
 import { type ByNode, FleetTraffic } from "./fleet_traffic.ts";
 
 export const NODES: readonly string[] = ["node1", "node2", "node3"];

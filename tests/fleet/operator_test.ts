@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { clusterObstacle } from "../cluster/support/cluster.ts";
 import { endNode } from "../cluster/support/node.ts";
 import { hasOpenssl } from "../support/certificates.ts";
-import { assertOnlyOneNodeFailed, fleetBootstrap } from "./bad_news.ts";
+import { assertOnlyOneNodeFailed, fleetBootstrap } from "./bad_versions.ts";
 import { envoyImageName, Fleet, NODES } from "./fleet.ts";
 import { assertNoFailedRequests } from "./fleet_traffic.ts";
 

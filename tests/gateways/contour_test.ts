@@ -16,8 +16,8 @@ import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
 import { runHandoffSteps, SLOW_PROBE, startSteadyTraffic } from "./handoffs.ts";
-import { dnsSkipReason, startDnsServer } from "./names.ts";
-import { GatewayController } from "./program.ts";
+import { dnsSkipReason, startDnsServer } from "./dns.ts";
+import { GatewayController } from "./controller.ts";
 import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
 const program = new GatewayController("github.com/projectcontour/contour", "v1.33.8", "cmd/contour");

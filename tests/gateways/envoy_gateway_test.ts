@@ -12,8 +12,8 @@ import { onlyPod } from "../cluster/support/pods.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { runHandoffSteps, SLOW_PROBE } from "./handoffs.ts";
-import { dnsSkipReason, startDnsServer } from "./names.ts";
-import { GatewayController } from "./program.ts";
+import { dnsSkipReason, startDnsServer } from "./dns.ts";
+import { GatewayController } from "./controller.ts";
 import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
 const program = new GatewayController("github.com/envoyproxy/gateway", "v1.9.1", "cmd/envoy-gateway");

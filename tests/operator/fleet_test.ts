@@ -9,7 +9,7 @@ import { Kubernetes } from "../../lib/operator/kubernetes.ts";
 import { binariesObstacle } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
-import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./scene.ts";
+import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./fixture.ts";
 
 const skipReason = await binariesObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
 const suffix = skipReason === undefined ? "" : ` (${skipReason})`;

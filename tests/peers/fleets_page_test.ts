@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { nextStep } from "../../lib/fleet/next_step.ts";
 import { buildFleetStatus, type FleetStatus } from "../../lib/fleet/status.ts";
-import { OperatorServer } from "../../lib/operator/listener.ts";
+import { OperatorServer } from "../../lib/operator/server.ts";
 import { chromiumObstacle, openBrowser } from "../support/peers/chromium.ts";
 import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";

@@ -15,7 +15,7 @@ import {
   type SlotStatus,
   type Step,
 } from "../../lib/fleet/model.ts";
-import { getRetryToken, isApprovalFor } from "../../lib/fleet/permission.ts";
+import { getRetryToken, isApprovalFor } from "../../lib/fleet/approval.ts";
 
 export const SPEC: FleetSpec = {
   canary: { kind: "nodes", value: 1 },

@@ -2,7 +2,7 @@ import { getFromRemoteSupervisor, type RemoteAddress } from "../../api/client/re
 import { readTextNow } from "../../base/content.ts";
 import { messageOf, reason } from "../../base/errors.ts";
 import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
-import { parseFirstServiceStatus, parseServiceStatuses } from "../../fleet/reading.ts";
+import { parseFirstServiceStatus, parseServiceStatuses } from "../../fleet/status_parser.ts";
 import { type Member, slotStatusToMember } from "../../fleet/status.ts";
 
 /** The flags of `epochd fleet status --hosts`. Each value is a file path. */

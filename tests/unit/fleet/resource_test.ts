@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { parseFleetSpec } from "../../../lib/fleet/resource.ts";
 import { buildFleetStatus, buildUnusableStatus, readPersistedState, statusSchema } from "../../../lib/fleet/status.ts";
 import { formatFleets } from "../../../lib/cli/output/fleet_text.ts";
-import { parseFirstServiceStatus } from "../../../lib/fleet/reading.ts";
+import { parseFirstServiceStatus } from "../../../lib/fleet/status_parser.ts";
 import { nextStep } from "../../../lib/fleet/next_step.ts";
 import { FleetWorld, SPEC } from "../../support/fleet_world.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { V1Pod } from "@kubernetes/client-node";
-import { PodStatusPoller } from "../../../lib/operator/epochds.ts";
+import { PodStatusPoller } from "../../../lib/operator/status_poller.ts";
 
 /** Without an address it is silent at once, and says why; `host` is what it says instead. */
 function pod(ready: boolean, host?: string): V1Pod {

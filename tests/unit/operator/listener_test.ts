@@ -1,6 +1,6 @@
 /** What the operator answers, and to whom. */
 import assert from "node:assert/strict";
-import { OperatorServer } from "../../../lib/operator/listener.ts";
+import { OperatorServer } from "../../../lib/operator/server.ts";
 import { main } from "../../../lib/operator/main.ts";
 import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { tempDir } from "../../support/tempdir.ts";

@@ -9,7 +9,7 @@ import { oneLine } from "../observe/words.ts";
 import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
 import { messageOf } from "../base/errors.ts";
 import type { Slot, SlotStatus } from "../fleet/model.ts";
-import { parseFirstServiceStatus } from "../fleet/reading.ts";
+import { parseFirstServiceStatus } from "../fleet/status_parser.ts";
 import { hasSlots, isReady } from "./objects.ts";
 
 /** How to connect and authenticate to the epochd API of the pods. */

@@ -5,7 +5,7 @@
  */
 
 import { type Aspect, ASPECTS, type Failure, type Fleet, type Goal, type Pod } from "./model.ts";
-import { formatApproval, uniqueApprovals } from "./permission.ts";
+import { formatApproval, uniqueApprovals } from "./approval.ts";
 import { computeProgress, findServingSlot, isUnreachable, type Progress } from "./progress.ts";
 
 /** The rollout of one aspect of the goal (template, bootstrap or images) to all pods of a fleet. */

@@ -11,7 +11,7 @@ import type { Failure, Fleet, Goal, PersistedFleetState, Pod, Step } from "../fl
 import { nextStep, predictFleetAfter } from "../fleet/next_step.ts";
 import { parseFleetSpec } from "../fleet/resource.ts";
 import { buildFleetStatus, buildUnusableStatus, type FleetStatus, readPersistedState } from "../fleet/status.ts";
-import type { PodStatusPoller } from "./epochds.ts";
+import type { PodStatusPoller } from "./status_poller.ts";
 import {
   describePermanentError,
   type FleetObject,
