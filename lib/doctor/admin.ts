@@ -7,7 +7,7 @@
 import { dirname } from "node:path";
 import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
 import { addressText } from "../base/address.ts";
-import type { CheckedService, ServingEnvoy } from "./checked_service.ts";
+import type { CheckedService, ServingEnvoy } from "./check.ts";
 import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
 
 /**

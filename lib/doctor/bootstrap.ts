@@ -12,7 +12,7 @@ import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
 import { type CheckResult, fail, type Finding, ok, unknown, warn } from "./finding.ts";
-import type { CheckedService } from "./checked_service.ts";
+import type { CheckedService } from "./check.ts";
 import { asTree, field, list, type Tree } from "../base/proto_json.ts";
 
 /**

@@ -9,7 +9,7 @@ import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { shortDigest } from "../observe/words.ts";
 import type { RefusalName } from "../core/model/refusal.ts";
 import { type CheckResult, fail, type Finding, ok, unknown } from "./finding.ts";
-import type { CheckedService } from "./checked_service.ts";
+import type { CheckedService } from "./check.ts";
 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {

@@ -1,6 +1,6 @@
 import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
 import { type CheckResult, fail, ok, unknown } from "./finding.ts";
-import { type CheckedService, tryReadText } from "./checked_service.ts";
+import { type CheckedService, tryReadText } from "./check.ts";
 
 /** Checks that Envoy would really outlive epochd if `--on-supervisor-death serve` is set. */
 export function checkSupervisorDeath({ root, config, supervisor, serving, inPod }: CheckedService): CheckResult {

@@ -1,5 +1,5 @@
 import { closeQuietly, type Connection, type ConnectionLimits, type Handler, serveConnection } from "./connection.ts";
-import { findLargestClientGroup, getClientNetwork } from "./crowd.ts";
+import { findLargestClientGroup, getClientNetwork } from "./client_network.ts";
 import { problemResponse } from "./problem_json.ts";
 
 /** The per-connection limits, and the number of connections that one listener serves concurrently. */

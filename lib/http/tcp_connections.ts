@@ -1,5 +1,5 @@
 import { closeQuietly, type Connection, discardUntilClosed } from "./connection.ts";
-import { getClientNetwork } from "./crowd.ts";
+import { getClientNetwork } from "./client_network.ts";
 import type { PortLimits } from "./descriptors.ts";
 
 /**

@@ -7,7 +7,7 @@
 
 import { findBlockedAdminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { INPUT_FILE_FIELDS } from "../bootstrap/named_files.ts";
+import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
 import { findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 import { maskValues } from "../reasons/mask.ts";

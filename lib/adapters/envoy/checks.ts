@@ -9,7 +9,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { type Ran, type Run, runBounded } from "../processes/bounded_run.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
-import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/stated_reason.ts";
+import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/envoy_error.ts";
 import { execRefusal } from "../processes/child_process.ts";
 
 const SIGKILL_EXIT_CODE = 137;

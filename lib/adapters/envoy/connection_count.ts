@@ -8,7 +8,7 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RemainingConnections } from "../../core/model/event.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { AskedEnvoy } from "../../runtime/service/ports.ts";
-import type { IdlePredecessorDetector } from "../metrics/idle_witness.ts";
+import type { IdlePredecessorDetector } from "../metrics/idle_predecessor.ts";
 import type { StaleConnectionCounter } from "../metrics/stale_count.ts";
 import { countAccepted, readListening } from "../sockets/listening_sockets.ts";
 import { buildGaugesUrl, type EnvoyAdmin, parseStats, sumConnections } from "./admin.ts";

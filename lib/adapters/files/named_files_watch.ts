@@ -1,6 +1,6 @@
 // Owns: noticing that a file changed which the bootstrap names and Envoy does not read again by itself. Must not: ask for a new epoch.
 
-import { findReferencedFiles, type ReferencedFile, type ReloadTrigger } from "../bootstrap/named_files.ts";
+import { findReferencedFiles, type ReferencedFile, type ReloadTrigger } from "../bootstrap/referenced_files.ts";
 import { ContentWatch } from "./file_watch.ts";
 
 export interface NamedFilesOptions {

@@ -17,8 +17,8 @@ import { Sums } from "../../observe/metrics/sums.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import { connectToAdmin, getStream, getText, HttpStatusError } from "./own_admin.ts";
-import type { CounterOffsetsFile, SavedCounterOffsets } from "./sums_file.ts";
+import { connectToAdmin, getStream, getText, HttpStatusError } from "./admin_connection.ts";
+import type { CounterOffsetsFile, SavedCounterOffsets } from "./counter_offsets_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 const PROMETHEUS_PATH = "/stats/prometheus";

@@ -10,7 +10,7 @@ import type { Epoch } from "../../core/model/epoch.ts";
 import { buildGaugesUrl, parseStats } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { connectToAdmin, getText } from "./own_admin.ts";
+import { connectToAdmin, getText } from "./admin_connection.ts";
 
 /**
  * The timeout is generous because there is only one attempt: a draining Envoy closes the connection after one response.

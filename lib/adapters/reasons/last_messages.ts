@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
-import { extractEnvoyError, loadSecretMasker } from "./stated_reason.ts";
+import { extractEnvoyError, loadSecretMasker } from "./envoy_error.ts";
 
 /**
  * Matches the log line that Envoy writes before it aborts. Before a normal error exit it writes a bare message instead;

@@ -1,7 +1,7 @@
 // Owns: connections that have not shaken hands yet: how many there are, in all and by address, and their end. Must not: shake hands.
 
 import type { Socket } from "node:net";
-import { findLargestClientGroup, getClientNetwork } from "../../http/crowd.ts";
+import { findLargestClientGroup, getClientNetwork } from "../../http/client_network.ts";
 
 interface HalfOpen {
   readonly socket: Socket;

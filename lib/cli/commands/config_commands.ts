@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { type ConfigChangeParams, createApiClient } from "../../api/client/client.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
 import { absolutePath } from "../../base/start_directory.ts";
-import { findClosestMatch } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/closest_match.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import { oneLine } from "../../observe/words.ts";

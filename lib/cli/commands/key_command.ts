@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { createKey, formatEntry, isKeyId, type KeyEntry, parseKeys } from "../../api/auth/keys.ts";
 import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../settings/client_role.ts";
-import { findClosestMatch } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/closest_match.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
 import { oneLine } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";

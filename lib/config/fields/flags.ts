@@ -5,7 +5,7 @@
  * @module
  */
 
-import { findClosestMatch } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/closest_match.ts";
 import type { FieldDescription } from "../../settings/field.ts";
 import { sectionFields, type SectionName, sectionNames } from "./schema.ts";
 import { serviceFieldDescriptions } from "../../settings/service_schema.ts";

@@ -5,7 +5,7 @@
  */
 
 import type * as z from "zod";
-import { findClosestMatch } from "../../base/nearest.ts";
+import { findClosestMatch } from "../../base/closest_match.ts";
 
 /** A configuration error: the setting, its value, and what was expected instead. */
 export interface Problem {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { findLargestClientGroup, getClientNetwork } from "../../../lib/http/crowd.ts";
+import { findLargestClientGroup, getClientNetwork } from "../../../lib/http/client_network.ts";
 
 Deno.test("a crowd is one IPv4 address, or one network of IPv6", () => {
   const clients = ["2001:db8::1", "2001:db8:0:0:ffff::2", "2001:db8:0:1::1", "10.0.0.1", "10.0.0.2", "::ffff:10.0.0.1"];

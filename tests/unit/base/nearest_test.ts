@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { findClosestMatch } from "../../../lib/base/nearest.ts";
+import { findClosestMatch } from "../../../lib/base/closest_match.ts";
 
 const known = ["drain_time", "debounce", "base_id", "poll", "jitter"];
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { checkNames } from "../../../lib/doctor/examine.ts";
+import { checkNames } from "../../../lib/doctor/run_checks.ts";
 import { projectDir } from "../../../tools/toolchain.ts";
 
 Deno.test("docs/observability.md lists every check of doctor, and no other", () => {

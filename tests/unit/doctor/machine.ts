@@ -5,7 +5,7 @@ import { dirname } from "node:path";
 import { type ServiceConfig, toServiceConfig } from "../../../lib/settings/service_config.ts";
 import { serviceSchema } from "../../../lib/settings/service_schema.ts";
 import type { EpochStatus } from "../../../lib/core/status/status.ts";
-import type { CheckedService } from "../../../lib/doctor/checked_service.ts";
+import type { CheckedService } from "../../../lib/doctor/check.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
 export const ENVOY = 812;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { NamedFilesWatch } from "../../../../lib/adapters/files/named_files_watch.ts";
-import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/named_files.ts";
+import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/referenced_files.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 

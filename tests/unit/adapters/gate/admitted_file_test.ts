@@ -1,7 +1,7 @@
 // Which bootstraps a file lets through: the one that runs always, another one by its digest.
 
 import assert from "node:assert/strict";
-import { ApprovalFile } from "../../../../lib/adapters/gate/admitted_file.ts";
+import { ApprovalFile } from "../../../../lib/adapters/gate/approval_file.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import { tempDir } from "../../../support/tempdir.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { HttpConnection, ResponseTimeout } from "../../../../lib/adapters/http/http_client.ts";
-import { getText, HttpStatusError } from "../../../../lib/adapters/metrics/own_admin.ts";
+import { getText, HttpStatusError } from "../../../../lib/adapters/metrics/admin_connection.ts";
 import { readLimited } from "../../../../lib/base/limited_read.ts";
 
 /** Connects to a new server. `clientPorts` collects the source port of every request that the server receives. */

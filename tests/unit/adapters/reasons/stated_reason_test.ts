@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { extractEnvoyError } from "../../../../lib/adapters/reasons/stated_reason.ts";
+import { extractEnvoyError } from "../../../../lib/adapters/reasons/envoy_error.ts";
 
 Deno.test("statedReason: the one line that helps", () => {
   const start = "error initializing configuration '/state/x.yaml': ";

@@ -10,13 +10,13 @@ import { checkBootstrap } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckResult, type Finding, unknown } from "./finding.ts";
 import { checkMemory } from "./memory.ts";
-import type { CheckedService } from "./checked_service.ts";
-import { checkReferencedFiles } from "./named_files.ts";
+import type { CheckedService } from "./check.ts";
+import { checkReferencedFiles } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSegment, checkShmDir } from "./shared_memory.ts";
 import { checkStandIn } from "./stand_in.ts";
 import { checkSupervisorDeath } from "./supervisor_death.ts";
-import { checkTiming } from "./timing.ts";
+import { checkTiming } from "./lifecycle.ts";
 import { checkThreads, checkWorkers } from "./workers.ts";
 import { reason } from "../base/errors.ts";
 

@@ -1,7 +1,7 @@
 import { formatDuration } from "../base/duration.ts";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
 import { type CheckResult, fail, ok, warn } from "./finding.ts";
-import type { CheckedService } from "./checked_service.ts";
+import type { CheckedService } from "./check.ts";
 
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.

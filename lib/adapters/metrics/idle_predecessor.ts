@@ -3,7 +3,7 @@ import type { Connections } from "../../core/model/event.ts";
 import { CONNECTION_STATS_URL, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminHolder } from "../sockets/admin_holder.ts";
-import { connectToAdmin, getText } from "./own_admin.ts";
+import { connectToAdmin, getText } from "./admin_connection.ts";
 
 const IDLE_TIMEOUT_MS = 1_000;
 

@@ -1,7 +1,7 @@
-import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/named_files.ts";
+import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { oneLine, plural } from "../observe/words.ts";
-import type { CheckedService } from "./checked_service.ts";
+import type { CheckedService } from "./check.ts";
 import { type CheckResult, ok, warn } from "./finding.ts";
 
 /**
