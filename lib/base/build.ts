@@ -18,7 +18,7 @@ export interface Build {
   /** The version of the Deno that bundled the code. It can differ from the runtime in the executable. */
   readonly bundler: string;
   /** The PyPI package that the substitute runtime was extracted from, as `name==version`. Absent for Deno's own. */
-  readonly substitutePin?: string | undefined;
+  readonly substitutePin?: string;
 }
 
 /** Describes where the Deno runtime in an executable came from. The first word is `official` or `substitute`. */

@@ -7,8 +7,7 @@
 import { dirname } from "node:path";
 import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
 import { addressText } from "../base/address.ts";
-import type { CheckedService, ServingEnvoy } from "./check.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
+import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
 /**
  * Checks that the serving epoch responds on its admin address, and that no other user can take over its admin socket.

@@ -13,8 +13,7 @@ import {
 } from "../adapters/envoy/hot_restart_sockets.ts";
 import { boundFiles } from "../adapters/system/unix_names.ts";
 import { chooseHotRestartSockets } from "../settings/service_config.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, tryReadText } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
 
 /** Checks that the base id is free or used only by this supervisor's Envoys, unless `--cross-pod` is set. */

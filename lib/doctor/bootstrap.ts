@@ -11,8 +11,7 @@ import { slotsOf } from "../adapters/binary_store/slots.ts";
 import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
-import { type CheckResult, fail, type Finding, ok, unknown, warn } from "./finding.ts";
-import type { CheckedService } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
 import { asTree, field, list, type Tree } from "../base/proto_json.ts";
 
 /**

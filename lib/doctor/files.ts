@@ -7,8 +7,7 @@
 import { hearOf } from "../adapters/system/directory_news.ts";
 import { dirname } from "node:path";
 import { isMountPoint } from "../adapters/system/mounts.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, tryReadText } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
 import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";

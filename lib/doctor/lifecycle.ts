@@ -1,7 +1,13 @@
+/**
+ * `epochd doctor` checks of the drain and shutdown timeouts, and of what happens to Envoy if epochd dies.
+ *
+ * @module
+ */
+
 import { formatDuration } from "../base/duration.ts";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
-import { type CheckResult, fail, ok, warn } from "./finding.ts";
-import type { CheckedService } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
+import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
 
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
@@ -38,4 +44,23 @@ export function checkTiming({ config, inPod }: CheckedService): readonly CheckRe
   if (findings.length > 0) return findings;
   const grace = gracePeriodMs === 0 ? "shutdown has no deadline" : `grace_period ${formatDuration(gracePeriodMs)}`;
   return [ok(`drain_time ${drain} < parent_shutdown_time ${parent}, ${grace}`)];
+}
+
+/** Checks that Envoy would really outlive epochd if `--on-supervisor-death serve` is set. */
+export function checkSupervisorDeath({ root, config, supervisor, serving, inPod }: CheckedService): CheckResult {
+  if (config.onSupervisorDeath === "end") return ok("Envoy exits when epochd does (--on-supervisor-death end)");
+  if (supervisor === undefined || serving === undefined) {
+    const problem = servingProblem({ ...thisPlace(), inPod });
+    if (problem !== undefined) return fail(problem, "meet this requirement, or use --on-supervisor-death end");
+    return ok("Envoy will be started so that it outlives epochd (--on-supervisor-death serve)");
+  }
+  const parent = Number(/^PPid:\s+(\d+)/m.exec(tryReadText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN);
+  if (Number.isNaN(parent)) return unknown("cannot determine the parent of the Envoy process");
+  if (parent === supervisor.pid) {
+    return fail(
+      `epoch ${serving.epoch} is a child of epochd and exits with it`,
+      "restart epochd: --on-supervisor-death serve applies only to epochs that were started with it",
+    );
+  }
+  return ok(`epoch ${serving.epoch} is a child of process ${parent} and outlives epochd`);
 }

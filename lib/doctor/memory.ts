@@ -1,6 +1,5 @@
 import { ancestry } from "../adapters/system/cpus.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, formatBytes, tryReadText } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, formatBytes, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /**
  * Doctor warns if two Envoys would use more than this fraction of the memory limit, since a load spike could then

@@ -8,8 +8,7 @@ import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { shortDigest } from "../observe/words.ts";
 import type { RefusalName } from "../core/model/refusal.ts";
-import { type CheckResult, fail, type Finding, ok, unknown } from "./finding.ts";
-import type { CheckedService } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown } from "./check.ts";
 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
@@ -18,7 +17,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
   try {
     const preflight = new EnvoyPreflight({
       envoyPath: config.envoyPath,
-      ...(slots === undefined ? {} : { executable: () => slots.executable() }),
+      executable: slots && (() => slots.executable()),
       bootstrapPath: config.envoyConfig,
       flags: () => ({
         baseId: config.baseId,
@@ -27,7 +26,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
         parentShutdownTimeMs: config.parentShutdownTimeMs,
         userArgs: config.envoyArgs,
       }),
-      ...(config.adminAddress === undefined ? {} : { adminAddress: config.adminAddress }),
+      adminAddress: config.adminAddress,
       binaries: new BinaryDigests(),
       snapshots: new Snapshots(directory),
       checks: new EnvoyChecks(),
@@ -42,7 +41,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       depth: "full",
       provenKeys: [],
       joining: false,
-      ...(servingVersion === undefined ? {} : { hotRestartVersion: servingVersion }),
+      hotRestartVersion: servingVersion,
     }, new AbortController().signal);
     if (outcome.kind === "passed") {
       return buildPassedFindings(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, servingVersion);

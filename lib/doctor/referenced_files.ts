@@ -1,8 +1,7 @@
 import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { oneLine, plural } from "../observe/words.ts";
-import type { CheckedService } from "./check.ts";
-import { type CheckResult, ok, warn } from "./finding.ts";
+import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
 
 /**
  * Reports which files referenced by the bootstrap Envoy reloads by itself, and warns about symbolic links whose updates

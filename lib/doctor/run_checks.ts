@@ -8,15 +8,13 @@ import { checkAdmin, checkRejectedXdsUpdates } from "./admin.ts";
 import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "./base_id.ts";
 import { checkBootstrap } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
-import { type CheckResult, type Finding, unknown } from "./finding.ts";
+import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
 import { checkMemory } from "./memory.ts";
-import type { CheckedService } from "./check.ts";
 import { checkReferencedFiles } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSegment, checkShmDir } from "./shared_memory.ts";
 import { checkStandIn } from "./stand_in.ts";
-import { checkSupervisorDeath } from "./supervisor_death.ts";
-import { checkTiming } from "./lifecycle.ts";
+import { checkSupervisorDeath, checkTiming } from "./lifecycle.ts";
 import { checkThreads, checkWorkers } from "./workers.ts";
 import { reason } from "../base/errors.ts";
 

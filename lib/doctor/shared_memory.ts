@@ -5,8 +5,7 @@
  */
 
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, tryReadText } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
 
 /** Checks that /dev/shm is a writable tmpfs. */

@@ -1,6 +1,6 @@
 import { accessSync, constants } from "node:fs";
 import { standInProgram } from "../native/stand_in/location.ts";
-import { type CheckResult, ok, warn } from "./finding.ts";
+import { type CheckResult, ok, warn } from "./check.ts";
 
 /**
  * Checks that the stand-in program, which replaces a predecessor that dies while draining, is installed next to this

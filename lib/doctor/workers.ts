@@ -5,8 +5,7 @@
  */
 
 import { ancestry, countUsableCpus } from "../adapters/system/cpus.ts";
-import { type CheckResult, fail, ok, unknown, warn } from "./finding.ts";
-import { type CheckedService, tryReadText } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */
 export function checkWorkers({ root, config: { concurrency }, serving }: CheckedService): CheckResult {

@@ -179,11 +179,7 @@ function toRequest({ head, body }: ReceivedRequest, stream?: ReadableStream<Uint
     return new Request(`http://epochd${head.target}`, {
       method: FORBIDDEN_METHODS.has(head.method) ? `x-${head.method}` : head.method,
       headers: head.headers,
-      ...(stream !== undefined
-        ? { body: stream }
-        : body.length === 0 || BODILESS_METHODS.has(head.method)
-        ? {}
-        : { body: new Uint8Array(body) }),
+      body: stream ?? (body.length === 0 || BODILESS_METHODS.has(head.method) ? undefined : new Uint8Array(body)),
     });
   } catch {
     return undefined;

@@ -45,7 +45,7 @@ export function problemResponse(problem: HttpProblem, refusal?: Refusal): Respon
     title: name.replaceAll("_", " "),
     status,
     detail,
-    ...(refusal === undefined ? {} : { refusal: refusal.name }),
+    refusal: refusal?.name,
     ...subject,
   };
   return new Response(`${JSON.stringify(details)}\n`, {
@@ -58,7 +58,7 @@ export function problemResponse(problem: HttpProblem, refusal?: Refusal): Respon
 export function refusalResponse(refusal: Refusal, service: string, request?: string): Response {
   const { name, detail } = refusal;
   return problemResponse(
-    { status: 409, name, detail, service, ...(request === undefined ? {} : { request }) },
+    { status: 409, name, detail, service, request },
     refusal,
   );
 }

@@ -69,7 +69,7 @@ export class EnvoyAdmin implements Admin {
     const result = await this.request(admin, pid, "GET", "/server_info");
     if (result.kind === "none") {
       const stalled = this.#findBlockedOutput(pid);
-      return { kind: "silent", why: result.why, detail: result.detail, ...(stalled === undefined ? {} : { stalled }) };
+      return { kind: "silent", why: result.why, detail: result.detail, stalled };
     }
     const identity = result.status === 200 ? parseServerInfo(result.body) : undefined;
     if (identity !== undefined) return { kind: "answered", identity };

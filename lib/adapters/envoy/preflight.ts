@@ -114,7 +114,7 @@ export class EnvoyPreflight implements Preflight {
     if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
     const proof = await this.#computePeerFingerprint(envoyPath, bootstrap.digest, read.value.namedFiles);
     const plan: Plan = {
-      ...(proof === undefined ? {} : { proof }),
+      proof,
       key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
       ...looked,
       bootstrapPath: snapshot.path,
@@ -244,7 +244,7 @@ export class EnvoyPreflight implements Preflight {
 
   #recordPass(plan: Plan, files: string, known?: ValidationShortcut): PreflightOutcome {
     this.#fileStatsAtLastPass.set(plan.key, files);
-    return { kind: "passed", plan, cached: known !== undefined, ...(known === undefined ? {} : { known }) };
+    return { kind: "passed", plan, cached: known !== undefined, known };
   }
 
   #readBootstrap(

@@ -150,7 +150,7 @@ export class SharedMemory implements Segment {
 
   listSockets(): Promise<HotRestartSocket[]> {
     const { socketPath: path } = this.options;
-    return readHotRestartSockets(this.baseId, { procDir: this.#procDir, ...(path === undefined ? {} : { path }) });
+    return readHotRestartSockets(this.baseId, { procDir: this.#procDir, path });
   }
 
   async vitals(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
@@ -176,7 +176,7 @@ export class SharedMemory implements Segment {
         detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
           hasNoListener ? ", it has no listening socket" : ""
         }`,
-        ...(listens === undefined ? {} : { listens }),
+        listens,
       };
       this.#lastHealthy = undefined;
       if (parent !== undefined && by?.admin !== undefined && by.traffic !== undefined) {

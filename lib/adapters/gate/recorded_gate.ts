@@ -19,7 +19,7 @@ export interface GateBackend {
 
 interface GateFileContent extends GateRecord {
   /** How many times epochd has started since an epoch with the last approved bootstrap was LIVE. */
-  readonly starts?: number | undefined;
+  readonly starts?: number;
 }
 
 /** The gate state that a supervisor loads at startup. */

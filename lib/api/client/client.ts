@@ -186,7 +186,7 @@ const DEFAULT_TIMEOUT_MS = 10_000;
  */
 export function createApiClient(
   socketPath: string,
-  { answerMs = DEFAULT_TIMEOUT_MS, reason }: { readonly answerMs?: number; readonly reason?: string | undefined } = {},
+  { answerMs = DEFAULT_TIMEOUT_MS, reason }: { readonly answerMs?: number; readonly reason?: string } = {},
 ): Client {
   const socket: ApiEndpoint = { path: socketPath, reason };
   return {
@@ -280,10 +280,10 @@ interface ApiEndpoint {
 
 async function callApi<T>({ path: socket, reason }: ApiEndpoint, request: ApiRequest): Promise<ApiResult<T>> {
   const { method, target } = request;
-  const more = reason === undefined || method === "GET"
-    ? {}
-    : { target: `${target}${target.includes("?") ? "&" : "?"}reason=${encodeURIComponent(reason)}` };
-  const response = await sendRequest(socket, { ...request, ...more });
+  const reasonParameter = reason === undefined || method === "GET"
+    ? ""
+    : `${target.includes("?") ? "&" : "?"}reason=${encodeURIComponent(reason)}`;
+  const response = await sendRequest(socket, { ...request, target: target + reasonParameter });
   return "why" in response ? response : await readJsonResponse(socket, response);
 }
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { checkBootstrap } from "../../../lib/doctor/bootstrap.ts";
-import type { Finding } from "../../../lib/doctor/finding.ts";
+import type { Finding } from "../../../lib/doctor/check.ts";
 import { machine } from "./machine.ts";
 
 async function findingsOf(bootstrap: unknown, version = "x/1.39.3/y", config: Record<string, unknown> = {}) {

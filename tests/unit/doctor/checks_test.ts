@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "../../../lib/doctor/files.ts";
-import type { CheckResult } from "../../../lib/doctor/finding.ts";
+import type { CheckResult } from "../../../lib/doctor/check.ts";
 import { checkMemory } from "../../../lib/doctor/memory.ts";
 import { checkReferencedFiles } from "../../../lib/doctor/referenced_files.ts";
 import { checkSegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
 import { checkStandIn } from "../../../lib/doctor/stand_in.ts";
-import { checkSupervisorDeath } from "../../../lib/doctor/supervisor_death.ts";
-import { checkTiming } from "../../../lib/doctor/lifecycle.ts";
+import { checkSupervisorDeath, checkTiming } from "../../../lib/doctor/lifecycle.ts";
 import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
 import { checkThreads, checkWorkers } from "../../../lib/doctor/workers.ts";
 import { ENVOY, epoch, EPOCHD, machine, segment, socketLine } from "./machine.ts";

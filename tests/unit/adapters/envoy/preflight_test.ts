@@ -88,6 +88,7 @@ Deno.test("preflight: a plan of what was looked at, run from its snapshot", () =
     const { plan, cached } = passed(await preflight.run(full, never));
     strictEqual(cached, false);
     deepStrictEqual({ ...plan, key: "", binaryDigest: "" }, {
+      proof: undefined,
       key: "",
       bootstrapDigest: sha256(BOOTSTRAP),
       binaryDigest: "",

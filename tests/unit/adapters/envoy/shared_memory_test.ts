@@ -114,10 +114,12 @@ Deno.test("vitals: alive needs a running process and its own generation's parent
     deepStrictEqual(await vitals("S", own), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
+      listens: undefined,
     });
     deepStrictEqual(await vitals("D", own), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
+      listens: undefined,
     });
     deepStrictEqual(await vitals("T", own), { alive: false, detail: "process 42 is stopped" });
     deepStrictEqual(await vitals("Z", own), { alive: false, detail: "process 42 is a zombie" });
@@ -131,6 +133,7 @@ Deno.test("vitals: alive needs a running process and its own generation's parent
       deepStrictEqual(await vitals("S", [other]), {
         alive: false,
         detail: "process 42 is running, the parent socket of epoch 4 is gone",
+        listens: undefined,
       });
     }
     deepStrictEqual(await fake.segment.vitals(43, 4), { alive: false, detail: "process 43 is gone" });
