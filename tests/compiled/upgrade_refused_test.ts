@@ -21,7 +21,7 @@ Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on proba
   assert.equal(pushed.code, 0, pushed.stderr);
   const refused = await fixture.upgrade(fixture.other);
   assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /refused \(busy\): service envoy has an executable on trial/);
+  assert.match(refused.stderr, /refused \(busy\): service envoy has a binary on trial/);
   const upgraded = await until("the probation has ended", async () => {
     const result = await fixture.upgrade(fixture.other);
     return result.code === 0 && result;

@@ -331,5 +331,5 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
   assert.equal(readStoreLink(fixture, "current"), undefined);
   const alone = await epochd.command("rollback", "--drained");
-  assert.deepEqual([alone.code, /--drained: expected --binary/.test(alone.stderr)], [2, true], alone.stderr);
+  assert.deepEqual([alone.code, /--drained: requires --binary/.test(alone.stderr)], [2, true], alone.stderr);
 });
