@@ -25,10 +25,10 @@ export class ServiceBinaries implements Binaries {
 
   constructor(readonly supervisor: Supervisor, readonly emit: (fact: SupervisorFact) => void) {}
 
-  add(name: string, { service, adapters: assembled, links }: SwitchableService): void {
-    const { binaryStore: slots } = assembled;
+  add(name: string, { service, adapters, links }: SwitchableService): void {
+    const { binaryStore: slots } = adapters;
     if (slots === undefined || links === undefined) return;
-    const { supervisor, emit: tell } = this;
+    const { supervisor, emit } = this;
     const change = new BinarySwitch({
       service: name,
       slots,
@@ -40,9 +40,9 @@ export class ServiceBinaries implements Binaries {
         if (phase === "serving" || phase === "replacing") return undefined;
         return `it is ${phase}${note === undefined ? "" : `, ${note}`}: expected a serving epoch`;
       },
-      check: (path, options) => checkExecutable(service, assembled, path, options),
+      check: (path, options) => checkExecutable(service, adapters, path, options),
       trigger: (source, options) => supervisor.trigger(name, source, options)?.request,
-      tell,
+      tell: emit,
     });
     this.#switches.set(name, { change, links });
   }

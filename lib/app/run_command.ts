@@ -29,15 +29,15 @@ export async function runCommand(command: Command, terminal: Terminal): Promise<
 
 /** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
 export async function runWithConfig(
-  { loaded, chosenBaseId: chosen }: ConfigFromFlags,
+  { loaded, chosenBaseId }: ConfigFromFlags,
   terminal: Terminal,
 ): Promise<number> {
   if (loaded.kind === "refused") {
     for (const problem of loaded.problems) terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
     return exitCode.usage;
   }
-  const { runSupervisor: run } = await import("./run.ts");
-  const code = await run(loaded, chosen);
-  if (chosen !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).releaseBaseId(chosen);
+  const { runSupervisor } = await import("./run.ts");
+  const code = await runSupervisor(loaded, chosenBaseId);
+  if (chosenBaseId !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).releaseBaseId(chosenBaseId);
   return code;
 }

@@ -120,7 +120,7 @@ export class Services implements RunningServices {
    * hashing does not delay the start.
    */
   #followEpochs(name: string, service: Service, adapters: ServiceAdapters): void {
-    const { closeBinaries: letGo, shownDigest, envoyMetrics, staleCount, onHandoffStart: handoffBegins } = adapters;
+    const { closeBinaries, shownDigest, envoyMetrics, staleCount, onHandoffStart } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
@@ -131,7 +131,7 @@ export class Services implements RunningServices {
         return unsubscribe();
       }
       if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.prepareTakeover();
-      if (fact.kind === "handoff_began" && service.newest !== undefined) handoffBegins(service.newest);
+      if (fact.kind === "handoff_began" && service.newest !== undefined) onHandoffStart(service.newest);
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.onEpochLive(service.newest);
@@ -142,7 +142,7 @@ export class Services implements RunningServices {
         const digest = service.newest?.plan.binaryDigest;
         if (digest === undefined || hashedBinaries.has(digest)) return;
         hashedBinaries.add(digest);
-        void letGo().then(() => {
+        void closeBinaries().then(() => {
           const sha256 = shownDigest(digest);
           if (sha256 !== digest) log.supervisor({ kind: "executable_hashed", service: name, name: digest, sha256 });
         });

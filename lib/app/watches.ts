@@ -73,11 +73,11 @@ export class Watches {
   }
 
   #startWatch(target: WatchTarget): void {
-    const { config, service, adapters: assembled } = this;
+    const { config, service, adapters } = this;
     const path = this.#getWatchedPath(target, config);
     if (path === undefined) return;
     const early = new EarlyPreflight(
-      assembled.ports.preflight,
+      adapters.ports.preflight,
       () => service.newest?.plan.key,
       (refusal, looked) => service.submit({ kind: "checked_early", refusal, looked }),
     );
@@ -91,7 +91,7 @@ export class Watches {
           early.check();
         },
       })
-      : assembled.createWatcher(target).watch(
+      : adapters.createWatcher(target).watch(
         path,
         (content) => {
           service.submit({ kind: "content", subject: target, content, jitter: Math.random() });

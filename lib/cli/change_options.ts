@@ -59,6 +59,7 @@ export function reportChange(answer: ApiResult<ConfigChangeResponse>, json: bool
   return exitCode.ok;
 }
 
+/** Returns the --wait option, with `text` as its help. */
 export function waitOption(
   text =
     "wait until the new epoch is serving (live), the old epoch has exited (drained, the default), or the --verdict-window check is complete (verdict)",

@@ -8,20 +8,20 @@ export interface Interrupt {
 
 /** Handles SIGINT and SIGTERM for a command that runs until it is interrupted. Either signal calls `stop`. */
 export function onInterrupt(stop: () => void = () => {}): Interrupt {
-  let wasAsked = false;
+  let wasReceived = false;
   let resolve: () => void;
-  const asked = new Promise<void>((done) => resolve = done);
+  const received = new Promise<void>((done) => resolve = done);
   const onSignal = () => {
-    wasAsked = true;
+    wasReceived = true;
     stop();
     resolve();
   };
   const signals = ["SIGINT", "SIGTERM"] as const;
   for (const signal of signals) Deno.addSignalListener(signal, onSignal);
   return {
-    received: asked,
+    received,
     get wasReceived() {
-      return wasAsked;
+      return wasReceived;
     },
     dispose: () => signals.forEach((signal) => Deno.removeSignalListener(signal, onSignal)),
   };

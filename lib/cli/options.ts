@@ -9,6 +9,7 @@ import { defaultApiSocket, resolveApiSocket } from "../config/api_socket.ts";
 import { type Client, createApiClient } from "../api/client/client.ts";
 import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
+/** Returns the --api-socket option, for commands that contact a supervisor. */
 export function apiSocketOption(): Option {
   return new Option(
     "--api-socket <FILE>",
@@ -21,6 +22,7 @@ export function getApiSocket(options: { readonly apiSocket?: string }): string {
   return resolveApiSocket(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
 }
 
+/** Returns the --reason option, for commands that change something. */
 export function reasonOption(): Option {
   return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(parseReason);
 }
@@ -38,6 +40,7 @@ function parseReason(value: string): string {
   throw new InvalidArgumentError(`Expected 1 to ${MAX_REASON_LENGTH} characters in one line.`);
 }
 
+/** Returns the --since option, whose value is parsed into Unix milliseconds. */
 export function sinceOption(): Option {
   return new Option(
     "--since <TIME>",

@@ -95,9 +95,9 @@ export async function loadRunConfig(
 ): Promise<LoadedConfig> {
   const mistyped = findMistypedVariables(variables);
   if (mistyped.length > 0) {
-    const problems = mistyped.map(({ name, suggestion: meant }) => ({
+    const problems = mistyped.map(({ name, suggestion }) => ({
       where: name,
-      expected: `no such setting, did you mean ${meant}?`,
+      expected: `no such setting, did you mean ${suggestion}?`,
     }));
     return { kind: "refused", problems };
   }
@@ -288,16 +288,16 @@ function mergeFlags(
   const names = Object.keys(described ?? {});
   const overService: Record<string, unknown> = {};
   const overSection: Record<SectionName, Record<string, unknown>> = { api: {}, metrics: {}, upgrade: {}, log: {} };
-  for (const { section, field, value, source: by } of flags) {
+  for (const { section, field, value, source } of flags) {
     if (section !== "service") {
       overSection[section][field.key] = value;
-      given.set(`${section}.${field.key}`, by);
+      given.set(`${section}.${field.key}`, source);
     } else if (flagService === undefined) {
       const expected = `${configPath} describes ${names.length} services, expected services.NAME.${field.key} there`;
-      problems.push({ where: by, value: formatProblemValue(value), expected });
+      problems.push({ where: source, value: formatProblemValue(value), expected });
     } else {
       overService[field.key] = value;
-      given.set(`services.${flagService}.${field.key}`, by);
+      given.set(`services.${flagService}.${field.key}`, source);
     }
   }
   const under = (section: Section) =>

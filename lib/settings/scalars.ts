@@ -67,19 +67,23 @@ export function duration(limits: DurationLimits = {}) {
   );
 }
 
+/** Returns a schema for an integer from `min` to `max`, inclusive. */
 export function integer(min: number, max: number) {
   const error = `expected a whole number from ${min} to ${max}`;
   return z.int({ error }).check(z.minimum(min, { error }), z.maximum(max, { error }));
 }
 
+/** Returns a schema for one of the given strings. */
 export function oneOf<const T extends readonly string[]>(...choices: T) {
   return z.enum(choices, { error: `expected ${joinAlternatives(choices)}` });
 }
 
+/** Returns the schema of an on/off setting. */
 export function boolean() {
   return SWITCH;
 }
 
+/** Returns the schema of a non-empty file system path. */
 export function path() {
   return PATH;
 }
@@ -102,14 +106,17 @@ export function httpUrl() {
   }, { error }));
 }
 
+/** Returns a schema that parses a TCP or unix socket address. */
 export function adminAddress() {
   return parsedStringSchema(parseAdminAddress, `expected ${adminAddressExamples}`);
 }
 
+/** Returns a schema that parses a TCP address. */
 export function listenAddress() {
   return parsedStringSchema<ListenAddress>(parseListenAddress, `expected ${listenAddressExamples}`);
 }
 
+/** Returns a schema that parses a `ROLE:NAME` rule for client certificates. */
 export function clientRole() {
   return parsedStringSchema<ClientRole>(parseClientRole, `expected ${clientRoleExamples}`);
 }

@@ -28,6 +28,7 @@ interface PushFlags extends SwitchFlags {
   readonly signature?: string;
 }
 
+/** Registers `epochd push` and `epochd binaries`. */
 export function addBinaryCommands(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("push").description("upload an Envoy binary and hot restart into it")
     .argument("<FILE>", "path of the Envoy binary, or - to read it from standard input")

@@ -20,6 +20,7 @@ import type { Terminal } from "../output/terminal.ts";
 
 type SetExitCode = (code: number) => void;
 
+/** Registers the subcommands of `epochd config`. */
 export function addConfigCommands(parent: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   parent.addHelpText("after", examples);
   parent.command("get").description("print the running configuration or one of its fields")
@@ -144,13 +145,13 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
     }
     answer = await client.reload(DRY_RUN);
   } else {
-    const [{ readConfigFile }, { attributeToFile: aboutFile, formatProblem: problemLine }] = await Promise.all([
+    const [{ readConfigFile }, { attributeToFile, formatProblem }] = await Promise.all([
       import("../../config/file/file.ts"),
       import("../../config/rules/problem.ts"),
     ]);
     const read = await readConfigFile(file);
     if (read.kind === "refused") {
-      for (const problem of read.problems) terminal.err(`error: ${oneLine(problemLine(aboutFile(problem)))}\n`);
+      for (const problem of read.problems) terminal.err(`error: ${oneLine(formatProblem(attributeToFile(problem)))}\n`);
       return exitCode.usage;
     }
     answer = await client.putConfig(read.sections, { ...DRY_RUN, persist: false });
@@ -172,7 +173,7 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
 }
 
 async function validateConfig(file: string, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const [{ loadRunConfig }, { attributeToFile: aboutFile, formatProblem: problemLine }] = await Promise.all([
+  const [{ loadRunConfig }, { attributeToFile, formatProblem }] = await Promise.all([
     import("../../config/load.ts"),
     import("../../config/rules/problem.ts"),
   ]);
@@ -180,9 +181,12 @@ async function validateConfig(file: string, flags: ChangeFlags, terminal: Termin
   if (loaded.kind === "refused") {
     // Show the path as the user typed it.
     const given = (text: string) => text.replace(absolutePath(file), file);
-    const problems = loaded.problems.map(aboutFile).map((problem) => ({ ...problem, where: given(problem.where) }));
+    const problems = loaded.problems.map(attributeToFile).map((problem) => ({
+      ...problem,
+      where: given(problem.where),
+    }));
     if (flags.json === true) terminal.out(`${JSON.stringify({ valid: false, problems })}\n`);
-    for (const problem of problems) terminal.err(`error: ${oneLine(problemLine(problem))}\n`);
+    for (const problem of problems) terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
     return exitCode.refused;
   }
   const services = Object.keys(loaded.config.services);

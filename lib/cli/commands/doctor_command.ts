@@ -29,10 +29,13 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
-/** Flags that do not describe a service, and so do not switch doctor to checking a configuration given by flags. */
-// `--no-watch-epochd-yaml` is listed because it has the value true even if it was not given.
+/**
+ * Flags that do not describe a service. With any other flag, doctor checks the given configuration instead of the running
+ * supervisor. `--no-watch-epochd-yaml` is listed because it has the value true even if it was not given.
+ */
 const NON_SERVICE_FLAGS = new Set(["service", "json", "api-socket", "watch-epochd-yaml"]);
 
+/** Defines the flags and the action of `epochd doctor`. */
 export function addDoctorOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--service <NAME>", "check only this service").option("--json", "print the result as JSON");
   addRunOptions(command);

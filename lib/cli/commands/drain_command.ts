@@ -20,6 +20,7 @@ interface DrainFlags {
   readonly apiSocket?: string;
 }
 
+/** Defines the flags and the action of `epochd drain`. */
 export function addDrainOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--finish", "terminate the draining epoch now and close its remaining connections")
     .option("--service <NAME>", "name of the service; required if there are several")

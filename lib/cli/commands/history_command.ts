@@ -35,6 +35,7 @@ export interface HistoryOptions {
 
 type HistoryItem = PastHandoff | PastConfig | PastRefusal;
 
+/** Runs `epochd history` and resolves to the exit code. */
 export async function historyCommand(options: HistoryOptions, terminal: Terminal): Promise<number> {
   const found = await readHistory(options, terminal);
   if (typeof found === "number") return found;

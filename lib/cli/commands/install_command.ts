@@ -29,6 +29,7 @@ second as root to create host directories that are owned by the pod's user.
 
 Exit codes: 0 success, 1 failed (the --to directory is unchanged), 2 usage error.`;
 
+/** Defines the flags of `epochd install`. */
 export function addInstallOptions(command: Command): void {
   command
     .option("--to <DIR>", "directory into which epochd, its three helpers and their library are copied, all or nothing")
@@ -41,6 +42,7 @@ function appendValue(value: string, previous: readonly string[] | undefined): re
   return [...previous ?? [], value];
 }
 
+/** Runs `epochd install` and resolves to the exit code. */
 export async function installCommand(options: InstallOptions, terminal: Terminal): Promise<number> {
   const { to, hostDir = [], json = false } = options;
   const reportUsageError = (text: string) => {

@@ -26,6 +26,7 @@ interface KeyFlags {
 type SetExitCode = (code: number) => void;
 type KeysFile = { readonly text: string; readonly entries: readonly KeyEntry[] };
 
+/** Registers the subcommands of `epochd key`. */
 export function addKeyCommands(parent: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   parent.addHelpText("after", examples);
   parent.command("create").description("create a key and print it once; only its hash is stored")

@@ -22,6 +22,7 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
+/** Registers `events`, `history`, `doctor` and `completions`. Loads doctor only if `wants("doctor")` is true. */
 export async function addObserveCommands(
   program: Command,
   wants: (name: string) => boolean,
@@ -39,8 +40,8 @@ export async function addObserveCommands(
     .argument("<SHELL>", "bash, zsh or fish", parseShell)
     .addHelpText("after", completionsExamples)
     .action(async (shell: "bash" | "zsh" | "fish") => {
-      const { generateCompletions: completions } = await import("../completions.ts");
-      terminal.out(completions(program, shell));
+      const { generateCompletions } = await import("../completions.ts");
+      terminal.out(generateCompletions(program, shell));
       setExitCode(0);
     });
 }

@@ -17,6 +17,7 @@ import type { Terminal } from "../output/terminal.ts";
 
 type SetExitCode = (code: number) => void;
 
+/** Defines the flags and the action of `epochd reload`. */
 export function addReloadOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   addChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", reloadExamples)
     .action(async (flags: ChangeFlags) => {
@@ -26,6 +27,7 @@ export function addReloadOptions(command: Command, terminal: Terminal, setExitCo
     });
 }
 
+/** Defines the flags and the action of `epochd rollback`. */
 export function addRollbackOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   command.argument("[TO]", "ID or digest prefix of the configuration (default: the previous one)")
     .option("--list", "list the configurations available for rollback")

@@ -25,6 +25,7 @@ interface TakeoverFlags {
   readonly apiSocket?: string;
 }
 
+/** Defines the flags and the action of `epochd takeover`. */
 export function addTakeoverOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
   command.addOption(waitOption(until))

@@ -36,6 +36,7 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
+/** Defines the flags and the action of `epochd upgrade`. */
 export function addUpgradeOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--to <FILE>", "path of the new epochd binary")
     .option("--no-install", "do not replace the installed binary; the next start runs the old version")
@@ -140,7 +141,7 @@ interface CompletedUpgrade {
 }
 
 async function installAndReport(
-  { staging: place, from, to }: CompletedUpgrade,
+  { staging, from, to }: CompletedUpgrade,
   { progress, json, terminal }: {
     readonly ended: UpgradeResult;
     readonly progress: Progress | undefined;
@@ -148,17 +149,17 @@ async function installAndReport(
     readonly terminal: Terminal;
   },
 ): Promise<number> {
-  const problem = place === undefined ? undefined : await putInPlace(place.staged, place.installed);
-  if (place !== undefined && problem === undefined) {
+  const problem = staging === undefined ? undefined : await putInPlace(staging.staged, staging.installed);
+  if (staging !== undefined && problem === undefined) {
     progress?.step(
-      `installed as ${place.installed}, previous version saved as ${previousPath(place.installed)}`,
+      `installed as ${staging.installed}, previous version saved as ${previousPath(staging.installed)}`,
       undefined,
     );
   }
   progress?.end();
-  const files = place === undefined || problem !== undefined
+  const files = staging === undefined || problem !== undefined
     ? {}
-    : { installed: place.installed, previous: previousPath(place.installed) };
+    : { installed: staging.installed, previous: previousPath(staging.installed) };
   if (json) {
     const outcome = problem === undefined ? "upgraded" : "not_installed";
     terminal.out(`${JSON.stringify({ outcome, from, to, ...files, detail: problem })}\n`);

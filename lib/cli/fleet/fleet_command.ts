@@ -30,6 +30,7 @@ const SPEC_PATCHES = {
   resume: () => ({ paused: false, abort: false, undo: false, resumedAt: `${new Date().toISOString().slice(0, 19)}Z` }),
 } as const;
 
+/** Registers the subcommands of `epochd fleet`. */
 export function addFleetCommands(parent: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   parent.addHelpText("after", examples);
   const add = (name: string, description: string) =>

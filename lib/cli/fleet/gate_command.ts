@@ -23,6 +23,7 @@ interface GateFlags {
   readonly apiSocket?: string;
 }
 
+/** Registers the subcommands of `epochd gate`. */
 export function addGateCommands(parent: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   parent.addHelpText("after", examples);
   parent.command("status").description("show this node's fleet lock and any hot restart that is waiting for approval")

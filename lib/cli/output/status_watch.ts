@@ -29,6 +29,7 @@ export interface WatchOptions {
   readonly json: boolean;
 }
 
+/** Runs `epochd status --watch` until it is interrupted. Resolves to the exit code. */
 export async function watchStatus(options: WatchOptions, terminal: Terminal): Promise<number> {
   const client = createApiClient(options.socket);
   const first = await client.status({ connections: true });

@@ -81,10 +81,12 @@ export function isSameValue(one: unknown, other: unknown): boolean {
   return one === other || JSON.stringify(one) === JSON.stringify(other);
 }
 
+/** Whether the two compared configurations are identical. */
 export function isUnchanged({ changes, added, removed }: ConfigDiff): boolean {
   return changes.length + added.length + removed.length === 0;
 }
 
+/** Returns the changes that cannot be applied without restarting epochd. */
 export function findStaticChanges({ changes }: ConfigDiff): readonly FieldChange[] {
   return changes.filter(({ lifecycle }) => lifecycle === "static");
 }

@@ -20,7 +20,7 @@ export function explainStaticChange(change: FieldChange): StaticField {
   const remedy = service === undefined
     ? "start a new supervisor with the new value"
     : "start a new supervisor with the new value, or remove the service and add it under another name";
-  return { field, ...values(running, asked), why, remedy };
+  return { field, ...omitUnsetValues(running, asked), why, remedy };
 }
 
 /**
@@ -37,7 +37,7 @@ export function explainOverriddenChange(
     : JSON.stringify(asked);
   return {
     field,
-    ...values(running, given),
+    ...omitUnsetValues(running, given),
     why: `it is set by ${by}, which overrides epochd.yaml and the API`,
     remedy: `start a new supervisor without ${by}`,
   };
@@ -53,6 +53,6 @@ export function formatStaticRefusal(fields: readonly StaticField[]): string {
   return `nothing was changed: ${texts.join(". ")}`;
 }
 
-function values(running: SerializedValue | undefined, asked: SerializedValue | undefined) {
+function omitUnsetValues(running: SerializedValue | undefined, asked: SerializedValue | undefined) {
   return { ...(running === undefined ? {} : { running }), ...(asked === undefined ? {} : { asked }) };
 }
