@@ -89,7 +89,7 @@ export interface ConfigMapEntry {
 }
 
 export interface BootstrapSource extends ConfigMapEntry {
-  /** True if epochd loads a changed bootstrap only after the pod's annotation approves it (`--gate-admitted`). */
+  /** True if epochd loads a changed bootstrap only after the pod's annotation approves it (`--gate-approved`). */
   readonly isGated: boolean;
   /** The ConfigMap entry with the bootstrap that new pods start with (`--gate-bootstrap`). */
   readonly forNewPods?: ConfigMapEntry;

@@ -226,15 +226,15 @@ export class FleetReconciler {
 }
 
 function buildGoal(
-  { template, isRolledByKubernetes: rollsByItself }: WorkloadObject,
+  { template, isRolledByKubernetes: isRolledByKubernetes }: WorkloadObject,
   bootstrap: string | undefined,
   recreate: boolean,
 ): Goal {
   const spec = template.spec!;
   return {
     bootstrap: bootstrap === undefined ? undefined : sha256(bootstrap),
-    images: rollsByItself || !hasSlots(spec) ? undefined : getSlotImages(spec),
-    template: rollsByItself || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
+    images: isRolledByKubernetes || !hasSlots(spec) ? undefined : getSlotImages(spec),
+    template: isRolledByKubernetes || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
   };
 }
 
@@ -249,8 +249,8 @@ function withPersistedState(fleet: Fleet, memory: PersistedFleetState): Fleet {
   return { ...fleet, memory };
 }
 
-function withoutDifferences(pod: Pod, rollsByItself: boolean): Pod {
-  return rollsByItself ? { ...pod, differences: [] } : pod;
+function withoutDifferences(pod: Pod, isRolledByKubernetes: boolean): Pod {
+  return isRolledByKubernetes ? { ...pod, differences: [] } : pod;
 }
 
 /** Compares two statuses regardless of key order, which the API server does not preserve. */

@@ -1,8 +1,9 @@
 /**
- * Runs helm on the project's chart, without a cluster.
+ * Runs helm on the project's chart, without a cluster, and compares output with golden files.
  *
  * @module
  */
+import assert from "node:assert/strict";
 import { join } from "node:path";
 import { projectDir } from "../../tools/toolchain.ts";
 import { binariesObstacle, helmPath } from "../cluster/support/binaries.ts";
@@ -30,4 +31,14 @@ export async function runHelm(...args: string[]): Promise<HelmResult> {
 /** Renders the chart as release `edge` in namespace `gateways`. */
 export async function renderChart(...args: string[]): Promise<HelmResult> {
   return await runHelm("template", "edge", chartDir, "--namespace", "gateways", ...args);
+}
+
+/** Asserts that `actual` equals the content of a golden file. With UPDATE=1 it rewrites the file instead. */
+export async function assertGolden(path: string, actual: string): Promise<void> {
+  if (Deno.env.get("UPDATE") === "1") {
+    await Deno.writeTextFile(path, actual);
+    return;
+  }
+  const recorded = await Deno.readTextFile(path).catch(() => "");
+  assert.equal(actual, recorded, `${path} differs: review the difference, then update the file with UPDATE=1`);
 }

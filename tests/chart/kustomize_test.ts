@@ -10,8 +10,7 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { parseAllDocuments } from "yaml";
-import { assertGolden } from "./golden.ts";
-import { helmSkipReason } from "./helm.ts";
+import { assertGolden, helmSkipReason } from "./helm.ts";
 
 const ignore = helmSkipReason !== undefined;
 const suffix = ignore ? ` (${helmSkipReason})` : "";

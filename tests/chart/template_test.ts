@@ -17,8 +17,7 @@ import { writeChart } from "../../tools/release/archive.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { assertGolden } from "./golden.ts";
-import { chartDir, helmSkipReason, renderChart, runHelm } from "./helm.ts";
+import { assertGolden, chartDir, helmSkipReason, renderChart, runHelm } from "./helm.ts";
 
 const ignore = helmSkipReason !== undefined;
 const suffix = ignore ? ` (${helmSkipReason})` : "";

@@ -15,10 +15,9 @@ import { PATIENCE, SlotsPod } from "../cluster/support/slots_pod.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
-import { runHandoffSteps, SLOW_PROBE, startSteadyTraffic } from "./handoffs.ts";
+import { runHandoffSteps, SLOW_PROBE, startSteadyTraffic, UPSTREAM, upstreamService } from "./handoffs.ts";
 import { dnsSkipReason, startDnsServer } from "./dns.ts";
 import { GatewayController } from "./controller.ts";
-import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
 const program = new GatewayController("github.com/projectcontour/contour", "v1.33.8", "cmd/contour");
 const NAMESPACE = "projectcontour";

@@ -11,10 +11,9 @@ import { Cluster, clusterObstacle } from "../cluster/support/cluster.ts";
 import { onlyPod } from "../cluster/support/pods.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { runHandoffSteps, SLOW_PROBE } from "./handoffs.ts";
+import { runHandoffSteps, SLOW_PROBE, UPSTREAM, upstreamService } from "./handoffs.ts";
 import { dnsSkipReason, startDnsServer } from "./dns.ts";
 import { GatewayController } from "./controller.ts";
-import { UPSTREAM, upstreamService } from "./upstream_service.ts";
 
 const program = new GatewayController("github.com/envoyproxy/gateway", "v1.9.1", "cmd/envoy-gateway");
 const IMAGE = `docker.io/envoyproxy/gateway:${program.version}`;

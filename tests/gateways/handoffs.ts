@@ -5,7 +5,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import type { Cluster } from "../cluster/support/cluster.ts";
+import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
 import { onlyPod, PodHistory, podsOf } from "../cluster/support/pods.ts";
 import { Release, UPSTREAM_PORT } from "../cluster/support/release.ts";
 import { RemoteTraffic } from "../cluster/support/remote_traffic.ts";
@@ -17,6 +17,31 @@ import { until } from "../support/until.ts";
 export const SLOW_PROBE = { timeoutSeconds: 20 };
 
 const WAIT_OPTIONS = { timeoutMs: 180_000, everyMs: 250 };
+
+export const UPSTREAM = { name: "upstream", port: UPSTREAM_PORT } as const;
+
+/**
+ * Returns a Service and EndpointSlice for the test upstream. It has no selector, because the upstream runs on the node.
+ */
+export function upstreamService(): unknown {
+  const metadata = { name: UPSTREAM.name };
+  const ports = [{ name: "http", port: UPSTREAM.port }];
+  return {
+    apiVersion: "v1",
+    kind: "List",
+    items: [
+      { apiVersion: "v1", kind: "Service", metadata, spec: { ports } },
+      {
+        apiVersion: "discovery.k8s.io/v1",
+        kind: "EndpointSlice",
+        metadata: { ...metadata, labels: { "kubernetes.io/service-name": UPSTREAM.name } },
+        addressType: "IPv4",
+        ports,
+        endpoints: [{ addresses: [NODE_ADDRESS], conditions: { ready: true } }],
+      },
+    ],
+  };
+}
 
 export interface GatewayPods {
   readonly namespace: string;

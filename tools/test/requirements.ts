@@ -1,5 +1,5 @@
 /**
- * What system tests need from the machine, and the installation of missing Debian packages.
+ * Describes the requirements of test suites, and finds and installs missing Debian packages.
  *
  * @module
  */
