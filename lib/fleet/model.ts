@@ -96,9 +96,9 @@ export interface Pod {
   readonly ready: boolean;
   readonly terminating: boolean;
   /** The pod's `deletionTimestamp`, by which it should have terminated. */
-  readonly endsAtMs?: number;
+  readonly deletionDeadlineMs?: number;
   /** epochd's status for each slot. A pod with a single Envoy container has only `a`. */
-  readonly readings: Readonly<Partial<Record<Slot, SlotStatus>>>;
+  readonly slotStatuses: Readonly<Partial<Record<Slot, SlotStatus>>>;
   /** The image of each slot. Undefined for a pod without slots. */
   readonly images?: Images;
   /** The slot that was most recently told to serve. */
@@ -109,9 +109,9 @@ export interface Pod {
    */
   readonly pulls: Readonly<Record<string, ImagePull>>;
   /** Approvals for the bootstraps that the pod may load. Undefined if the operator has not set the annotation yet. */
-  readonly admitted?: readonly string[];
+  readonly approvals?: readonly string[];
   /** The changes that the operator has started on this pod, by aspect. */
-  readonly moves: Readonly<Partial<Record<Aspect, ChangeMarker>>>;
+  readonly changeMarkers: Readonly<Partial<Record<Aspect, ChangeMarker>>>;
   /** Paths of the fields in which the pod differs from its template and which cannot be patched. */
   readonly differences: readonly string[];
 }
@@ -158,7 +158,7 @@ export interface Fleet {
    * Digest of the bootstrap that new pods start with. The field is absent if the workload has no ConfigMap for that.
    */
   readonly forNewPods?: { readonly bootstrap?: string };
-  readonly memory: PersistedFleetState;
+  readonly persisted: PersistedFleetState;
   readonly pods: readonly Pod[];
   /** Number of nodes whose pod was deleted and has not been replaced yet. */
   readonly nodesWithoutPod: number;

@@ -38,7 +38,7 @@ function nextRolloutStep(rollout: Rollout, fleet: Fleet): Step {
 /** Returns the step for a fleet with no rollout in progress: record the goal as proven, or wait. */
 function nextIdleStep(fleet: Fleet): Step {
   const goal = getEffectiveGoal(fleet);
-  const { proven } = fleet.memory;
+  const { proven } = fleet.persisted;
   const isProven = (["images", "bootstrap"] as const).every((aspect) =>
     formatTarget(aspect, goal) === formatTarget(aspect, proven)
   );
@@ -47,14 +47,14 @@ function nextIdleStep(fleet: Fleet): Step {
 }
 
 /** Approves the proven bootstrap on a pod that lacks it, so that its containers can restart during any rollout. */
-function approveProvenBootstrap({ memory: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
+function approveProvenBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
-  const pod = pods.find(({ terminating, admitted }) => !terminating && !isApproved(admitted, bootstrap));
-  return pod && changeStep(pod, { kind: "admit", digests: uniqueApprovals(...pod.admitted ?? [], bootstrap) });
+  const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
+  return pod && changeStep(pod, { kind: "admit", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
 }
 
-function isApproved(admitted: Pod["admitted"], bootstrap: string): boolean {
-  return admitted?.some((approval) => isApprovalFor(approval, bootstrap)) === true;
+function isApproved(approvals: Pod["approvals"], bootstrap: string): boolean {
+  return approvals?.some((approval) => isApprovalFor(approval, bootstrap)) === true;
 }
 
 /**
@@ -63,7 +63,7 @@ function isApproved(admitted: Pod["admitted"], bootstrap: string): boolean {
  * been edited and no other copy of the text exists.
  */
 function publishBootstrapForNewPods(fleet: Fleet): Step | undefined {
-  const { goal: { bootstrap }, forNewPods, memory: { proven } } = fleet;
+  const { goal: { bootstrap }, forNewPods, persisted: { proven } } = fleet;
   if (forNewPods === undefined || bootstrap === undefined || forNewPods.bootstrap === bootstrap) return undefined;
   return bootstrap === proven.bootstrap || isGoalReached(fleet, ["bootstrap"])
     ? { kind: "hand_on", bootstrap }
@@ -94,7 +94,7 @@ function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: Flee
   for (const { pod, kind, progress, sinceMs } of podStates) {
     if (kind !== "under_way") continue;
     // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
-    if (isUnreachable(pod) && !pod.ready && (pod.moves[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
+    if (isUnreachable(pod) && !pod.ready && (pod.changeMarkers[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
       return changeStep(pod, { kind: "forget", aspect });
     }
     if (progress.kind === "act") return changeStep(pod, progress.action);
@@ -112,7 +112,7 @@ function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: Flee
  */
 function nextRollbackStep(
   { podStates, aspect, target, goal }: Rollout,
-  { memory: { proven } }: Fleet,
+  { persisted: { proven } }: Fleet,
 ): Step | undefined {
   for (const { pod, kind } of podStates) {
     if (kind !== "under_way" && kind !== "failed") continue;
@@ -124,16 +124,16 @@ function nextRollbackStep(
       isBack = progress.kind === "there";
     }
     if (aspect === "bootstrap" && !isServingBootstrap(pod, goal.bootstrap!)) {
-      if (isApproved(pod.admitted, goal.bootstrap!)) {
+      if (isApproved(pod.approvals, goal.bootstrap!)) {
         return changeStep(pod, {
           kind: "admit",
-          digests: pod.admitted!.filter((approval) => !isApprovalFor(approval, goal.bootstrap!)),
+          digests: pod.approvals!.filter((approval) => !isApprovalFor(approval, goal.bootstrap!)),
         });
       }
       isBack = !isUnreachable(pod);
     }
-    const move = pod.moves[aspect];
-    if (isBack && move?.target === target && !move.arrived) return changeStep(pod, { kind: "forget", aspect });
+    const marker = pod.changeMarkers[aspect];
+    if (isBack && marker?.target === target && !marker.arrived) return changeStep(pod, { kind: "forget", aspect });
   }
   return undefined;
 }
@@ -143,9 +143,9 @@ function getRollbackImages({ images }: Pod, goal: Images, proven: Images | undef
   return old === undefined ? proven ?? goal : { a: images![old], b: images![old] };
 }
 
-function isServingBootstrap({ readings }: Pod, digest: string): boolean {
+function isServingBootstrap({ slotStatuses }: Pod, digest: string): boolean {
   return SLOTS.some((slot) => {
-    const status = readings[slot];
+    const status = slotStatuses[slot];
     return status?.kind === "serves" && status.bootstrap === digest;
   });
 }
@@ -161,7 +161,7 @@ function startNextPod(rollout: Rollout, fleet: Fleet): Step | undefined {
 }
 
 /** Whether the pod may change regardless of the wave size: on a first installation it serves no traffic yet. */
-function isExemptFromWaves({ pod }: PodRolloutState, { memory: { proven } }: Fleet): boolean {
+function isExemptFromWaves({ pod }: PodRolloutState, { persisted: { proven } }: Fleet): boolean {
   return proven.bootstrap === undefined && findServingSlot(pod) === undefined;
 }
 
@@ -225,11 +225,11 @@ export function predictFleetAfter(fleet: Fleet, step: Step): Fleet | undefined {
   const { pod: name, action, mark } = step;
   const pods = fleet.pods.map((pod): Pod => {
     if (pod.name !== name) return pod;
-    const { aspect, ...move } = mark ?? {};
+    const { aspect, ...marker } = mark ?? {};
     return {
       ...pod,
-      ...(action.kind === "admit" ? { admitted: action.digests } : {}),
-      ...(aspect === undefined ? {} : { moves: { ...pod.moves, [aspect]: move } }),
+      ...(action.kind === "admit" ? { approvals: action.digests } : {}),
+      ...(aspect === undefined ? {} : { changeMarkers: { ...pod.changeMarkers, [aspect]: marker } }),
     };
   });
   return { ...fleet, pods };

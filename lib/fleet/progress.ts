@@ -55,13 +55,13 @@ export function computeProgress(
 }
 
 /** Returns the slot whose Envoy serves traffic, or undefined if none does. */
-export function findServingSlot({ readings }: Pod): Slot | undefined {
-  return SLOTS.find((slot) => readings[slot]?.kind === "serves");
+export function findServingSlot({ slotStatuses }: Pod): Slot | undefined {
+  return SLOTS.find((slot) => slotStatuses[slot]?.kind === "serves");
 }
 
 /** Whether the operator could not get a status from any of the pod's epochd containers. */
-export function isUnreachable({ readings }: Pod): boolean {
-  return SLOTS.every((slot) => readings[slot] === undefined || readings[slot].kind === "silent");
+export function isUnreachable({ slotStatuses }: Pod): boolean {
+  return SLOTS.every((slot) => slotStatuses[slot] === undefined || slotStatuses[slot].kind === "silent");
 }
 
 function computeBootstrapProgress(
@@ -71,17 +71,17 @@ function computeBootstrapProgress(
   approvals: readonly string[],
 ): Progress {
   const slot = findServingSlot(pod);
-  const status = slot === undefined ? undefined : pod.readings[slot];
+  const status = slot === undefined ? undefined : pod.slotStatuses[slot];
   if (status?.kind === "serves" && status.bootstrap === digest) return applyCanaryChecks(status, checks);
   const [approval = digest] = approvals;
   const mark = getRetryToken(approval);
-  const refused = SLOTS.flatMap((slot) => getRefusals(pod.readings[slot]))
+  const refused = SLOTS.flatMap((slot) => getRefusals(pod.slotStatuses[slot]))
     // Ignore a rollback from before the last resume, so that the bootstrap is retried.
     .find((one) => one.bootstrap === digest && !(one.isVerdict && mark !== undefined && one.mark !== mark));
   if (refused !== undefined) {
     return { kind: "failed", reason: refused.isVerdict ? "VerdictBad" : "BootstrapRefused", message: refused.detail };
   }
-  const isApproved = pod.admitted?.some((entry) =>
+  const isApproved = pod.approvals?.some((entry) =>
     mark === undefined ? isApprovalFor(entry, digest) : entry === approval
   );
   if (isApproved !== true) return { kind: "act", action: { kind: "admit", digests: approvals } };
@@ -100,7 +100,7 @@ function computeImageProgress(pod: Pod, goal: Images, checks: CanaryChecks | und
   }
   const other = otherSlot(serving);
   if (images[serving] === goal[serving]) {
-    const status = pod.readings[serving]!;
+    const status = pod.slotStatuses[serving]!;
     const verdict = status.kind === "serves" ? applyCanaryChecks(status, checks) : AT_TARGET;
     if (verdict.kind !== "there") return verdict;
   }
@@ -134,8 +134,8 @@ function pullAndSetImage({ images, pulls }: Pod, slot: Slot, image: string): Pro
 }
 
 /** Returns a wait or a failure if the slot cannot take over yet, or undefined if it is ready. */
-function checkStandby({ readings }: Pod, slot: Slot): Progress | undefined {
-  const status = readings[slot];
+function checkStandby({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
+  const status = slotStatuses[slot];
   if (status?.kind !== "stands_by" || status.able === "unknown") {
     return { kind: "wait", for: `slot ${slot} to stand by` };
   }

@@ -72,12 +72,12 @@ export function isGoalReached(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS
 }
 
 function listRollouts(fleet: Fleet): readonly Rollout[] {
-  const { spec, memory: { proven } } = fleet;
+  const { spec, persisted: { proven } } = fleet;
   const goal = getEffectiveGoal(fleet);
   return ASPECTS.flatMap((aspect) => {
     const target = formatTarget(aspect, goal);
     if (target === undefined) return [];
-    const targetFailures = fleet.memory.failures.filter((one) => one.target === target);
+    const targetFailures = fleet.persisted.failures.filter((one) => one.target === target);
     // Both timestamps have a resolution of one second. On a tie the resume wins; a node that fails again is recorded
     // again.
     const failures = targetFailures.filter(({ atMs }) => atMs > spec.resumedAtMs);
@@ -94,7 +94,7 @@ function listRollouts(fleet: Fleet): readonly Rollout[] {
  * Returns the fleet's goal, with the last proven images substituted if `spec.undo` is set. Undo does not cover the
  * bootstrap, which can only be rolled back by editing its ConfigMap.
  */
-export function getEffectiveGoal({ spec, goal, memory: { proven } }: Fleet): Goal {
+export function getEffectiveGoal({ spec, goal, persisted: { proven } }: Fleet): Goal {
   return spec.undo && proven.images !== undefined ? { ...goal, images: proven.images } : goal;
 }
 
@@ -108,27 +108,29 @@ export function formatTarget(aspect: Aspect, { images, bootstrap, template }: Go
 function computePodState(
   pod: Pod,
   rollout: Omit<Rollout, "podStates">,
-  { spec, memory, pods, nowMs }: Fleet,
+  { spec, persisted, pods, nowMs }: Fleet,
 ): PodRolloutState {
   const { aspect, goal, target, isRollback, failures } = rollout;
-  const move = pod.moves[aspect]?.target === target ? pod.moves[aspect] : undefined;
+  const marker = pod.changeMarkers[aspect]?.target === target ? pod.changeMarkers[aspect] : undefined;
   if (aspect === "template") return computeTemplatePodState(pod, goal, failures, nowMs);
-  const heldUpUntilMs = aspect === "images" ? pods.map(({ moves }) => moves.bootstrap?.sinceMs ?? 0) : [];
-  const sinceMs = Math.max(move?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
-  const isChecked = move !== undefined;
+  const heldUpUntilMs = aspect === "images"
+    ? pods.map(({ changeMarkers }) => changeMarkers.bootstrap?.sinceMs ?? 0)
+    : [];
+  const sinceMs = Math.max(marker?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
+  const isChecked = marker !== undefined;
   const checks = isRollback || !isChecked ? undefined : { holdMs: spec.holdMs };
   const progress = computeProgress(
     pod,
     aspect,
     goal,
     checks,
-    uniqueApprovals(rollout.approval, memory.proven.bootstrap),
+    uniqueApprovals(rollout.approval, persisted.proven.bootstrap),
   );
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({ pod, kind, progress, sinceMs, isChecked });
   if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
   // A pod that completed the change stays complete even if its epochd is briefly unreachable.
-  if (move?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
-  if (move !== undefined && !move.arrived) return withKind("under_way");
+  if (marker?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
+  if (marker !== undefined && !marker.arrived) return withKind("under_way");
   if (isUnreachable(pod)) return withKind("silent");
   // The pod already had these images, so an unusable standby slot is not a failure of this rollout. A standby also
   // rejects a bad bootstrap until kubelet delivers the next one.
@@ -138,7 +140,7 @@ function computePodState(
   if (progress.kind !== "there") return withKind("behind");
   // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
-  const isChange = !isRollback && formatTarget(aspect, memory.proven) !== undefined;
+  const isChange = !isRollback && formatTarget(aspect, persisted.proven) !== undefined;
   return isNamedCanary && isChange && !isChecked
     ? { ...withKind("behind"), progress: { kind: "act", action: { kind: "check" } } }
     : withKind("arrived");
@@ -150,7 +152,7 @@ function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failur
     ? { kind: "wait" as const, for: "the old pod to terminate" }
     : computeProgress(pod, "template", goal, undefined, []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
-  const sinceMs = isOld ? nowMs : pod.endsAtMs ?? pod.createdAtMs;
+  const sinceMs = isOld ? nowMs : pod.deletionDeadlineMs ?? pod.createdAtMs;
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({
     pod,
     kind,
@@ -167,6 +169,6 @@ function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failur
 function contradictsGoal(pod: Pod, aspect: Aspect, { images, bootstrap }: Goal): boolean {
   if (aspect === "images") return pod.images?.a !== images?.a || pod.images?.b !== images?.b;
   const slot = findServingSlot(pod);
-  const status = slot === undefined ? undefined : pod.readings[slot];
+  const status = slot === undefined ? undefined : pod.slotStatuses[slot];
   return status?.kind === "serves" && status.bootstrap !== bootstrap;
 }

@@ -92,7 +92,8 @@ export function buildFleetStatus(
   generation: number,
   previous: FleetStatus | undefined,
 ): FleetStatus {
-  const { memory: { proven, failures }, pods } = fleet;
+  const { persisted: { failures }, pods } = fleet;
+  const { template: _template, ...proven } = fleet.persisted.proven;
   const rollout = findActiveRollout(fleet);
   const members = pods.filter(({ terminating }) => !terminating)
     .map((pod) => buildMember(pod, rollout, fleet.nowMs, previous?.members?.find((one) => one.pod === pod.name)))
@@ -112,7 +113,7 @@ export function buildFleetStatus(
     updated: members.filter(({ state }) => state === "current").length,
     failed: new Set(current.map(({ node }) => node)).size,
     target: rollout?.target,
-    proven: { images: proven.images, bootstrap: proven.bootstrap },
+    proven,
     failures: failures.map(({ atMs, ...rest }) => ({ ...rest, at: formatTimestamp(atMs) })),
     conditions,
     members,
@@ -187,11 +188,11 @@ const STATES = {
 
 function buildMember(pod: Pod, rollout: Rollout | undefined, nowMs: number, previous: Member | undefined): Member {
   const slot = findServingSlot(pod);
-  const reading = slot === undefined ? pod.readings.a ?? pod.readings.b : pod.readings[slot];
+  const slotStatus = slot === undefined ? pod.slotStatuses.a ?? pod.slotStatuses.b : pod.slotStatuses[slot];
   const podState = rollout?.podStates.find((one) => one.pod === pod);
-  const reported: Omit<Member, "node"> = reading === undefined
+  const reported: Omit<Member, "node"> = slotStatus === undefined
     ? { state: "silent", problem: "epochd has not been queried yet" }
-    : slotStatusToMember(reading, nowMs);
+    : slotStatusToMember(slotStatus, nowMs);
   // `liveAt` is derived from two clocks and a network delay, so it jitters. Keep the previous value for the same epoch.
   const isSame = reported.liveAt !== undefined && previous?.epoch === reported.epoch &&
     Math.abs(Date.parse(previous?.liveAt ?? "") - Date.parse(reported.liveAt)) < 10_000;
@@ -205,20 +206,20 @@ function buildMember(pod: Pod, rollout: Rollout | undefined, nowMs: number, prev
 }
 
 /** Converts one epochd's status into an entry of `status.members`, without the node name. */
-export function slotStatusToMember(reading: SlotStatus, nowMs: number): Omit<Member, "node"> {
-  if (reading.kind === "silent") return { state: "silent", problem: reading.problem };
-  if (reading.kind !== "serves") {
-    return { state: "moving", problem: reading.kind === "busy" ? reading.phase : "no slot is serving" };
+export function slotStatusToMember(slotStatus: SlotStatus, nowMs: number): Omit<Member, "node"> {
+  if (slotStatus.kind === "silent") return { state: "silent", problem: slotStatus.problem };
+  if (slotStatus.kind !== "serves") {
+    return { state: "moving", problem: slotStatus.kind === "busy" ? slotStatus.phase : "no slot is serving" };
   }
   return {
     state: "current",
-    envoy: reading.version,
-    bootstrap: reading.bootstrap.slice(0, 12),
-    epoch: reading.epoch,
-    liveAt: formatTimestamp(nowMs - reading.liveForMs),
-    verdict: reading.verdict.kind,
-    drains: reading.drains,
-    refusals: reading.refusals.length,
+    envoy: slotStatus.version,
+    bootstrap: slotStatus.bootstrap.slice(0, 12),
+    epoch: slotStatus.epoch,
+    liveAt: formatTimestamp(nowMs - slotStatus.liveForMs),
+    verdict: slotStatus.verdict.kind,
+    drains: slotStatus.drains,
+    refusals: slotStatus.refusals.length,
   };
 }
 

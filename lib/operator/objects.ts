@@ -127,25 +127,25 @@ function findConfigMapEntry(
 }
 
 /** Converts a Kubernetes pod and the status of its epochd containers into the fleet model. */
-export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, readings: Pod["readings"]): Pod {
+export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatuses: Pod["slotStatuses"]): Pod {
   const { metadata = {}, spec, status } = object;
   const annotations = metadata.annotations ?? {};
   const active = annotations[ACTIVE_SLOT_ANNOTATION];
   const admitted = annotations[APPROVALS_ANNOTATION];
-  const moves = parseChangeMarkers(annotations);
+  const changeMarkers = parseChangeMarkers(annotations);
   return {
     name: metadata.name!,
     node: spec?.nodeName ?? "",
     createdAtMs: toUnixMs(metadata.creationTimestamp),
     ready: isReady(object),
     terminating: metadata.deletionTimestamp !== undefined,
-    endsAtMs: metadata.deletionTimestamp === undefined ? undefined : toUnixMs(metadata.deletionTimestamp),
-    readings: ignoreReplacedContainer(readings, status, annotations[REPLACED_CONTAINER_ANNOTATION]),
+    deletionDeadlineMs: metadata.deletionTimestamp === undefined ? undefined : toUnixMs(metadata.deletionTimestamp),
+    slotStatuses: ignoreReplacedContainer(slotStatuses, status, annotations[REPLACED_CONTAINER_ANNOTATION]),
     images: hasSlots(spec!) ? getSlotImages(spec!) : undefined,
     activeSlot: active === "a" || active === "b" ? active : undefined,
-    pulls: getImagePulls(object, moves.images),
-    admitted: admitted?.split(/[\s,]+/).filter((word) => word !== ""),
-    moves,
+    pulls: getImagePulls(object, changeMarkers.images),
+    approvals: admitted?.split(/[\s,]+/).filter((word) => word !== ""),
+    changeMarkers,
     differences: template.spec === undefined ? [] : listTemplateDifferences(template.spec, spec!),
   };
 }
@@ -155,12 +155,14 @@ export function isReady({ status }: V1Pod): boolean {
 }
 
 function ignoreReplacedContainer(
-  readings: Pod["readings"],
+  slotStatuses: Pod["slotStatuses"],
   status: V1PodStatus | undefined,
   replaced: string | undefined,
-): Pod["readings"] {
+): Pod["slotStatuses"] {
   const slot = replaced && SLOTS.find((one) => getContainerId(status, one) === replaced);
-  return slot ? { ...readings, [slot]: { kind: "silent", problem: "its container is being replaced" } } : readings;
+  return slot
+    ? { ...slotStatuses, [slot]: { kind: "silent", problem: "its container is being replaced" } }
+    : slotStatuses;
 }
 
 function getContainerId(status: V1PodStatus | undefined, slot: Slot): string | undefined {
@@ -172,7 +174,7 @@ function toUnixMs(value: Date | string | undefined): number {
 }
 
 /** Parses the change markers in a pod's annotations. Each has the form `TARGET START_TIME [arrived]`. */
-function parseChangeMarkers(annotations: Readonly<Record<string, string>>): Pod["moves"] {
+function parseChangeMarkers(annotations: Readonly<Record<string, string>>): Pod["changeMarkers"] {
   return Object.fromEntries(ASPECTS.flatMap((aspect): [Aspect, ChangeMarker][] => {
     const [target, since, arrived] = (annotations[`${CHANGE_ANNOTATION_PREFIX}${aspect}`] ?? "").split(" ");
     const sinceMs = Date.parse(since ?? "");
@@ -182,9 +184,9 @@ function parseChangeMarkers(annotations: Readonly<Record<string, string>>): Pod[
   }));
 }
 
-function getImagePulls({ spec, status }: V1Pod, move: ChangeMarker | undefined): Readonly<Record<string, ImagePull>> {
+function getImagePulls({ spec, status }: V1Pod, marker: ChangeMarker | undefined): Readonly<Record<string, ImagePull>> {
   const pulls = (spec?.ephemeralContainers ?? []).filter(({ name, image }) =>
-    name === pullContainerName(image!, move?.sinceMs)
+    name === pullContainerName(image!, marker?.sinceMs)
   );
   return Object.fromEntries(pulls.map(({ name, image }): [string, ImagePull] => {
     const state = status?.ephemeralContainerStatuses?.find((one) => one.name === name)?.state;

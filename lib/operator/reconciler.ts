@@ -79,14 +79,14 @@ export class FleetReconciler {
       Object.entries(metadata?.annotations ?? {}).some(([key, value]) =>
         key.startsWith("epochd.dev/fleet-") && !value.endsWith(" arrived")
       );
-    const readings = await this.poller.read(objects, isChanging);
+    const slotStatuses = await this.poller.read(objects, isChanging);
     let fleet: Fleet = {
       spec: read.spec,
       goal: buildGoal(workload, bootstrap.text, read.spec.recreate),
       forNewPods: published && { bootstrap: published.text && sha256(published.text) },
-      memory: readPersistedState(object.status),
+      persisted: readPersistedState(object.status),
       pods: objects.map((pod) =>
-        withoutDifferences(toFleetPod(pod, workload.template, readings(pod)), workload.isRolledByKubernetes)
+        withoutDifferences(toFleetPod(pod, workload.template, slotStatuses(pod)), workload.isRolledByKubernetes)
       ),
       nodesWithoutPod: Math.max(0, workload.podCount - objects.length),
       nowMs: Date.now(),
@@ -115,7 +115,7 @@ export class FleetReconciler {
     bootstrap: Bootstrap,
   ): Promise<ReconcileResult> {
     const name = object.metadata.name!;
-    const { proven, failures } = fleet.memory;
+    const { proven, failures } = fleet.persisted;
     switch (step.kind) {
       case "wait":
         await this.#updateStatus(fleet, step, object);
@@ -245,8 +245,8 @@ function appendFailure(failures: readonly Failure[], failure: Failure): readonly
   return [...failures, failure].slice(-MAX_FAILURES);
 }
 
-function withPersistedState(fleet: Fleet, memory: PersistedFleetState): Fleet {
-  return { ...fleet, memory };
+function withPersistedState(fleet: Fleet, persisted: PersistedFleetState): Fleet {
+  return { ...fleet, persisted };
 }
 
 function withoutDifferences(pod: Pod, isRolledByKubernetes: boolean): Pod {

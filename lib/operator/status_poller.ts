@@ -28,7 +28,7 @@ const CACHE_TTL_MS = { moving: 1_000, resting: 30_000 };
 interface CachedStatus {
   readonly atMs: number;
   readonly wasReady: boolean;
-  readonly readings: Readonly<Partial<Record<Slot, SlotStatus>>>;
+  readonly slotStatuses: Readonly<Partial<Record<Slot, SlotStatus>>>;
 }
 
 /** Caches the status of each pod's epochd containers, by pod UID. */
@@ -44,7 +44,7 @@ export class PodStatusPoller {
   async read(
     pods: readonly V1Pod[],
     isChanging: (pod: V1Pod) => boolean,
-  ): Promise<(pod: V1Pod) => CachedStatus["readings"]> {
+  ): Promise<(pod: V1Pod) => CachedStatus["slotStatuses"]> {
     const uids = new Set(pods.map(getUid));
     // A pod that is not in `pods` may belong to another fleet, so evict it only once its status has expired.
     for (const [uid, { atMs }] of this.#cache) {
@@ -62,8 +62,8 @@ export class PodStatusPoller {
       for (const pod of next) this.#cache.set(getUid(pod), await this.#pollPod(pod));
     }));
     return (pod) => {
-      const { atMs, readings } = this.#cache.get(getUid(pod)) ?? { atMs: 0, readings: {} };
-      return addCacheAge(readings, Date.now() - atMs);
+      const { atMs, slotStatuses } = this.#cache.get(getUid(pod)) ?? { atMs: 0, slotStatuses: {} };
+      return addCacheAge(slotStatuses, Date.now() - atMs);
     };
   }
 
@@ -74,8 +74,8 @@ export class PodStatusPoller {
 
   async #pollPod(pod: V1Pod): Promise<CachedStatus> {
     const slots: readonly Slot[] = hasSlots(pod.spec!) ? ["a", "b"] : ["a"];
-    const readings = await Promise.all(slots.map(async (slot) => [slot, await this.#pollSlot(pod, slot)] as const));
-    return { atMs: Date.now(), wasReady: isReady(pod), readings: Object.fromEntries(readings) };
+    const slotStatuses = await Promise.all(slots.map(async (slot) => [slot, await this.#pollSlot(pod, slot)] as const));
+    return { atMs: Date.now(), wasReady: isReady(pod), slotStatuses: Object.fromEntries(slotStatuses) };
   }
 
   async #pollSlot({ status }: V1Pod, slot: Slot): Promise<SlotStatus> {
@@ -101,11 +101,11 @@ export class PodStatusPoller {
 }
 
 /** Adds the age of a cached status to the uptime of each serving epoch. */
-function addCacheAge(readings: CachedStatus["readings"], ageMs: number): CachedStatus["readings"] {
+function addCacheAge(slotStatuses: CachedStatus["slotStatuses"], ageMs: number): CachedStatus["slotStatuses"] {
   return Object.fromEntries(
-    Object.entries(readings).map(([slot, reading]) => [
+    Object.entries(slotStatuses).map(([slot, slotStatus]) => [
       slot,
-      reading.kind === "serves" ? { ...reading, liveForMs: reading.liveForMs + ageMs } : reading,
+      slotStatus.kind === "serves" ? { ...slotStatus, liveForMs: slotStatus.liveForMs + ageMs } : slotStatus,
     ]),
   );
 }

@@ -172,7 +172,7 @@ await clusterTest(
       const set = { ...SURGE, "settings.base_id": 2 };
       const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
       assert.notEqual(code, 0);
-      assert.match(stderr, /1 can't \(.*\): upgrade with hotRestart\.surge=false first.*base-id=2 user=65532:65532/);
+      assert.match(stderr, /1 cannot \(.*\)\. Upgrade with hotRestart\.surge=false first.*base-id=2 user=65532:65532/);
     });
 
     await step("uninstall leaves two directories of the node, and no process", async () => {

@@ -180,7 +180,7 @@ export class SimulatedNodes implements AsyncDisposable {
     this.requestCount++;
     const at = nodeIndexForAddress((connection.localAddr as Deno.NetAddr).hostname);
     const pod = this.world.fleet.pods[at];
-    const reading = pod?.readings[slot];
+    const reading = pod?.slotStatuses[slot];
     try {
       const buffer = new Uint8Array(4_096);
       const request = new TextDecoder().decode(buffer.subarray(0, await connection.read(buffer) ?? 0));

@@ -46,7 +46,7 @@ interface Node {
   /** Of the permission by which it has its bootstrap. */
   mark?: string | undefined;
   admitted?: readonly string[];
-  moves: Pod["moves"];
+  moves: Pod["changeMarkers"];
   pulls: Record<string, ImagePull>;
   silent: boolean;
   /** Default: as long as it is not silent. */
@@ -86,7 +86,7 @@ export class FleetWorld {
       spec: this.spec,
       goal: this.goal,
       forNewPods: { bootstrap: this.forNewPods },
-      memory: this.memory,
+      persisted: this.memory,
       nowMs: this.nowMs,
       pods: this.nodes.map(this.#pod),
       nodesWithoutPod: 0,
@@ -209,12 +209,12 @@ export class FleetWorld {
       createdAtMs: -2_000_000,
       ready: node.isReady ?? !node.silent,
       terminating: false,
-      readings: node.silent ? { a: silent, b: silent } : { [node.serving]: serves, [standby]: stands },
+      slotStatuses: node.silent ? { a: silent, b: silent } : { [node.serving]: serves, [standby]: stands },
       images: node.images,
       ...(node.activeSlot === undefined ? {} : { activeSlot: node.activeSlot }),
       pulls: { ...node.pulls },
-      ...(node.admitted === undefined ? {} : { admitted: node.admitted }),
-      moves: node.moves,
+      ...(node.admitted === undefined ? {} : { approvals: node.admitted }),
+      changeMarkers: node.moves,
       differences: [],
     };
   };

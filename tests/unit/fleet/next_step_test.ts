@@ -170,7 +170,7 @@ Deno.test("recreate: pods are deleted in waves, and one that is not there yet co
       ...pod,
       // An old pod is older than any deadline.
       ...(pods[pod.name] === "starts" ? { createdAtMs: fleet.nowMs, ready: false } : {}),
-      ...(pods[pod.name] === "ends" ? { terminating: true, endsAtMs: fleet.nowMs + 30_000 } : {}),
+      ...(pods[pod.name] === "ends" ? { terminating: true, deletionDeadlineMs: fleet.nowMs + 30_000 } : {}),
       differences: ["old", "ends"].includes(pods[pod.name]!) ? ["containers[ready].image"] : [],
     }));
     return stepText(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
@@ -317,7 +317,10 @@ Deno.test("a standby that can't take over, in a pod that no change has touched, 
   const { fleet } = world;
   const b = { kind: "stands_by", able: "no", refusals: [{ detail: "a typo" }] } as const;
   // The ConfigMap is good again, and kubelet has not told the pods yet.
-  const step = nextStep({ ...fleet, pods: fleet.pods.map((pod) => ({ ...pod, readings: { ...pod.readings, b } })) });
+  const step = nextStep({
+    ...fleet,
+    pods: fleet.pods.map((pod) => ({ ...pod, slotStatuses: { ...pod.slotStatuses, b } })),
+  });
   assert.equal(stepText(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
   world.apply(step);
   assert.deepEqual(play(world), ["wait for a change"]);

@@ -47,7 +47,9 @@ Deno.test("what a patch leaves at a pod is read again by the next leader", () =>
   const mark = { aspect: "bootstrap", target: "bootstrap:ab", sinceMs: 1_700_000_000_123, arrived: false } as const;
   const patch = buildPodPatch({ kind: "change", pod: "p", action: { kind: "admit", digests: ["ab", "cd"] }, mark }, {});
   const { metadata } = patch as { metadata: { annotations: Record<string, string> } };
-  const { moves, admitted } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, { spec }, {});
+  const { changeMarkers: moves, approvals: admitted } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, {
+    spec,
+  }, {});
   const { aspect, ...move } = mark;
   assert.deepEqual([moves, admitted], [{ [aspect]: move }, ["ab", "cd"]]);
 });
@@ -61,7 +63,8 @@ Deno.test("a container that ends for another image is not taken for the slot tha
     metadata: { annotations: Record<string, string> };
   };
   const seen = (id: string) =>
-    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: running(id) }, { spec }, { b: standby }).readings.b
+    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: running(id) }, { spec }, { b: standby })
+      .slotStatuses.b
       ?.kind;
   assert.deepEqual([seen("old"), seen("new")], ["silent", "stands_by"]);
 });
