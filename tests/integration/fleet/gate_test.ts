@@ -125,7 +125,7 @@ Deno.test("a node starts with its configured bootstrap and logs it if the fleet 
   assert.match(String(why), new RegExp(`^read ${fleetBootstrap}: no such file`, "i"));
 });
 
-Deno.test("with --gate-when-away go, a handoff proceeds although the lock server does not respond", async () => {
+Deno.test("with --gate-when-unreachable go, a handoff proceeds although the lock server does not respond", async () => {
   await using server = new FleetLockServer(1);
   await using node = createFixture();
   const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
