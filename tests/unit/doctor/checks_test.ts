@@ -118,7 +118,7 @@ Deno.test("doctor + times that do not fit into each other or into the grace peri
   says(of({ grace_period: "60s" }, true)[0]!, "ok", /grace_period 60s|grace_period 1m/);
   says(of({}, true)[0]!, "warn", /grace_period is not set in this pod/);
   says(of({ drain_time: "45s" })[0]!, "fail", /must be greater than drain_time \(45s\)/);
-  says(of({ grace_period: "50s" })[0]!, "fail", /kubelet kills a predecessor/);
+  says(of({ grace_period: "50s" })[0]!, "fail", /kubelet kills an old epoch/);
   says(
     of({ grace_period: "55s", pre_drain_delay: "30s" })[0]!,
     "fail",
