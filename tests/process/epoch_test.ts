@@ -63,7 +63,7 @@ Deno.test("a successor that is not LIVE by live_timeout is killed, and the next 
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done");
   assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
-  assert.equal(fixture.envoy.recordsOf("end", 0)[0]?.why, "ended by the successor");
+  assert.equal(fixture.envoy.recordsOf("end", 0)[0]?.why, "terminated by the successor");
   assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true]);
 });
 

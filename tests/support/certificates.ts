@@ -1,13 +1,17 @@
-// Owns: certificates for a test, made by openssl: an authority, a server, clients. Must not: outlive the directory they are in.
+/**
+ * Creates short-lived CA, server and client certificates for tests with the openssl command.
+ *
+ * @module
+ */
 
 import type { TempDir } from "./tempdir.ts";
 
 export interface CertificateRequest {
-  /** Default: its name. */
+  /** Distinguished name of the subject. Default: `/CN=<name>`. */
   readonly subject?: string;
-  /** As openssl has them: `DNS:localhost,URI:spiffe://x/y`. */
+  /** Subject alternative names in openssl syntax, such as `DNS:localhost,URI:spiffe://x/y`. */
   readonly alternatives?: string;
-  /** Default: the authority `ca`. */
+  /** Name of the CA that signs the certificate. Default: `ca`. */
   readonly by?: string;
 }
 
@@ -16,7 +20,7 @@ export interface Certificate {
   readonly keyPath: string;
 }
 
-/** Undefined where there is no openssl: the reason to skip. */
+/** Whether openssl is installed. Tests that need certificates are skipped without it. */
 export const hasOpenssl: boolean = (() => {
   try {
     return new Deno.Command("openssl", { args: ["version"], stdout: "null", stderr: "null" }).outputSync().success;

@@ -1,5 +1,9 @@
-// Owns: running epochd in tests, as a process, from source or compiled. Must not import any of its code: what a test
-// sees is what an operator sees.
+/**
+ * Runs epochd as a child process, from source or compiled. This module imports none of epochd's code, so tests observe
+ * only what a user can observe.
+ *
+ * @module
+ */
 import { domainSockets, freeBaseId, removeSegment } from "./envoy/base_ids.ts";
 import type { LogEvent, LogLines, WaitOptions } from "./log_lines.ts";
 import { LoggedProcess } from "./logged_process.ts";
@@ -7,29 +11,31 @@ import { isAlive, processesWithArgument } from "./system/procfs.ts";
 import { type TempDir, tempDir } from "./tempdir.ts";
 import { until, within } from "./until.ts";
 
-/** From source, `dist/epochd`, or a command line that stands for it (a copy elsewhere, a chroot). */
+/** How to run epochd: from source, as `dist/epochd`, or by an explicit command line (such as a copy or a chroot). */
 export type Program = "source" | "dist" | readonly [string, ...string[]];
 
 export interface EpochdOptions {
   readonly envoyPath: string;
   readonly bootstrapPath: string;
-  /** An epochd.yaml that describes everything but the API's socket: no other flag is given then. */
+  /** Path of an epochd.yaml. If set, only the API socket and the log format are passed as flags. */
   readonly configPath?: string;
-  /** Default: a free one. */
+  /** Envoy base id. Default: an unused one. */
   readonly baseId?: number;
-  /** Default 1. "default": no flag, epochd chooses. */
+  /** Number of Envoy workers (1 if unset). "default" omits the flag, so that epochd chooses. */
   readonly concurrency?: number | "default";
-  /** Defaults: 2 s and 4 s, so that tests see a whole handoff soon. */
+  /** The drain time defaults to 2 s and the parent shutdown time to 4 s, so that handoffs finish quickly. */
   readonly drainTimeMs?: number;
   readonly parentShutdownTimeMs?: number;
-  /** Added to the command line. A flag given here replaces the one that this helper would give. */
+  /** Extra command-line arguments. A flag given here overrides this helper's default for that flag. */
   readonly extraArguments?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
-  /** In a session of its own: Ctrl-C at the terminal is then for who started it alone. */
+  /** Runs epochd in its own session, so that Ctrl-C in the terminal does not reach it. */
   readonly detached?: boolean;
-  /** Where state, socket and marker go. Default: a directory of its own, removed with it. */
+  /**
+   * Directory for the state, API socket and ready marker. Default: a temporary directory that is removed on disposal.
+   */
   readonly directory?: TempDir;
-  /** Default: EPOCHD_TEST_PROGRAM, else source. */
+  /** How to run epochd. Default: the value of EPOCHD_TEST_PROGRAM, or "source". */
   readonly program?: Program;
 }
 
@@ -49,12 +55,12 @@ export interface Epochd extends AsyncDisposable {
   readonly log: LogLines;
   readonly stdout: () => string;
   waitForEvent(name: string, where?: WaitOptions["where"], options?: Omit<WaitOptions, "where">): Promise<LogEvent>;
-  /** `epochd status --json`, parsed. */
+  /** Runs `epochd status --json` and returns the parsed output. */
   status(): Promise<unknown>;
-  /** Any command of epochd against this one, e.g. `command("restart", "--wait")`. */
+  /** Runs an epochd CLI command against this instance, such as `command("restart", "--wait")`. */
   command(...args: string[]): Promise<CommandResult>;
   signal(signal: Deno.Signal): void;
-  /** Living Envoys of this base id, by pid. */
+  /** Returns the pids of the running Envoys that use this base id. */
   envoyPids(): number[];
 }
 
@@ -64,7 +70,10 @@ export function epochdCommand(program: Program = defaultProgram()): readonly [st
   return program === "dist" ? [`${root}dist/epochd`] : [Deno.execPath(), "run", "-A", "--quiet", `${root}main.ts`];
 }
 
-/** Runs one epochd command to its end. A `run` that is refused ends by itself; one that is not needs startEpochd. */
+/**
+ * Runs an epochd command and waits for it to exit. Use `startEpochd` for a `run` command that is expected to keep
+ * running.
+ */
 export async function runEpochd(
   args: readonly string[],
   program?: Program,
@@ -74,7 +83,7 @@ export async function runEpochd(
   const child = new Deno.Command(path, { args: [...first, ...args], stdin: "null", stdout: "piped", stderr: "piped" })
     .spawn();
   try {
-    const { code, stdout, stderr } = await within(`the end of epochd ${args.join(" ")}`, child.output(), timeoutMs);
+    const { code, stdout, stderr } = await within(`epochd ${args.join(" ")} to exit`, child.output(), timeoutMs);
     const decoder = new TextDecoder();
     return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
   } catch (error) {
@@ -122,7 +131,7 @@ export function startEpochd(options: EpochdOptions): Epochd {
   const { log, exit, startedPid: pid } = process;
   const signal = (name: Deno.Signal) => process.signal(name);
   const command = (...args: string[]) => {
-    // At the end: a command such as `config set` has its options there.
+    // Append the flag, because options of a command such as `config set` must follow the subcommand.
     return runEpochd([...args, "--api-socket", apiSocket], program);
   };
   const envoyPids = () =>
@@ -140,20 +149,20 @@ export function startEpochd(options: EpochdOptions): Epochd {
     signal,
     command,
     envoyPids,
-    waitForEvent: (name, where, rest) => log.waitFor(name, { ...rest, ...(where === undefined ? {} : { where }) }),
+    waitForEvent: (name, where, rest) => log.waitFor(name, { ...rest, where }),
     async status() {
       const { code, stdout, stderr } = await command("status", "--json");
-      if (code !== 0) throw new Error(`epochd status ended with ${code}: ${stderr}`);
+      if (code !== 0) throw new Error(`epochd status exited with ${code}: ${stderr}`);
       return JSON.parse(stdout);
     },
     async [Symbol.asyncDispose]() {
       await hurry({ log, signal });
-      // It may wait for a successor's protocol; a test that wants to see that waits for `exit` itself.
+      // epochd may keep waiting for a successor, so kill it after 10 s. A test of that wait awaits `exit` itself.
       await within("", exit, 10_000).catch(() => signal("SIGKILL"));
-      await within(`the end of epochd ${pid}`, exit);
+      await within(`epochd ${pid} to exit`, exit);
       const left = await leftovers(envoyPids);
       for (const pid of left) Deno.kill(pid, "SIGKILL");
-      await within("the end of epochd's output", process.read);
+      await within("epochd's output to close", process.read);
       await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
       removeSegment(baseId);
       if (options.directory === undefined) await directory[Symbol.asyncDispose]();
@@ -162,22 +171,22 @@ export function startEpochd(options: EpochdOptions): Epochd {
   };
 }
 
-/** SIGTERM, and a second one: it ends the drain, which no test measures once it is over. */
+/** Sends SIGTERM twice. The second signal skips the drain, which is of no interest once the test is over. */
 async function hurry({ log, signal }: Pick<Epochd, "log" | "signal">): Promise<void> {
   const since = log.mark();
   signal("SIGTERM");
-  // One whose log can't be read drains as long as it wants.
+  // If the log cannot be parsed, the second signal is not sent and epochd drains normally.
   const heard = log.waitFor("stop_asked", { since, timeoutMs: 1_000 });
   if (await heard.then(() => true, () => false)) signal("SIGTERM");
 }
 
-/** What is still there a moment after epochd has ended: Envoy needs that moment to follow its SIGTERM. */
+/** Returns the pids of Envoys still running after epochd has exited, allowing them 10 s to act on their SIGTERM. */
 async function leftovers(envoyPids: () => number[]): Promise<number[]> {
-  // Several looks: a process in the middle of an exec shows no arguments for a moment.
+  // Require three empty polls in a row, because /proc briefly shows no arguments for a process during exec.
   let emptyLooks = 0;
   const isEmpty = () => (emptyLooks = envoyPids().length === 0 ? emptyLooks + 1 : 0) >= 3;
   try {
-    await until("no Envoy is left", isEmpty, { timeoutMs: 10_000 });
+    await until("all Envoys have exited", isEmpty, { timeoutMs: 10_000 });
     return [];
   } catch {
     return envoyPids();

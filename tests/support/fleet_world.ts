@@ -1,5 +1,9 @@
-// Owns: a small model of a fleet: pods whose epochd obeys annotations, takes bootstraps and images, and judges them.
-// Must not: know how the operator decides.
+/**
+ * A simulated fleet for operator tests. Each pod's epochd follows its annotations, applies new bootstraps and images,
+ * and reports whether they are healthy.
+ *
+ * @module
+ */
 
 import {
   type Fleet,
@@ -30,7 +34,7 @@ export const SPEC: FleetSpec = {
 };
 const VERDICT_MS = 20_000;
 
-/** How a node takes a target that is not good. */
+/** The way in which a bad bootstrap or image fails on a node. */
 export type Flaw = "refused" | "bad_traffic" | "no_image" | "unable";
 
 interface Node {
@@ -40,16 +44,16 @@ interface Node {
   activeSlot?: Slot;
   bootstrap: string;
   liveAtMs: number;
-  /** What it had before the last handoff, as long as that is not judged. */
+  /** The bootstrap and slot in use before the last handoff. Kept until the new epoch has been evaluated. */
   before?: { readonly bootstrap: string; readonly serving: Slot };
   refused: RefusedChange[];
-  /** Of the permission by which it has its bootstrap. */
-  mark?: string | undefined;
+  /** The mark (the suffix in `DIGEST@MARK`) of the approval under which the node applied its bootstrap. */
+  mark?: string;
   admitted?: readonly string[];
   moves: Pod["changeMarkers"];
   pulls: Record<string, ImagePull>;
   silent: boolean;
-  /** Default: as long as it is not silent. */
+  /** Pod readiness. By default a pod is ready unless it is unresponsive. */
   isReady?: boolean;
 }
 
@@ -58,9 +62,9 @@ export class FleetWorld {
   spec: FleetSpec = SPEC;
   memory: PersistedFleetState = { proven: {}, failures: [] };
   nodes: Node[];
-  /** The bootstrap that the operator has handed on to new pods. */
+  /** The bootstrap that the operator has published for new pods to start with. */
   forNewPods?: string;
-  /** Nodes that ever served a target. */
+  /** For each bootstrap or image, the nodes that have ever served it. */
   readonly exposed = new Map<string, Set<string>>();
 
   constructor(count: number, public goal: Required<Omit<Goal, "template">>, readonly flaws: ReadonlyMap<string, Flaw>) {
@@ -93,7 +97,7 @@ export class FleetWorld {
     };
   }
 
-  /** What the API server takes, at once; what epochd makes of it comes with the time. */
+  /** Applies an operator step to the simulated API server. The pods react to it later, in `advanceTime`. */
   apply(step: Step): void {
     if (step.kind === "fail") {
       this.memory = { ...this.memory, failures: [...this.memory.failures, step.failure] };
@@ -122,7 +126,7 @@ export class FleetWorld {
     if (action.kind === "activate") node.activeSlot = action.slot;
   }
 
-  /** Its pod is deleted, and a new one starts there: without marks, and without a state of its own. */
+  /** Replaces a node's pod with a new one, which has no annotations and no saved state. */
   renew(at: number): void {
     const { name, silent } = this.nodes[at]!;
     const bootstrap = this.forNewPods ?? this.goal.bootstrap;
@@ -130,7 +134,7 @@ export class FleetWorld {
     this.#expose(this.nodes[at]!);
   }
 
-  /** epochd of every node does what it would have done by then. */
+  /** Advances the clock and lets the epochd on every responsive node react. */
   pass(ms: number): void {
     this.nowMs += ms;
     for (const node of this.nodes) {
@@ -161,7 +165,7 @@ export class FleetWorld {
         bootstrap: node.bootstrap,
         detail: "40 % 5xx, 0 % before",
         isVerdict: true,
-        ...(node.mark === undefined ? {} : { mark: node.mark }),
+        mark: node.mark,
       });
       node.bootstrap = node.before.bootstrap;
       node.liveAtMs = this.nowMs;
@@ -211,22 +215,22 @@ export class FleetWorld {
       terminating: false,
       slotStatuses: node.silent ? { a: silent, b: silent } : { [node.serving]: serves, [standby]: stands },
       images: node.images,
-      ...(node.activeSlot === undefined ? {} : { activeSlot: node.activeSlot }),
+      activeSlot: node.activeSlot,
       pulls: { ...node.pulls },
-      ...(node.admitted === undefined ? {} : { approvals: node.admitted }),
+      approvals: node.admitted,
       changeMarkers: node.moves,
       differences: [],
     };
   };
 }
 
-/** As the gate of epochd has it. */
+/** Mirrors epochd's gate: a bootstrap that was rolled back is only retried under an approval with a new mark. */
 function mayTake({ refused }: Node, bootstrap: string, mark: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
   return before === undefined || (before.isVerdict === true && mark !== undefined && mark !== before.mark);
 }
 
-/** One line a step, as a transcript shows it. */
+/** Formats an operator step as one transcript line. */
 export function stepText(step: Step): string {
   switch (step.kind) {
     case "wait":

@@ -1,11 +1,15 @@
-// Owns: container images made of single files, as docker archives, without a daemon or a registry. Must not: know what is in them.
+/**
+ * Builds container images as docker archives, without a daemon or a registry.
+ *
+ * @module
+ */
 import { createHash } from "node:crypto";
 import { buildImageConfig, type ImageSpec, writeLayer } from "../../tools/image.ts";
 import { writeTar } from "../../tools/tar.ts";
 
 export type { ImageFile, ImageSpec } from "../../tools/image.ts";
 
-/** Writes `docker load`able bytes to a file. */
+/** Writes the image to `out` as an archive that `docker load` accepts. */
 export async function writeImage(spec: ImageSpec, out: string): Promise<void> {
   const layerPath = `${out}.layer`;
   try {

@@ -1,4 +1,8 @@
-// Owns: the images of tests: Envoy as its distroless image has it, and epochd as the Dockerfile makes it. Must not: load them.
+/**
+ * Container images for tests: Envoy as in its distroless image, and epochd as built by the Dockerfile.
+ *
+ * @module
+ */
 import { compile } from "../../tools/compile.ts";
 import { listGlibcFiles } from "../../tools/glibc.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
@@ -6,7 +10,7 @@ import { buildImageSpec, IMAGE_USER } from "../../tools/release/image.ts";
 import { envoyPath, type EnvoyVersion } from "./envoy/envoys.ts";
 import { type ImageSpec, writeImage } from "./image.ts";
 
-/** glibc, Envoy, nothing else: no shell, no libgcc. */
+/** Describes an image that contains only glibc and Envoy. It has no shell and no libgcc. */
 export async function envoyImage(version: EnvoyVersion, name: string): Promise<ImageSpec> {
   const envoy = envoyPath(version);
   return {
@@ -21,7 +25,7 @@ export async function envoyImage(version: EnvoyVersion, name: string): Promise<I
   };
 }
 
-/** From dist/, which is built where it is not current. */
+/** Describes the epochd image, rebuilding dist/ first if it is out of date. */
 export async function epochdImage(name: string): Promise<ImageSpec> {
   await compile();
   return await buildImageSpec("epochd", name, OWN_PROCESSOR);
@@ -32,7 +36,7 @@ export async function operatorImage(name: string): Promise<ImageSpec> {
   return await buildImageSpec("epochd-operator", name, OWN_PROCESSOR);
 }
 
-/** Writes each image into the directory and returns the archives' paths. */
+/** Writes each image as an archive in `directory` and returns the paths. */
 export async function writeImages(specs: readonly ImageSpec[], directory: string): Promise<string[]> {
   return await Promise.all(specs.map(async (spec) => {
     const path = `${directory}/${spec.name.replaceAll(/[^a-z0-9.]+/g, "-")}.tar`;

@@ -1,25 +1,30 @@
-// Owns: telling epochd's own log lines (JSON objects with an event name) from Envoy's text on the same stderr.
-// Must not interpret events.
+/**
+ * Collects a process's stderr and separates epochd's JSON log events from Envoy's plain-text lines.
+ *
+ * @module
+ */
 import { until } from "./until.ts";
 
 export interface LogEvent {
   readonly event: string;
-  /** When this process read the line, Unix ms. */
+  /** Unix time in milliseconds at which the test process read the line. */
   readonly receivedAtMs: number;
   readonly [field: string]: unknown;
 }
 
-/** By epochd's own clock: a test on a busy machine may read a line long after it was written. */
+/**
+ * Returns the time between two log events by epochd's timestamps. On a busy machine a test may read lines much later.
+ */
 export function msBetween(first: LogEvent, second: LogEvent): number {
   return Date.parse(String(second.time)) - Date.parse(String(first.time));
 }
 
 export interface WaitOptions {
   readonly where?: (event: LogEvent) => boolean;
-  /** Only events from this index of `events` on; see `mark`. */
+  /** Ignore events before this index in `events`. Use `mark()` to get the current index. */
   readonly since?: number;
-  /** Default: two minutes. */
-  readonly timeoutMs?: number | undefined;
+  /** How long to wait for the event. Default: two minutes. */
+  readonly timeoutMs?: number;
 }
 
 const LIST_LINE = /server\.cc:\d+\] {3}\S/;
@@ -27,14 +32,14 @@ const EVENTS_IN_BRIEF = 25;
 
 export class LogLines {
   readonly events: LogEvent[] = [];
-  /** Everything that is not epochd's. */
+  /** All lines that are not epochd log events. */
   readonly envoyLines: string[] = [];
-  /** All lines as they came, for error messages. */
+  /** All lines in order of arrival, for error messages. */
   readonly lines: string[] = [];
   readonly #listeners: ((event: LogEvent) => void)[] = [];
   #ended: string | undefined;
 
-  /** Reads until the stream ends. */
+  /** Reads and stores lines until the stream closes. */
   async collect(stream: ReadableStream<Uint8Array>): Promise<void> {
     let rest = "";
     for await (const text of stream.pipeThrough(new TextDecoderStream())) {
@@ -45,12 +50,12 @@ export class LogLines {
     if (rest !== "") this.#add(rest);
   }
 
-  /** From now on waiting is in vain: `why` is told, instead of a timeout. */
+  /** Marks the log as finished, so that `waitFor` fails with `reason` instead of timing out. */
   end(why: string): void {
     this.#ended = why;
   }
 
-  /** Calls back for every event from now on, as it is read. */
+  /** Registers a callback for every log event read from now on. */
   onEvent(callback: (event: LogEvent) => void): void {
     this.#listeners.push(callback);
   }
@@ -69,21 +74,25 @@ export class LogLines {
     ).catch((error: Error) => {
       throw new Error(`${error.message}\n${this.#brief()}\n${this.tail()}`);
     });
-    if (found === "ended") throw new Error(`no ${name}: ${this.#ended}\n${this.#brief()}\n${this.tail()}`);
+    if (found === "ended") throw new Error(`epochd did not log ${name}: ${this.#ended}\n${this.#brief()}\n${this.tail()}`);
     return found;
   }
 
-  /** For runs of hours: all but the last `kept` lines and events go, and what `mark` gave before is worth nothing. */
+  /**
+   * Discards all but the last `kept` lines and events, to limit memory in long runs. Invalidates indexes from `mark()`.
+   */
   forget(kept: number): void {
     for (const list of [this.events, this.envoyLines, this.lines]) list.splice(0, Math.max(0, list.length - kept));
   }
 
-  /** The last lines, without the long lists of extensions and headers that each Envoy prints at its start. */
+  /** Returns the last lines, omitting the lists of extensions and headers that Envoy prints at startup. */
   tail(count = 60): string {
     return this.lines.filter((line) => !LIST_LINE.test(line)).slice(-count).join("\n");
   }
 
-  /** The last events in one line. The report of a run keeps only the beginning of an error. */
+  /**
+   * Summarises the last events on one line, because the test runner's report shows only the start of an error message.
+   */
   #brief(): string {
     const events = this.events.slice(-EVENTS_IN_BRIEF).map(({ event, epoch, refusal, answer }) =>
       [event, epoch, refusal, answer].filter((word) => word !== undefined).join(" ")

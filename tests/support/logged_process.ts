@@ -1,23 +1,27 @@
-// Owns: a process whose stderr is read as log lines and whose stdout is kept, and its end. Must not: know what it runs, or end it by itself.
+/**
+ * A child process whose stderr is parsed as log lines and whose stdout is captured.
+ *
+ * @module
+ */
 import { type LogEvent, LogLines } from "./log_lines.ts";
 import { pause } from "./until.ts";
 
 export interface LoggedProcessOptions {
-  /** In messages. */
+  /** Name of the process in error messages. */
   readonly name: string;
-  readonly environment?: Readonly<Record<string, string>> | undefined;
-  /** In a session of its own: Ctrl-C at the terminal is then for who started it alone. */
-  readonly detached?: boolean | undefined;
+  readonly environment?: Readonly<Record<string, string>>;
+  /** Runs the process in its own session, so that Ctrl-C in the terminal does not reach it. */
+  readonly detached?: boolean;
 }
 
-/** Each of them reads what is in a pipe, however little CPU this process gets. */
+/** Event loop turns to wait for remaining output after exit. Each turn reads the pipe, however busy the machine is. */
 const TURNS_FOR_LAST_LINES = 20;
 
 export class LoggedProcess {
   readonly log = new LogLines();
-  /** When what it wrote before its end has been read, too. */
+  /** Resolves once the process has exited and the output that it wrote has been read. */
   readonly exit: Promise<Deno.CommandStatus>;
-  /** The end of its output: Envoys share its stderr and may write on after its end. */
+  /** Resolves when stdout and stderr close. This can be after `exit`, because Envoys inherit the process's stderr. */
   readonly read: Promise<void>;
   ended: Deno.CommandStatus | undefined;
   #stdout = "";
@@ -26,7 +30,7 @@ export class LoggedProcess {
   constructor(command: readonly string[], { name, environment, detached = false }: LoggedProcessOptions) {
     const child = this.#child = new Deno.Command(command[0]!, {
       args: command.slice(1),
-      ...(environment === undefined ? {} : { env: { ...environment } }),
+      env: { ...environment },
       detached,
       stdin: "null",
       stdout: "piped",
@@ -40,9 +44,9 @@ export class LoggedProcess {
     this.read.then(() => isRead = true, () => isRead = true);
     this.exit = child.status.then(async (status) => {
       this.ended = status;
-      // An Envoy that lives on may hold the pipe open.
+      // Do not wait for EOF, because an Envoy that is still running may hold the pipe open.
       for (let turn = 0; turn < TURNS_FOR_LAST_LINES && !isRead; turn++) await pause(1);
-      this.log.end(`${name} ended with ${JSON.stringify(status)}`);
+      this.log.end(`${name} exited with ${JSON.stringify(status)}`);
       return status;
     });
   }
@@ -59,13 +63,13 @@ export class LoggedProcess {
     try {
       if (this.ended === undefined) this.#child.kill(signal);
     } catch (error) {
-      // It has ended, and its status is on the way.
+      // Deno throws a TypeError if the process has exited but its status has not been delivered yet.
       if (!(error instanceof TypeError)) throw error;
     }
   }
 
   event(name: string, where?: (event: LogEvent) => boolean, timeoutMs?: number, since = 0): Promise<LogEvent> {
-    return this.log.waitFor(name, { since, timeoutMs, ...(where === undefined ? {} : { where }) });
+    return this.log.waitFor(name, { since, timeoutMs, where });
   }
 
   said(...names: string[]): LogEvent[] {

@@ -1,11 +1,15 @@
-// Owns: keys and signatures as minisign makes them, for tests. Must not: be used to verify.
+/**
+ * Generates keys and signatures in minisign's format, for tests.
+ *
+ * @module
+ */
 
 import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { Buffer } from "node:buffer";
 
 export interface Signer {
   readonly publicKey: string;
-  /** The text of a `.minisig` file. */
+  /** Signs `content` and returns the text of a `.minisig` file. */
   sign(content: Uint8Array, options?: { readonly legacy?: boolean; readonly comment?: string }): string;
 }
 

@@ -1,18 +1,21 @@
-// Owns: free TCP ports for tests. Must not listen on any of them longer than the check takes.
-//
-// Ports come from below the ephemeral range, so that no outgoing connection of a test can hold one by chance. A claim
-// file with the pid of its owner keeps test files that run in parallel
-// from choosing the same port between the check and the listen.
+/**
+ * Allocates free TCP ports for tests.
+ *
+ * Ports lie below the ephemeral range, so an outgoing connection cannot take one by chance. Each port is claimed with a
+ * file that holds the owner's pid, so that parallel test files cannot pick the same port before it is bound.
+ *
+ * @module
+ */
 
 const FIRST_PORT = 20_000;
 const LAST_PORT = 32_000;
 const claimedHere = new Set<number>();
 
-/** A port on which no process listens, and that no other test will be given while this process lives. */
+/** Returns a port on which nothing listens. No other test gets the same port while this process is running. */
 export function freePort(): number {
   for (let attempt = 0; attempt < 2_000; attempt++) {
     const port = FIRST_PORT + Math.floor(Math.random() * (LAST_PORT - FIRST_PORT));
-    // Claimed first: the look listens for a moment, which must not meet the process that another test gave this port to.
+    // Claim the port first: `canBind` listens briefly, which could break another test that already owns the port.
     if (claimedHere.has(port) || !claim(port) || !canBind(port)) continue;
     return port;
   }
@@ -23,7 +26,7 @@ export function freePorts(count: number): number[] {
   return Array.from({ length: count }, freePort);
 }
 
-/** The first of two free ports in a row: slot b listens on the port after that of slot a. */
+/** Returns the first of two consecutive free ports. A pod's slot b listens on the port after slot a's. */
 export function freePortPair(): number {
   while (true) {
     const port = freePort();
@@ -31,7 +34,7 @@ export function freePortPair(): number {
   }
 }
 
-/** Whether a plain bind works. Not with SO_REUSEPORT: that would succeed beside an Envoy that listens. */
+/** Checks whether the port can be bound. SO_REUSEPORT is not set, since that would succeed even while Envoy listens. */
 export function canBind(port: number): boolean {
   try {
     Deno.listen({ hostname: "0.0.0.0", port }).close();
@@ -71,7 +74,7 @@ function releaseClaims(): void {
   for (const port of claimedHere) {
     try {
       Deno.removeSync(`${claimDirectory()}/${port}`);
-    } catch { /* another program cleaned the temporary directory: nothing is left to release */ }
+    } catch { /* another program has cleaned the temporary directory */ }
   }
 }
 

@@ -1,15 +1,15 @@
-// Owns: a scratch directory per test, removed at its end. Must not hold anything that outlives the test.
+/** A temporary directory that is removed on disposal. */
 
 export interface TempDir extends AsyncDisposable {
   readonly path: string;
-  /** A path below the directory; nothing is created. */
+  /** Returns a path inside the directory, without creating anything. */
   at(...parts: string[]): string;
   /** Writes a file and returns its path. */
   write(name: string, text: string): string;
 }
 
 export function tempDir(): TempDir {
-  // Short, because unix socket paths end at 107 bytes.
+  // Keep the prefix short, because unix socket paths are limited to 107 bytes.
   const path = Deno.makeTempDirSync({ prefix: "epd-" });
   const at = (...parts: string[]) => [path, ...parts].join("/");
   return {

@@ -1,19 +1,23 @@
-// Owns: waiting for a fact by polling it. Must not know any fact itself, and must not be used to pass time.
+/**
+ * Helpers that wait for a condition or a promise, with a timeout.
+ *
+ * @module
+ */
 
-/** Generous on purpose: a deadline ends a broken test on a busy machine, and measures nothing. */
+/** The default timeout is deliberately long. It only ends a broken test, and must not expire on a busy machine. */
 const DEADLINE_MS = 120_000;
 
 export interface UntilOptions {
-  /** Default: two minutes. */
-  readonly timeoutMs?: number | undefined;
+  /** How long to keep polling. Default: two minutes. */
+  readonly timeoutMs?: number;
   readonly everyMs?: number;
 }
 
 const PENDING = Symbol("pending");
 
 /**
- * Polls `fn` until it gives something truthy and returns that. An exception counts as "not yet" (a port on which no
- * process listens yet throws), and so is a call that never comes back: the deadline holds for it too.
+ * Polls `fn` until it returns a truthy value, and returns that value. Exceptions count as "not yet". The timeout also
+ * applies to a call of `fn` that never returns.
  */
 export async function until<T>(
   what: string,
@@ -25,7 +29,7 @@ export async function until<T>(
   const deadline = new Promise<typeof PENDING>((resolve) => {
     deadlineTimer = setTimeout(() => resolve(PENDING), timeoutMs);
   });
-  let last = "nothing yet, the first look has not come back";
+  let last = "nothing (the first poll has not returned)";
   try {
     while (true) {
       let seen: T | typeof PENDING;
@@ -38,7 +42,7 @@ export async function until<T>(
       }
       if (seen !== PENDING && seen) return seen as Exclude<T, false | null | undefined | 0 | "">;
       if (seen === PENDING || performance.now() - startMs >= timeoutMs) {
-        throw new Error(`waited ${timeoutMs} ms in vain until ${what}; last seen: ${last}`);
+        throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}; last seen: ${last}`);
       }
       await pause(everyMs);
     }
@@ -47,11 +51,11 @@ export async function until<T>(
   }
 }
 
-/** Waits for a promise, but not for ever; the error says what was waited for. */
+/** Waits for a promise with a timeout. `what` describes the awaited event in the timeout error. */
 export async function within<T>(what: string, promise: Promise<T>, timeoutMs = DEADLINE_MS): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`waited ${timeoutMs} ms in vain for ${what}`)), timeoutMs);
+    timer = setTimeout(() => reject(new Error(`timed out after ${timeoutMs} ms waiting for ${what}`)), timeoutMs);
   });
   try {
     return await Promise.race([promise, late]);

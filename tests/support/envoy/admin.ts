@@ -1,14 +1,20 @@
-// Owns: asking an Envoy admin in tests, each time on a fresh connection. Must not be used by the product.
+/**
+ * Test client for Envoy's admin interface. Each request uses a new connection.
+ *
+ * @module
+ */
 import { fetchOnce, type HttpResponse, type Target } from "../traffic/http_client.ts";
 
-/** An Envoy without CPU takes its time; one that is gone refuses at once. */
+/**
+ * Admin request timeout. It is long because a CPU-starved Envoy responds slowly, while a dead one refuses immediately.
+ */
 const LIMIT_MS = 30_000;
 
 export interface ServerInfo {
   readonly epoch: number;
-  /** LIVE, DRAINING, PRE_INITIALIZING or INITIALIZING. */
+  /** Envoy's server state: LIVE, DRAINING, PRE_INITIALIZING or INITIALIZING. */
   readonly state: string;
-  /** `1.40.0` */
+  /** Envoy's release version, such as `1.40.0`. */
   readonly version: string;
   readonly concurrency: number;
 }
@@ -29,7 +35,7 @@ export async function serverInfo(admin: Target, timeoutMs = LIMIT_MS): Promise<S
   };
 }
 
-/** Values of `/stats` by name, counters and gauges only; `filter` is Envoy's regular expression. */
+/** Returns the counters and gauges from `/stats` whose names match the regular expression `filter`. */
 export async function stats(admin: Target, filter: string): Promise<Map<string, number>> {
   const { body } = await adminRequest(admin, `/stats?filter=${encodeURIComponent(filter)}`);
   const values = new Map<string, number>();

@@ -1,4 +1,8 @@
-// Owns: starting Envoy, or epochd in its place, by Envoy's own command line. Must not: know what is expected of either.
+/**
+ * Starts either Envoy or its drop-in replacement, `epochd envoy`, with Envoy's own command line.
+ *
+ * @module
+ */
 import { removeSegment } from "./base_ids.ts";
 import { envoyPath } from "./envoys.ts";
 import { epochdCommand, type Program } from "../epochd.ts";
@@ -9,11 +13,11 @@ import { tempDir } from "../tempdir.ts";
 import { until, within } from "../until.ts";
 
 export interface AsEnvoyOptions {
-  /** "envoy": the real one alone. Else epochd, from source or compiled. */
+  /** "envoy" runs the real Envoy without epochd. Any other value runs epochd, from source or compiled. */
   readonly program: "envoy" | "epochd" | Program;
   readonly args: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
-  /** Of this base id nothing is left. */
+  /** If set, the shared memory segment of this base id is removed on disposal. */
   readonly baseId?: number;
 }
 
@@ -23,7 +27,7 @@ export interface AsEnvoy extends AsyncDisposable {
   readonly exit: Promise<Deno.CommandStatus>;
   readonly stdout: () => string;
   readonly apiSocket: string;
-  /** Until a request is answered; one that ends before says why. */
+  /** Waits until `target` responds with 200. Throws with the log tail if the process exits first. */
   serves(target: Target): Promise<void>;
   signal(signal: Deno.Signal): void;
 }
@@ -37,7 +41,7 @@ export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvo
     ? program
     : [...epochdCommand(program === "epochd" ? undefined : program), "envoy"];
   const process = new LoggedProcess([...command, ...args], {
-    name: "it",
+    name: "the process",
     environment: {
       EPOCHD_ENVOY_PATH: envoyPath(),
       EPOCHD_STATE_DIR: directory.at("state"),
@@ -60,14 +64,14 @@ export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvo
     async serves(target) {
       const answered = async () =>
         process.ended !== undefined || (await fetchOnce(target, { path: "/direct" })).status === 200;
-      await until("it serves", answered);
-      if (process.ended !== undefined) throw new Error(`it ended with ${JSON.stringify(await exit)}:\n${log.tail()}`);
+      await until("the process serves requests", answered);
+      if (process.ended !== undefined) throw new Error(`the process exited with ${JSON.stringify(await exit)}:\n${log.tail()}`);
     },
     signal: (name) => process.signal(name),
     async [Symbol.asyncDispose]() {
       process.signal("SIGTERM");
-      await within("its end", exit, 10_000).catch(() => process.signal("SIGKILL"));
-      await within(`the end of ${pid}`, exit);
+      await within("the process to exit", exit, 10_000).catch(() => process.signal("SIGKILL"));
+      await within(`process ${pid} to exit`, exit);
       if (baseId !== undefined) removeSegment(baseId);
       await directory[Symbol.asyncDispose]();
     },

@@ -1,23 +1,26 @@
-// Owns: Envoy base ids for tests and what an Envoy leaves behind under one (segment, abstract sockets).
-// Must not signal any process.
+/**
+ * Allocates Envoy base ids for tests, and inspects the shared memory segment and abstract sockets of a base id.
+ *
+ * @module
+ */
 
 const FIRST_BASE_ID = 1_000_000;
-// Envoy works with base_id * 10 + epoch % 3 in 32 bits.
+// Envoy computes base_id * 10 + epoch % 3 in 32 bits, which limits the usable base ids.
 const LAST_BASE_ID = 200_000_000;
 const LAST_LARGE_BASE_ID = 429_496_728;
 const handedOut = new Set<number>();
 
-/** A random base id without a trace of any Envoy. Its segment is removed when this test file ends. */
+/** Returns a random base id that no Envoy uses. Its shared memory segment is removed when the test file finishes. */
 export function freeBaseId(): number {
   return free(FIRST_BASE_ID, LAST_BASE_ID);
 }
 
-/** One whose sockets have numbers from 2^31 on, which Envoy names otherwise. */
+/** Returns a free base id whose socket numbers are 2^31 or more. Envoy sign-extends those in its socket names. */
 export function freeLargeBaseId(): number {
   return free(2 ** 31 / 10 + 1, LAST_LARGE_BASE_ID);
 }
 
-/** The number in the names of its sockets: Envoy extends the sign of 32 bits to 64. */
+/** Returns the number in the name of a hot restart socket. Envoy sign-extends it from 32 to 64 bits. */
 export function socketNumber(baseId: number, slot: number): bigint {
   return BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId * 10 + slot)));
 }
@@ -53,11 +56,11 @@ export function removeSegment(baseId: number): void {
   }
 }
 
-/** Names of the abstract sockets of this base id, without the NULs that pad them, e.g. `envoy_domain_socket_parent_70`. */
+/** Lists the abstract sockets of a base id, without their NUL padding, such as `envoy_domain_socket_parent_70`. */
 export function domainSockets(baseId: number): string[] {
   const own = /@(envoy_domain_socket_(?:udp_)?(?:parent|child)_(\d+))/;
   const slots = new Set([0, 1, 2].map((slot) => String(socketNumber(baseId, slot))));
-  // Once each: connections that a fake Envoy has accepted carry the name too.
+  // Deduplicate, because connections accepted by a fake Envoy are listed under the listener's name too.
   const names = new Set<string>();
   for (const line of Deno.readTextFileSync("/proc/net/unix").split("\n")) {
     const match = own.exec(line);
@@ -68,13 +71,13 @@ export function domainSockets(baseId: number): string[] {
 
 const FLAGS_OFFSET = 96;
 
-/** The flags word of the shared segment; bit 0 is Envoy's INITIALIZING. */
+/** Reads the flags word of the shared memory segment. Bit 0 is Envoy's INITIALIZING flag. */
 export function segmentFlags(baseId: number): bigint {
   const bytes = Deno.readFileSync(segmentPath(baseId));
   return new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(FLAGS_OFFSET, true);
 }
 
-/** Sets Envoy's INITIALIZING flag in the shared segment, as a child leaves it if it dies while it starts. */
+/** Sets Envoy's INITIALIZING flag in the shared memory segment, to simulate a child that died during startup. */
 export function setInitializingFlag(baseId: number): void {
   using segment = Deno.openSync(segmentPath(baseId), { write: true });
   segment.seekSync(FLAGS_OFFSET, Deno.SeekMode.Start);

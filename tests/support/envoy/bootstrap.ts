@@ -1,4 +1,8 @@
-// Owns: Envoy bootstraps for tests, as objects, and their text in YAML or JSON. Must not start anything.
+/**
+ * Builds Envoy bootstrap configurations for tests, as objects or as YAML or JSON text.
+ *
+ * @module
+ */
 import { stringify } from "yaml";
 import { type Json, listeners } from "./listeners.ts";
 import { adsCluster, dynamicResources, type Xds } from "../xds/xds.ts";
@@ -6,29 +10,32 @@ import { adsCluster, dynamicResources, type Xds } from "../xds/xds.ts";
 export type { Xds };
 
 export interface BootstrapOptions {
-  /** Admin on a TCP port of 127.0.0.1, or on a unix socket; without both there is no admin. */
+  /** TCP port of the admin interface on 127.0.0.1. With neither this nor `adminPath`, Envoy has no admin interface. */
   readonly adminPort?: number;
   readonly adminPath?: string;
   readonly listenPort: number;
   readonly listenAddress?: string;
-  /** Where `/` goes. Without it everything is answered by Envoy itself. */
+  /** Port of the upstream that `/` is routed to. Without it, Envoy sends a direct response to every request. */
   readonly upstreamPort?: number;
-  /** Comes back in the header `x-generation` of every answer. */
+  /** Value of the `x-generation` response header, which identifies the configuration that served a request. */
   readonly generation?: string;
-  /** More HTTP listeners like the first: a port that something else holds, or hundreds of them. */
+  /** Ports of additional HTTP listeners that are configured like the main one. */
   readonly extraListenPorts?: readonly number[];
-  /** A plain TCP listener to the upstream. */
+  /** Port of a TCP proxy listener that forwards to the upstream. */
   readonly tcpProxyPort?: number;
-  /** A TLS listener whose certificate and key are read from these files. */
+  /** Adds a TLS listener that reads its certificate and key from these files. */
   readonly tls?: { readonly port: number; readonly certificatePath: string; readonly privateKeyPath: string };
-  /** A TLS listener whose secret comes from an SDS file. */
+  /** Adds a TLS listener that reads its secret from an SDS file. */
   readonly tlsSecret?: { readonly port: number; readonly sdsPath: string };
-  /** Adds the route `/file`, answered with the content of this file: a file the bootstrap names. */
+  /**
+   * Adds the route `/file`, which responds with this file's content. Tests use it to make the bootstrap reference a
+   * file.
+   */
   readonly bodyPath?: string;
-  /** Listeners and clusters beside the static ones come from here. */
+  /** xDS source of dynamic listeners and clusters, in addition to the static ones. */
   readonly xds?: Xds;
   readonly statsFlushIntervalMs?: number;
-  /** The last word on the finished object, for what only one test needs. */
+  /** Modifies the finished bootstrap in place, for settings that only one test needs. */
   readonly change?: (bootstrap: Json) => void;
 }
 
@@ -46,13 +53,13 @@ export function bootstrap(options: BootstrapOptions): Json {
   return result;
 }
 
-/** JSON for a name that ends in `.json`, else YAML. */
+/** Serialises the bootstrap as JSON if `name` ends in `.json`, and as YAML otherwise. */
 export function bootstrapText(options: BootstrapOptions, name = "envoy.yaml"): string {
   const object = bootstrap(options);
   return name.endsWith(".json") ? JSON.stringify(object, null, 2) + "\n" : stringify(object);
 }
 
-/** Writes the bootstrap as a careful operator would: a new file, then a rename. Returns the path. */
+/** Writes the bootstrap atomically (temporary file, then rename) and returns its path. */
 export function writeBootstrap(path: string, options: BootstrapOptions): string {
   const draft = `${path}.draft-${crypto.randomUUID()}`;
   Deno.writeTextFileSync(draft, bootstrapText(options, path));
@@ -82,7 +89,7 @@ function staticCluster(name: string, port: number): Json {
     name,
     type: "STATIC",
     connect_timeout: "1s",
-    // Limits far above what tests open, so that a 503 never comes from a circuit breaker.
+    // Set the limits far above the test load, so that a circuit breaker never causes a 503.
     circuit_breakers: { thresholds: [{ max_connections: 10_000, max_pending_requests: 10_000, max_requests: 10_000 }] },
     load_assignment: { cluster_name: name, endpoints: [{ lb_endpoints: [{ endpoint: { address } }] }] },
   };

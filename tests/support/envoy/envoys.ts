@@ -1,8 +1,11 @@
-// Owns: where the real Envoys of the toolchain are, and running a bare one (no epochd) for benches and for tests of
-// the support code. Must not clean up after Envoys that it did not start.
-//
-// Envoy asks the kernel for SIGTERM when the *thread* that spawned it ends: a bare Envoy lives no longer than the test
-// file (or worker) that called spawnEnvoy.
+/**
+ * Locates the Envoy binaries installed by `make setup`, and runs Envoy without epochd.
+ *
+ * Envoy asks the kernel for SIGTERM when the *thread* that spawned it exits, so an Envoy started by `spawnEnvoy` never
+ * outlives the test file or worker that started it.
+ *
+ * @module
+ */
 import { serverInfo } from "./admin.ts";
 import type { Target } from "../traffic/http_client.ts";
 import { until, within } from "../until.ts";
@@ -27,7 +30,7 @@ export function envoyPath(version: EnvoyVersion = NEWEST_ENVOY): string {
 
 export interface EnvoyOptions {
   readonly version?: EnvoyVersion;
-  /** Instead of `version`. */
+  /** Path of the Envoy binary. Overrides `version`. */
   readonly envoyPath?: string;
   readonly bootstrapPath: string;
   readonly baseId: number;
@@ -43,10 +46,10 @@ export interface BareEnvoy extends AsyncDisposable {
   readonly pid: number;
   readonly epoch: number;
   readonly exit: Promise<Deno.CommandStatus>;
-  /** What it wrote to stderr, the last megabyte. */
+  /** Returns the last megabyte that Envoy wrote to stderr. */
   log(): string;
   kill(signal?: Deno.Signal): void;
-  /** Waits until the admin answers LIVE at this epoch; fails at once when the process ends. */
+  /** Waits until the admin interface reports LIVE for this epoch. Fails immediately if the process exits. */
   untilLive(admin: Target): Promise<void>;
 }
 
@@ -67,7 +70,7 @@ export function spawnEnvoy(options: EnvoyOptions): BareEnvoy {
   }).spawn();
 
   let log = "";
-  // Always drained: a full pipe would wedge the admin of every Envoy that shares the segment's log mutex.
+  // Always read stderr: a full pipe would block the admin interface of every Envoy that shares the segment's log mutex.
   const drained = (async () => {
     for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) log = (log + text).slice(-1_000_000);
   })();
@@ -77,7 +80,7 @@ export function spawnEnvoy(options: EnvoyOptions): BareEnvoy {
     try {
       if (status === undefined) child.kill(signal);
     } catch (error) {
-      // It has ended, and its status is on the way.
+      // Deno throws a TypeError if the process has exited but its status has not been delivered yet.
       if (!(error instanceof TypeError)) throw error;
     }
   };
@@ -93,11 +96,11 @@ export function spawnEnvoy(options: EnvoyOptions): BareEnvoy {
         const info = await serverInfo(admin);
         return info.state === "LIVE" && info.epoch === epoch;
       });
-      if (status !== undefined) throw new Error(`Envoy epoch ${epoch} ended with ${JSON.stringify(status)}:\n${log}`);
+      if (status !== undefined) throw new Error(`Envoy epoch ${epoch} exited with ${JSON.stringify(status)}:\n${log}`);
     },
     async [Symbol.asyncDispose]() {
       kill("SIGKILL");
-      await within(`the end of Envoy ${child.pid}`, exit);
+      await within(`Envoy ${child.pid} to exit`, exit);
       await drained;
     },
   };

@@ -1,8 +1,11 @@
-// Owns: an Envoy that can't take over from the others: a real one that prints another hot restart version, as one of a later major layout would.
-// Must not: change anything else of it.
 import { envoyPath } from "./envoys.ts";
 
-/** Put in place by a rename, so that it may replace one that runs. `start`: what it does instead of serving. */
+/**
+ * Installs a wrapper around a real Envoy that reports a different hot restart version, so it cannot take over from
+ * other Envoys. The file is renamed into place, so it can replace a running binary.
+ *
+ * @param start Shell command that the wrapper runs when it is started to serve traffic.
+ */
 export function installIncompatible(path: string, start = `exec ${envoyPath("1.39.3")} "$@"`): string {
   const draft = `${path}.new`;
   Deno.writeTextFileSync(

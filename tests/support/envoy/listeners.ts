@@ -1,4 +1,8 @@
-// Owns: the listener and route part of test bootstraps. Must not know about admin, xDS or files on disk.
+/**
+ * Builds the listeners and routes of test bootstraps.
+ *
+ * @module
+ */
 import type { BootstrapOptions } from "./bootstrap.ts";
 
 // deno-lint-ignore no-explicit-any
@@ -65,14 +69,14 @@ function httpFilter(options: BootstrapOptions): Json {
     typed_config: {
       "@type": `${API}.filters.network.http_connection_manager.v3.HttpConnectionManager`,
       stat_prefix: "main",
-      // A stream that pauses is the test's business; Envoy's default would cut it after five minutes.
+      // Disable the idle timeout. Tests may pause a stream, and Envoy's default would reset it after five minutes.
       stream_idle_timeout: "0s",
       upgrade_configs: [{ upgrade_type: "websocket" }],
       route_config: {
         name: "main",
         response_headers_to_add: [
           header("x-generation", options.generation ?? "0"),
-          // Who starts an epoch puts its number into the environment, as Envoy's own hot restarter does.
+          // epochd sets RESTART_EPOCH in Envoy's environment, as Envoy's hot-restarter.py does.
           header("x-epoch", "%ENVIRONMENT(RESTART_EPOCH)%"),
         ],
         virtual_hosts: [{ name: "all", domains: ["*"], routes: routes(options) }],

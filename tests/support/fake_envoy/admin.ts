@@ -1,7 +1,11 @@
-// Owns: the admin of a fake Envoy, by hand over TCP or a unix socket. Must not end the process.
-//
-// By hand, because a real parent that has lost its admin listener goes on answering on the connections it had already
-// accepted, and because a test wants to choose how it fails.
+/**
+ * The fake Envoy's admin interface, on TCP or a unix socket.
+ *
+ * HTTP is implemented by hand for two reasons. A real parent Envoy keeps responding on accepted connections after it
+ * has closed its admin listener, and tests need to control how the interface fails.
+ *
+ * @module
+ */
 import type { FakeBehaviour } from "./fake_envoy.ts";
 import type { FakeFlags } from "./args.ts";
 
@@ -11,9 +15,9 @@ interface AdminSetup {
   readonly bootstrap: string;
   readonly behaviour: () => FakeBehaviour;
   readonly say: (text: string) => void;
-  /** Before the answer, so that who has read the answer finds it recorded. */
+  /** Called before the response is sent, so a client that has the response can rely on the request being recorded. */
   readonly onRequest: (method: string, path: string) => void;
-  /** After the answer to `/quitquitquit`. */
+  /** Called after the response to `/quitquitquit` has been sent. */
   readonly onQuit: () => void;
 }
 
@@ -34,7 +38,10 @@ export class FakeAdmin {
 
   private constructor(readonly setup: AdminSetup) {}
 
-  /** Undefined when another process has the address. A bootstrap without admin gets an admin that refuses connections. */
+  /**
+   * Starts listening. Returns undefined if the address is in use. Does not listen if the bootstrap has no admin
+   * address.
+   */
   static start(setup: AdminSetup): FakeAdmin | undefined {
     const admin = new FakeAdmin(setup);
     const address = adminAddress(setup.bootstrap);
@@ -52,17 +59,17 @@ export class FakeAdmin {
   async stopListening(): Promise<void> {
     this.#listener?.close();
     this.#listener = undefined;
-    // Deno lets go of the address only when the accept under way has ended.
+    // Deno releases the address only after the pending accept has finished.
     await this.#accepting;
   }
 
   async #accept(listener: Deno.Listener): Promise<void> {
-    // Ends when the listener is closed.
+    // The loop finishes when the listener is closed.
     for await (const conn of listener) {
       this.#answerAll(conn).catch(() => {}).finally(() => {
         try {
           conn.close();
-        } catch { /* the client was faster */ }
+        } catch { /* the client already closed the connection */ }
       });
     }
   }
@@ -81,7 +88,7 @@ export class FakeAdmin {
         continue;
       }
       const head = text.slice(0, headEnd);
-      // A body, should a client send one, is skipped by its length when it has come with the head.
+      // Skip the request body, if any. This assumes that it arrived together with the headers.
       text = text.slice(headEnd + 4 + Number(/^content-length: *(\d+)/im.exec(head)?.[1] ?? 0));
       const behaviour = this.setup.behaviour();
       if (behaviour.admin === "hang") await new Promise(() => {});
@@ -94,7 +101,7 @@ export class FakeAdmin {
       const close = /^connection: *close/im.test(head);
       const payload = encoder.encode(body);
       const lines = [
-        `HTTP/1.1 ${status} ${status === 200 ? "OK" : "Not as asked"}`,
+        `HTTP/1.1 ${status} ${status === 200 ? "OK" : "Error"}`,
         `content-type: ${type}`,
         "server: envoy",
         `content-length: ${payload.length}`,
@@ -180,7 +187,9 @@ export class FakeAdmin {
   }
 }
 
-/** Read from the text without a YAML parser, which would take longer than everything else at the start. */
+/**
+ * Extracts the admin address with regular expressions. Loading a YAML parser would dominate the fake's startup time.
+ */
 function adminAddress(bootstrap: string): { hostname: string; port: number } | { path: string } | undefined {
   let section = /^admin:[^\n]*\n((?:[ \t]+[^\n]*\n?|\n)*)/m.exec(bootstrap)?.[0] ?? "";
   if (bootstrap.trimStart().startsWith("{")) section = JSON.stringify(JSON.parse(bootstrap).admin ?? "");
@@ -192,10 +201,10 @@ function adminAddress(bootstrap: string): { hostname: string; port: number } | {
 }
 
 function listenUnix(path: string): Deno.Listener {
-  // Envoy takes over a socket file that is there.
+  // Like Envoy, replace an existing socket file.
   try {
     Deno.removeSync(path);
-  } catch { /* it was not there */ }
+  } catch { /* the file did not exist */ }
   return Deno.listen({ transport: "unix", path });
 }
 

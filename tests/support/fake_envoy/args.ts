@@ -1,4 +1,8 @@
-// Owns: Envoy's command line as far as supervisors use it, with Envoy's strictness. Must not act on it.
+/**
+ * Parses the Envoy flags that supervisors use, and rejects bad command lines as strictly as Envoy does.
+ *
+ * @module
+ */
 
 export interface FakeFlags {
   readonly configPath: string | undefined;
@@ -16,7 +20,7 @@ export type ParsedArguments =
   | { readonly kind: "version"; readonly hotRestart: boolean }
   | { readonly kind: "usage"; readonly argument: string; readonly problem: string };
 
-// From `envoy --help` of 1.40.0.
+// The flag lists come from `envoy --help` of Envoy 1.40.0.
 const WITH_VALUE = new Set([
   ...["-c", "-l", "--admin-address-path", "--base-id", "--base-id-path", "--component-log-level", "--concurrency"],
   ...["--config-path", "--config-yaml", "--disable-extensions", "--drain-strategy", "--drain-time-s"],

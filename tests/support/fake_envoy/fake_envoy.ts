@@ -1,45 +1,52 @@
-// Owns: making fake Envoys for process tests: what one shall do, and what it recorded. Must not be the fake itself
-// (main.ts). It is honest to what was measured on the real one (hot restart, exit codes, flags) but serves no
-// traffic: where requests matter, take the real one.
+/**
+ * Creates fake Envoy executables, configures their behaviour and reads what they recorded. The fake itself is main.ts.
+ *
+ * The fake reproduces the hot restart behaviour, exit codes and flags measured on the real Envoy, but serves no
+ * traffic. Tests that send requests need the real Envoy.
+ *
+ * @module
+ */
 import { until } from "../until.ts";
 
 export type Ending =
   | { readonly code: number }
-  /** It ends itself by this signal: SIGKILL looks like the OOM killer, SIGABRT like a panic. */
+  /** The fake sends itself this signal. SIGKILL simulates the OOM killer, and SIGABRT a panic. */
   | { readonly signal: Deno.Signal };
 
 export interface FakeBehaviour {
-  /** Default 1.40.0 and 11.104. */
+  /** The reported Envoy version defaults to 1.40.0, and the hot restart version to 11.104. */
   readonly version?: string;
   readonly hotRestartVersion?: string;
-  /** `--version` and `--hot-restart-version` take this long; "never": they hang. */
+  /** Delay before `--version` and `--hot-restart-version` print their result. "never" makes them hang. */
   readonly versionAfterMs?: number | "never";
-  /** `--mode validate`. Default: exit 0 at once. */
+  /** Behaviour of `--mode validate`. Default: exit immediately with code 0. */
   readonly validate?: { readonly code?: number; readonly stderr?: string; readonly afterMs?: number | "never" };
-  /** From taking the admin over to LIVE. Default 20 ms; "never": stuck initialising. */
+  /** Delay between taking over the admin address and becoming LIVE. Default: 20 ms. "never" stays INITIALIZING. */
   readonly liveAfterMs?: number | "never";
   /**
-   * `before_init`: flag set, parent untouched (a bad bootstrap, a held port). `after_admin`: the parent's admin is
-   * down, its own is up. `after_live`: LIVE, the parent drains. `afterMs` more than that.
+   * Makes the fake die `afterMs` after one of these points in its startup:
+   * - `before_init`: INITIALIZING is set and the parent is untouched, as with a bad bootstrap or a port in use.
+   * - `after_admin`: the parent's admin interface is closed and the fake's own is listening.
+   * - `after_live`: the fake is LIVE and the parent is draining.
    */
   readonly dieAt?: Ending & {
     readonly moment: "before_init" | "after_admin" | "after_live";
     readonly afterMs?: number;
   };
-  /** `hang`: connections are accepted and never answered. `refuse`: no process listens. Applies from the next connection. */
+  /** Admin behaviour for new connections. `hang` accepts them but never responds; `refuse` does not listen. */
   readonly admin?: "answer" | "hang" | "refuse";
-  /** Default 0. */
+  /** Delay before each admin response. Default: 0. */
   readonly adminDelayMs?: number;
-  /** The body of `/server_info`, in place of what Envoy says there. */
+  /** Replaces the response body of `/server_info`. */
   readonly serverInfo?: string;
   readonly ignoreTerm?: boolean;
-  /** Written to stderr at the start. */
+  /** Text that the fake writes to stderr at startup. */
   readonly stderr?: string;
-  /** Added to or put in place of the lines of `/stats`. */
+  /** Stats that are added to the `/stats` response, or that override its defaults. */
   readonly stats?: Readonly<Record<string, number>>;
 }
 
-/** The content of the behaviour file: for all epochs, and what single epochs do otherwise. */
+/** Content of the fake's behaviour file: defaults for all epochs, and overrides for individual epochs. */
 export interface FakeBehaviours extends FakeBehaviour {
   readonly epochs?: Readonly<Record<number, FakeBehaviour>>;
 }
@@ -57,27 +64,30 @@ export type FakeRecord =
     | { readonly kind: "version"; readonly argv: readonly string[] }
     | { readonly kind: "signal"; readonly signal: string }
     | { readonly kind: "admin"; readonly method: string; readonly path: string }
-    /** What its successor asked of it: `shutdown_admin`, `drain` or `terminate`. */
+    /** A hot restart request received from the successor: `shutdown_admin`, `drain` or `terminate`. */
     | { readonly kind: "asked_by_child"; readonly what: string }
     | { readonly kind: "admin_up" | "live" }
-    /** Missing after SIGKILL. */
+    /** The process is exiting. This is not recorded if it is killed from outside with SIGKILL. */
     | { readonly kind: "end"; readonly code?: number; readonly signal?: string; readonly why: string }
   );
 
 export type RecordOf<K extends FakeRecord["kind"]> = Extract<FakeRecord, { readonly kind: K }>;
 
 export interface FakeEnvoy {
-  /** An executable that takes Envoy's flags. */
+  /** Path of the fake's executable, which accepts Envoy's flags. */
   readonly path: string;
-  /** Replaces the behaviours, also of what runs (delays under way keep their length). */
+  /**
+   * Replaces the configured behaviour, including that of running fakes. Delays that have already started are
+   * unaffected.
+   */
   behave(behaviours: FakeBehaviours): void;
   records(): FakeRecord[];
   recordsOf<K extends FakeRecord["kind"]>(kind: K, epoch?: number): RecordOf<K>[];
-  /** Waits until at least `count` records of this kind are there and returns them. */
+  /** Waits until at least `count` records of this kind exist, and returns them. */
   untilRecord<K extends FakeRecord["kind"]>(kind: K, epoch?: number, count?: number): Promise<RecordOf<K>[]>;
 }
 
-/** Makes a fake Envoy named `name` in `directory`, with its behaviour and record files beside it. */
+/** Creates a fake Envoy executable called `name` in `directory`, together with its behaviour and record files. */
 export function fakeEnvoy(directory: string, behaviours: FakeBehaviours = {}, name = "envoy"): FakeEnvoy {
   const path = `${directory}/${name}`;
   const behaviourPath = `${path}.behaviour.json`;
@@ -89,7 +99,7 @@ export function fakeEnvoy(directory: string, behaviours: FakeBehaviours = {}, na
   };
   behave(behaviours);
   Deno.writeTextFileSync(recordPath, "");
-  // DENO_DIR is fixed here: the supervisor may give its child another environment, and a cold cache costs a second.
+  // Pin DENO_DIR: the supervisor may give its child a different environment, and a cold cache adds a second to startup.
   const lines = [
     "#!/bin/sh",
     `export DENO_DIR=${quoted(denoDir())} DENO_NO_UPDATE_CHECK=1`,

@@ -1,5 +1,11 @@
-// Owns: the life of one fake Envoy process (see fake_envoy.ts for what it can be told). Must not import anything slow:
-// each start of it is time that a test waits. Run as: main.ts <path of the wrapper> <Envoy's arguments>.
+/**
+ * Entry point of a fake Envoy process. See fake_envoy.ts for the behaviours that a test can configure.
+ *
+ * Usage: `main.ts <path of the wrapper script> <Envoy's arguments>`. Keep the imports light, because tests wait for
+ * every start of this program.
+ *
+ * @module
+ */
 import type { Ending, FakeBehaviour, FakeBehaviours, FakeRecord } from "./fake_envoy.ts";
 import { FakeAdmin } from "./admin.ts";
 import { parseArguments, usageError } from "./args.ts";
@@ -14,7 +20,7 @@ type Body<R> = R extends FakeRecord ? Omit<R, "atMs" | "pid" | "epoch"> : never;
 
 function record(body: Body<FakeRecord>): void {
   const line = JSON.stringify({ atMs: Date.now(), pid: Deno.pid, epoch, ...body }) + "\n";
-  // One write to a file opened for appending: lines of several processes never mix.
+  // A single write to a file in append mode keeps lines from different processes from interleaving.
   using file = Deno.openSync(`${wrapper}.records.jsonl`, { append: true, create: true });
   file.writeSync(encoder.encode(line));
 }
@@ -27,7 +33,7 @@ function behaviour(): FakeBehaviour {
 function say(text: string): void {
   try {
     Deno.stderr.writeSync(encoder.encode(`${text}\n`));
-  } catch { /* no process reads it any more */ }
+  } catch { /* nothing reads stderr any more */ }
 }
 
 function end(ending: Ending, why: string): never {
@@ -35,14 +41,14 @@ function end(ending: Ending, why: string): never {
   record({ kind: "end", ...ending, why });
   if ("signal" in ending) {
     Deno.kill(Deno.pid, ending.signal);
-    // The signal is delivered on the way out of the call; should it be blocked, this is how a shell would name it.
+    // The signal is delivered before kill() returns. This exit is only a fallback in case it is blocked.
     Deno.exit(128);
   }
   Deno.exit(ending.code);
 }
 
 function after(ms: number | "never"): Promise<void> {
-  // An interval, because a promise alone keeps no process alive.
+  // A pending promise alone does not keep the process alive, so start an interval timer.
   if (ms === "never") return new Promise(() => setInterval(() => {}, 1_000_000));
   return ms === 0 ? Promise.resolve() : new Promise((resolve) => setTimeout(resolve, ms));
 }
@@ -51,7 +57,7 @@ async function dieIfAt(moment: "before_init" | "after_admin" | "after_live"): Pr
   const { dieAt } = behaviour();
   if (dieAt?.moment !== moment) return;
   if (dieAt.afterMs !== undefined) await after(dieAt.afterMs);
-  end("signal" in dieAt ? { signal: dieAt.signal } : { code: dieAt.code }, `told to die at ${moment}`);
+  end("signal" in dieAt ? { signal: dieAt.signal } : { code: dieAt.code }, `configured to die at ${moment}`);
 }
 
 function readBootstrap(path: string | undefined): string {
@@ -63,7 +69,7 @@ function readBootstrap(path: string | undefined): string {
   }
 }
 
-/** As Envoy does it: the kernel sends SIGTERM when the thread that spawned this process ends. */
+/** Asks the kernel for SIGTERM when the thread that spawned this process exits, as Envoy does. */
 function dieWithParent(): void {
   const PR_SET_PDEATHSIG = 1;
   const libc = Deno.dlopen("libc.so.6", { prctl: { parameters: ["i32", "u64"], result: "i32" } });
@@ -82,7 +88,8 @@ async function serve(): Promise<void> {
     });
   }
   dieWithParent();
-  // A test that reads this may send it a signal, or end its parent.
+  // Record the start only now, because a test that sees the record may immediately signal this process or kill its
+  // parent.
   record({ kind: "start", argv, env: Deno.env.toObject(), bootstrap });
   const { stderr } = behaviour();
   if (stderr !== undefined) say(stderr);
@@ -97,7 +104,7 @@ async function serve(): Promise<void> {
 
   const parent = epoch === 0 ? undefined : await ChildSide.connect(flags.baseId, epoch - 1);
   if (epoch > 0 && parent === undefined && !flags.skipOnNoParent) end({ signal: "SIGABRT" }, "no parent, errno=111");
-  parent?.onLost(() => end({ signal: "SIGABRT" }, "lost the parent before its time, errno=111"));
+  parent?.onLost(() => end({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
   await parent?.ask("shutdown_admin");
 
   const admin = FakeAdmin.start({
@@ -107,18 +114,18 @@ async function serve(): Promise<void> {
     behaviour,
     say,
     onRequest: (method, path) => record({ kind: "admin", method, path }),
-    onQuit: () => end({ code: 0 }, "asked to quit"),
+    onQuit: () => end({ code: 0 }, "received /quitquitquit"),
   });
   if (admin === undefined) end({ code: 1 }, "cannot bind the admin address: Address already in use");
   record({ kind: "admin_up" });
   ParentSide.serve(sockets.parent, async (what) => {
     record({ kind: "asked_by_child", what });
     if (what === "shutdown_admin") {
-      // A third generation ends the first at once, whatever it still holds.
+      // As in Envoy, when epoch N+2 starts, epoch N is terminated immediately, even if it still has connections.
       await parent?.ask("terminate");
       await admin.stopListening();
     }
-    if (what === "terminate") queueMicrotask(() => end({ code: 0 }, "ended by the successor"));
+    if (what === "terminate") queueMicrotask(() => end({ code: 0 }, "terminated by the successor"));
   });
   await dieIfAt("after_admin");
 

@@ -1,7 +1,10 @@
-// Owns: the hot-restart side of a fake Envoy: the shared segment, the abstract sockets with Envoy's names, and what
-// child and parent say to each other over them. Must not end the process or know behaviours.
-//
-// The names in /proc/net/unix and the segment are as Envoy's; the words on the socket are this fake's own.
+/**
+ * The fake Envoy's hot restart protocol: the shared memory segment, the abstract sockets and the parent-child messages.
+ *
+ * The socket names and the segment layout match Envoy's. The messages on the sockets are specific to this fake.
+ *
+ * @module
+ */
 
 const SEGMENT_BYTES = 104;
 const FLAGS_AT = 96;
@@ -10,7 +13,10 @@ const INITIALIZING = 1n;
 export class Segment {
   private constructor(readonly path: string) {}
 
-  /** Epoch 0 makes a new one. Undefined when a later epoch finds none. */
+  /**
+   * Creates the segment for epoch 0, or opens it for a later epoch. Returns undefined if a later epoch finds no
+   * segment.
+   */
   static attach(baseId: number, epoch: number): Segment | undefined {
     const path = `/dev/shm/envoy_shared_memory_${baseId * 10}`;
     try {
@@ -43,7 +49,7 @@ export class Segment {
   }
 }
 
-/** The sockets of this epoch, held until the process ends; undefined when a living epoch has one of the names. */
+/** Binds this epoch's hot restart sockets until the process exits. Returns undefined if one of the names is in use. */
 export function holdSockets(baseId: number, epoch: number): { readonly parent: Deno.UnixListener } | undefined {
   try {
     for (const role of ["child", "udp_child", "udp_parent"]) {
@@ -56,7 +62,7 @@ export function holdSockets(baseId: number, epoch: number): { readonly parent: D
   }
 }
 
-/** How a child talks to its parent. */
+/** The child's connection to its parent, over which it sends hot restart requests. */
 export class ChildSide {
   #lost = () => {};
   #mayGo = false;
@@ -75,7 +81,7 @@ export class ChildSide {
     }
   }
 
-  /** Called when the parent goes without having been told to. */
+  /** Registers a callback for the case that the parent exits before it was sent `terminate`. */
   onLost(lost: () => void): void {
     this.#lost = lost;
   }
@@ -98,10 +104,10 @@ export class ChildSide {
       while (true) {
         const count = await this.conn.read(bytes);
         if (count === null) break;
-        // One byte an answer.
+        // Each response is a single byte.
         for (let i = 0; i < count; i++) this.#answers.shift()?.();
       }
-    } catch { /* the same as its end */ }
+    } catch { /* treat a read error like EOF */ }
     this.#ended();
   }
 
@@ -111,7 +117,7 @@ export class ChildSide {
   }
 }
 
-/** How a parent hears its children, one after the other or (after a failed one) again. */
+/** Serves hot restart requests from children. A parent can have several in turn if earlier ones fail. */
 export class ParentSide {
   static async serve(listener: Deno.UnixListener, onAsked: (what: string) => Promise<void>): Promise<void> {
     for await (const conn of listener) ParentSide.#hear(conn, onAsked).catch(() => {});
@@ -135,6 +141,6 @@ export class ParentSide {
 }
 
 function socketName(role: string, baseId: number, epoch: number): string {
-  // Envoy binds the whole address structure: the names are padded with NULs, seen as @ in /proc/net/unix.
+  // Envoy binds with the full length of sockaddr_un, so names are padded with NULs (shown as @ in /proc/net/unix).
   return `\0envoy_domain_socket_${role}_${baseId * 10 + epoch % 3}`.padEnd(108, "\0");
 }

@@ -1,4 +1,8 @@
-// Owns: one headless Chromium with one page, driven over its DevTools protocol. Must not: reach anything but this machine.
+/**
+ * Drives one page in headless Chromium over the DevTools protocol.
+ *
+ * @module
+ */
 import { debianProgram } from "../system/debian_program.ts";
 import { fetchOnce } from "../traffic/http_client.ts";
 import { tempDir } from "../tempdir.ts";
@@ -11,11 +15,11 @@ export function chromiumObstacle(): string | undefined {
 
 export interface Browser extends AsyncDisposable {
   go(url: string): Promise<void>;
-  /** The value of an expression in the page, as JSON carries it. */
+  /** Evaluates a JavaScript expression in the page and returns its JSON-serialisable result. */
   value<T>(expression: string): Promise<T>;
-  /** What the page or its policy complained about. */
+  /** Uncaught exceptions and browser log entries, such as Content Security Policy violations. */
   readonly complaints: readonly string[];
-  /** Requests that left the page, by URL. */
+  /** URLs of all requests that the page has sent. */
   readonly requests: readonly string[];
   screenshot(path: string, scheme: "light" | "dark"): Promise<void>;
 }
@@ -55,7 +59,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
       return undefined;
     }
   });
-  // It listens a moment before it opens its page.
+  // Chromium starts listening shortly before it opens its first page.
   const page = await until("Chromium has a page", async () => {
     const targets: readonly { type: string; webSocketDebuggerUrl: string }[] = JSON.parse(
       (await fetchOnce({ port }, { path: "/json/list" })).body,
@@ -63,7 +67,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
     return targets.find(({ type }) => type === "page");
   });
   const socket = new WebSocket(page.webSocketDebuggerUrl);
-  await within("the page's socket", new Promise((resolve) => socket.onopen = resolve));
+  await within("the DevTools WebSocket to open", new Promise((resolve) => socket.onopen = resolve));
   const complaints: string[] = [];
   const requests: string[] = [];
   const waiting = new Map<number, (answer: Answer) => void>();
@@ -101,7 +105,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
     async go(url) {
       const loaded = new Promise<void>((resolve) => loads.add(resolve));
       await send("Page.navigate", { url });
-      await within(`the load of ${url}`, loaded);
+      await within(`${url} to load`, loaded);
       loads.clear();
     },
     async value(expression) {
@@ -125,9 +129,9 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
     async [Symbol.asyncDispose]() {
       await send("Browser.close").catch(() => {});
       socket.close();
-      await within("the end of Chromium", child.status).catch(() => child.kill("SIGKILL"));
-      // Its helpers write a moment longer than it lives.
-      await until("its profile is gone", () => {
+      await within("Chromium to exit", child.status).catch(() => child.kill("SIGKILL"));
+      // Retry, because Chromium's helper processes keep writing to the profile briefly after it exits.
+      await until("Chromium's profile directory is removed", () => {
         try {
           Deno.removeSync(profile.path, { recursive: true });
           return true;
@@ -139,7 +143,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   };
 }
 
-/** A port of this machine that leads to a unix socket, as `ssh -L` makes it. */
+/** Forwards a local TCP port to a unix socket, like `ssh -L`. */
 export function forwardTo(path: string): Disposable & { readonly port: number } {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const open = new Set<Deno.Conn>();
@@ -150,13 +154,13 @@ export function forwardTo(path: string): Disposable & { readonly port: number } 
         for (let done = 0; done < count;) done += await to.write(buffer.subarray(done, count));
       }
     } catch {
-      /* One side has gone. */
+      /* One side closed the connection. */
     } finally {
       for (const side of [from, to]) {
         open.delete(side);
         try {
           side.close();
-        } catch { /* Closed before. */ }
+        } catch { /* Already closed. */ }
       }
     }
   };
@@ -179,7 +183,7 @@ export function forwardTo(path: string): Disposable & { readonly port: number } 
       for (const side of open) {
         try {
           side.close();
-        } catch { /* Closed before. */ }
+        } catch { /* Already closed. */ }
       }
     },
   };

@@ -1,9 +1,13 @@
-// Owns: a collector of traces on a port of this machine, which answers as the test says. Must not: judge what comes.
+/**
+ * A fake OTLP/HTTP trace collector that records requests and sends a configurable response.
+ *
+ * @module
+ */
 
 export interface Collector extends AsyncDisposable {
   readonly endpoint: string;
   readonly posts: readonly { readonly path: string; readonly headers: Headers; readonly body: Json }[];
-  /** Every span that came, with its attributes as an object. */
+  /** Returns all spans received so far, with their attributes converted to an object. */
   spans(): readonly CollectedSpan[];
   answer: () => Response | Promise<Response>;
 }

@@ -1,16 +1,19 @@
-// Owns: a FleetLock server by hand, for faults that a real one can't be had with. Its answers are those of airlock: 500 and a plain text.
-// Must not: know epochd.
+/**
+ * A fake FleetLock server with fault injection. Like airlock, it refuses a lock with status 500 and a plain-text body.
+ *
+ * @module
+ */
 
 import { freePort } from "../ports.ts";
 
 export type Trouble =
-  /** It takes the question, gives the place, and its answer is lost. */
+  /** The server processes the request and grants the lock, but the response is lost. */
   | "loses_answers"
-  /** A proxy stands there, and no server behind it. */
+  /** A proxy responds with 503 because the server behind it is down. */
   | "no_server"
-  /** Its etcd is gone. */
+  /** The server cannot reach its etcd. */
   | "no_etcd"
-  /** A proxy limits the rate of requests. */
+  /** A proxy rejects requests with 429. */
   | "rate_limited";
 
 export interface Asked {
@@ -23,7 +26,7 @@ export class FleetLockServer implements AsyncDisposable {
   readonly port = freePort();
   readonly holders = new Set<string>();
   readonly asked: Asked[] = [];
-  /** The most that ever held a place at one time. */
+  /** The largest number of nodes that have held a lock at the same time. */
   most = 0;
   trouble: Trouble | undefined;
   #server: Deno.HttpServer | undefined;

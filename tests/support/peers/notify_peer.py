@@ -1,4 +1,4 @@
-# Owns: the receiving end of NOTIFY_SOCKET: prints one JSON line a datagram, with the sender's pid. Must not: answer.
+# Listens on a NOTIFY_SOCKET address and prints each datagram as a line of JSON, with the sender's pid.
 import json, os, socket, struct, sys
 
 address = sys.argv[1]

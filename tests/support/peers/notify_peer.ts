@@ -1,4 +1,8 @@
-// Owns: a service manager's end of NOTIFY_SOCKET in tests, and what came in. Must not: judge.
+/**
+ * Plays systemd's side of NOTIFY_SOCKET and records the notifications that it receives.
+ *
+ * @module
+ */
 
 import { until } from "../until.ts";
 
@@ -10,11 +14,11 @@ export interface Notice {
 export interface NotifyPeer extends AsyncDisposable {
   readonly address: string;
   readonly notices: readonly Notice[];
-  /** All lines, in order; those of one pid where one is given. */
+  /** Returns the notification lines in order, optionally only those sent by `pid`. */
   lines(pid?: number): string[];
 }
 
-/** In Python: Deno has no abstract datagram sockets before 2.9. */
+/** Starts the listener. It is written in Python because Deno before 2.9 has no abstract datagram sockets. */
 export async function notifyPeer(address: string): Promise<NotifyPeer> {
   const script = decodeURIComponent(new URL("notify_peer.py", import.meta.url).pathname);
   const child = new Deno.Command("python3", { args: [script, address], stdin: "null", stdout: "piped" }).spawn();
@@ -32,7 +36,7 @@ export async function notifyPeer(address: string): Promise<NotifyPeer> {
       }
     }
   })();
-  await until("the peer listens", () => isListening);
+  await until("the NOTIFY_SOCKET listener is ready", () => isListening);
   return {
     address,
     notices,

@@ -1,5 +1,9 @@
-// Owns: unix datagram sockets for tests, by a process of its own: Deno's can't send while they wait to receive.
-// Must not: know what is said over them.
+/**
+ * Unix datagram sockets for tests. A Python helper process holds each socket, because a Deno datagram socket cannot
+ * send while a receive is pending.
+ *
+ * @module
+ */
 
 import { until, within } from "../until.ts";
 
@@ -8,7 +12,7 @@ export interface Datagram {
   readonly hex: string;
 }
 
-/** A socket with a name of its own: what it gets is kept, what it sends goes to one other name. */
+/** A bound unix datagram socket that records what it receives and sends to one fixed address. */
 export class DatagramSocket implements AsyncDisposable {
   readonly received: Datagram[] = [];
   readonly #child: Deno.ChildProcess;
@@ -18,7 +22,9 @@ export class DatagramSocket implements AsyncDisposable {
   #answered = 0;
   #isBound = false;
 
-  /** Abstract names without their leading NUL, padded as Envoy pads them unless `padded` says otherwise; or paths. */
+  /**
+   * `name` and `to` are paths, or abstract names without the leading NUL. `padded` pads abstract names as Envoy does.
+   */
   constructor(name: string, to: string, readonly padded = true) {
     const main = new URL("./datagrams_main.py", import.meta.url).pathname;
     const pad = (text: string) => padded && !text.startsWith("/") ? text.padEnd(107, "\0") : text;
@@ -37,7 +43,7 @@ export class DatagramSocket implements AsyncDisposable {
     return this;
   }
 
-  /** Resolves when the kernel has taken it, or refused it. */
+  /** Sends a datagram. Resolves once the kernel has accepted or rejected it. */
   async send(bytes: Uint8Array): Promise<void> {
     const count = ++this.#sent;
     await this.#writer.write(new TextEncoder().encode(`${hexOf(bytes)}\n`));
@@ -59,7 +65,7 @@ export class DatagramSocket implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#writer.close().catch(() => {});
-    await within("the end of a socket's process", this.#child.status);
+    await within("the datagram helper process to exit", this.#child.status);
     await this.#read;
   }
 }

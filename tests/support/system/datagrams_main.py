@@ -1,4 +1,4 @@
-"""Owns: the process behind a DatagramSocket: a line of hex in is a datagram out, a datagram in is a line of JSON out."""
+"""Helper for DatagramSocket: sends each hex line on stdin as a datagram, and prints received datagrams as JSON."""
 import json
 import socket
 import sys
@@ -12,7 +12,7 @@ endpoint = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 endpoint.bind(name)
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
@@ -21,14 +21,14 @@ def receive() -> None:
     while True:
         data, sender = endpoint.recvfrom(65536)
         path = sender.replace(b"\0", b"").decode() if isinstance(sender, bytes) else ""
-        say(json.dumps({"from": path, "hex": data.hex()}))
+        print_line(json.dumps({"from": path, "hex": data.hex()}))
 
 
-say("bound")
+print_line("bound")
 threading.Thread(target=receive, daemon=True).start()
 for line in sys.stdin:
     try:
         endpoint.sendto(bytes.fromhex(line), to)
-        say("sent ok")
+        print_line("sent ok")
     except OSError as error:
-        say("sent %s" % error)
+        print_line("sent %s" % error)

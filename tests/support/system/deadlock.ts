@@ -1,8 +1,15 @@
-// Owns: holding the main thread of a process as a deadlock does: the other threads run, and only SIGKILL has an effect. Must not: end the process.
+/**
+ * Simulates a deadlock by stopping only a process's main thread. Other threads keep running, and only SIGKILL works.
+ *
+ * @module
+ */
 
 import { until } from "../until.ts";
 
-/** PTRACE_SEIZE and PTRACE_INTERRUPT. The parent can reap the process only after its tracer has waited for it. */
+/**
+ * Python script that calls PTRACE_SEIZE and PTRACE_INTERRUPT. It then waits for the process, because the parent cannot
+ * reap a traced process until the tracer has done so.
+ */
 const TRACER = `
 import ctypes, os, sys
 pid, libc = int(sys.argv[1]), ctypes.CDLL(None, use_errno=True)
@@ -13,9 +20,9 @@ while os.WIFSTOPPED(os.waitpid(pid, 0)[1]):
     pass
 `;
 
-/** Resolves when the thread stands still; disposing lets it go on. */
+/** Stops the main thread of `pid` and resolves once it has stopped. Disposing the result resumes the thread. */
 export async function deadlock(pid: number): Promise<AsyncDisposable> {
   const tracer = new Deno.Command("python3", { args: ["-c", TRACER, `${pid}`], stdin: "null" }).spawn();
-  await until(`process ${pid} is held`, () => /^State:\tt/m.test(Deno.readTextFileSync(`/proc/${pid}/status`)));
+  await until(`the main thread of process ${pid} is stopped`, () => /^State:\tt/m.test(Deno.readTextFileSync(`/proc/${pid}/status`)));
   return tracer;
 }

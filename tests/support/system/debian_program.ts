@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 
 export interface DebianProgram {
   readonly path: string;
-  /** Why a test that needs the program must be skipped. */
+  /** The reason to skip tests that need the program. Undefined if it is installed. */
   readonly obstacle?: string;
 }
 

@@ -1,6 +1,10 @@
-// Owns: the go command for test programs that are built of published modules. Must not: know a program.
+/**
+ * Runs the go command to build test programs from published Go modules.
+ *
+ * @module
+ */
 
-/** With empty caches, Kubernetes takes 7 minutes on two idle cores and more than 20 while other tests run. */
+/** With empty caches, building Kubernetes takes 7 minutes on two idle cores, and more than 20 while other tests run. */
 export const GO_BUILD_TIMEOUT_MS: number = 60 * 60_000;
 
 export interface GoOptions {
@@ -8,12 +12,12 @@ export interface GoOptions {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Its stdout; throws with the last line of what it says where it fails. */
+/** Runs `go` and returns its stdout. On failure, throws an error with the last line of its stderr. */
 export async function go(args: readonly string[], { cwd = "/", env = {} }: GoOptions = {}): Promise<string> {
   const { success, stdout, stderr } = await new Deno.Command("go", {
     args: [...args],
     cwd,
-    // A toolchain of another version would have to be downloaded.
+    // GOTOOLCHAIN=local stops Go from downloading another toolchain version.
     env: { CGO_ENABLED: "0", GOTOOLCHAIN: "local", ...env },
     stdin: "null",
     signal: AbortSignal.timeout(GO_BUILD_TIMEOUT_MS),
@@ -23,7 +27,7 @@ export async function go(args: readonly string[], { cwd = "/", env = {} }: GoOpt
   return decoder.decode(stdout);
 }
 
-/** Why a build is not to be had. */
+/** Runs `build` and returns the reason to skip the tests if it fails, or undefined if it succeeds. */
 export async function goObstacle(build: () => Promise<unknown>): Promise<string | undefined> {
   try {
     await build();

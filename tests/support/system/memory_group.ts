@@ -1,12 +1,16 @@
-// Owns: a cgroup of its own with a memory limit, by cgroup v1 or v2. Must not: exist where this user can't make one.
+/**
+ * Creates a temporary cgroup (v1 or v2) with a memory limit.
+ *
+ * @module
+ */
 import { until } from "../until.ts";
 
 export interface MemoryGroup extends AsyncDisposable {
-  /** Before a program: it joins the group and becomes that program. */
+  /** Command prefix that runs a program inside the cgroup. */
   readonly enter: readonly [string, ...string[]];
-  /** Lets all of its processes together have `bytes` more than now. */
+  /** Sets the cgroup's memory limit to its current usage plus `bytes`. */
   limitAbove(bytes: number): void;
-  /** How often the kernel has ended a process for it. */
+  /** Returns the number of OOM kills in the cgroup. */
   kills(): number;
 }
 
@@ -20,7 +24,7 @@ const PLACES = [
   { root: "/sys/fs/cgroup", limit: "memory.max", events: "memory.events", noSwap: ["memory.swap.max", "0"] },
 ] as const;
 
-/** Undefined: not root, or no cgroup file system that can be written. */
+/** Creates the cgroup. Returns undefined if this user cannot write to a cgroup file system with a memory controller. */
 export function memoryGroup(): MemoryGroup | undefined {
   for (const { root, limit, events, noSwap } of PLACES) {
     const dir = `${root}/epochd-test-${crypto.randomUUID().slice(0, 8)}`;
@@ -33,7 +37,7 @@ export function memoryGroup(): MemoryGroup | undefined {
     try {
       read(limit);
     } catch {
-      // Version 2, whose root does not hand the memory controller on.
+      // This is cgroup v2, and the root does not enable the memory controller for its children.
       Deno.removeSync(dir);
       continue;
     }
@@ -41,18 +45,18 @@ export function memoryGroup(): MemoryGroup | undefined {
     return {
       enter: ["sh", "-c", `echo $$ > ${dir}/cgroup.procs && exec "$@"`, "sh"],
       limitAbove(bytes) {
-        // Else memory would run out into the swap of this machine, where it has one.
+        // Disable swap for the cgroup, or its processes would be swapped out instead of being OOM-killed.
         try {
           Deno.writeTextFileSync(`${dir}/${noSwap[0]}`, noSwap[1]);
         } catch {
-          // A kernel without swap.
+          // The kernel has no swap support.
         }
         const used = number("memory.stat", limit === "memory.max" ? "anon" : "rss");
         Deno.writeTextFileSync(`${dir}/${limit}`, String(used + bytes));
       },
       kills: () => number(events, "oom_kill"),
       async [Symbol.asyncDispose]() {
-        await until("the group is empty", () => read("cgroup.procs") === "");
+        await until("the cgroup has no processes", () => read("cgroup.procs") === "");
         Deno.removeSync(dir);
       },
     };

@@ -1,14 +1,18 @@
-// Owns: running Python as another user of this machine, as an attacker would be. Must not: know the attack.
+/**
+ * Runs Python code as another local user, to simulate an attacker.
+ *
+ * @module
+ */
 
-/** nobody's, on every Linux. */
+/** The uid of the user `nobody` on Linux. */
 export const OTHER_UID = 65_534;
 
 export interface OtherUser extends AsyncDisposable {
-  /** What it printed so far; the last line says so when it has ended. */
+  /** Returns the script's output so far. Once it has exited, the last line gives the exit status. */
   readonly output: () => string;
 }
 
-/** It drops its rights after its imports: the interpreter may be in a directory that other users can't enter. */
+/** Script prelude that drops root after the imports, because other users may be unable to read Python's library. */
 const DROP = `import json, os, socket, struct, sys, time
 if os.getuid() == 0:
   os.setgroups([])
@@ -16,7 +20,7 @@ if os.getuid() == 0:
   os.setresuid(${OTHER_UID}, ${OTHER_UID}, ${OTHER_UID})
 `;
 
-/** As root: another user without any group. Else this one: the attack is the same, its author can do more. */
+/** Runs a Python script as `nobody` without groups if the tests run as root, and as the current user otherwise. */
 export function asOtherUser(python: string, args: readonly string[]): OtherUser {
   const child = new Deno.Command("python3", {
     args: ["-u", "-c", DROP + python, ...args],
@@ -36,7 +40,7 @@ export function asOtherUser(python: string, args: readonly string[]): OtherUser 
       try {
         child.kill("SIGKILL");
       } catch {
-        // It has ended.
+        // The process has already exited.
       }
       await ended;
       await read;

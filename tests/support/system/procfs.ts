@@ -1,14 +1,18 @@
-// Owns: reading what /proc says about processes. Must not signal or change any of them.
+/**
+ * Reads information about processes from /proc.
+ *
+ * @module
+ */
 
 export interface ProcessFacts {
   readonly pid: number;
   readonly parentPid: number;
-  /** R, S, D, Z (zombie), T (stopped), ... */
+  /** Process state from /proc/PID/stat, such as R, S, D, Z (zombie) or T (stopped). */
   readonly state: string;
   readonly name: string;
 }
 
-/** Undefined when there is no such process. */
+/** Reads /proc/PID/stat. Returns undefined if the process does not exist. */
 export function processFacts(pid: number): ProcessFacts | undefined {
   const stat = readProc(pid, "stat");
   if (stat === undefined) return undefined;
@@ -21,7 +25,7 @@ export function processFacts(pid: number): ProcessFacts | undefined {
   };
 }
 
-/** A zombie is not alive: it has ended and waits for its parent. */
+/** Returns whether the process exists and is not a zombie. */
 export function isAlive(pid: number): boolean {
   const facts = processFacts(pid);
   return facts !== undefined && facts.state !== "Z" && facts.state !== "X";
@@ -35,7 +39,7 @@ export function zombiesOf(pid: number): ProcessFacts[] {
   return childrenOf(pid).filter((facts) => facts.state === "Z");
 }
 
-/** Living processes whose argv holds `flag` followed by `value` (`--base-id`, `7`): how one finds the Envoys of a test. */
+/** Returns the pids of running processes whose argv contains `flag` followed by `value`, such as `--base-id 7`. */
 export function processesWithArgument(flag: string, value: string): number[] {
   return allPids().filter((pid) => {
     const argv = argvOf(pid);
@@ -62,7 +66,7 @@ export function rssAnonBytes(pid: number): number {
   return 1024 * Number(/^RssAnon:\s+(\d+) kB/m.exec(readProc(pid, "status") ?? "")?.[1] ?? 0);
 }
 
-/** User and system time of all threads. The kernel counts in ticks of 10 ms. */
+/** Returns the user plus system CPU time of all threads. The resolution is one kernel tick (10 ms). */
 export function cpuTimeMs(pid: number): number {
   const stat = readProc(pid, "stat");
   if (stat === undefined) return 0;
@@ -92,7 +96,7 @@ function allProcesses(): ProcessFacts[] {
   return allPids().map(processFacts).filter((facts) => facts !== undefined);
 }
 
-/** The fields after the name, which may itself hold spaces and brackets; [0] is the state. */
+/** Splits /proc/PID/stat after the process name, which may contain spaces and parentheses. Field 0 is the state. */
 function statFields(stat: string): string[] {
   return stat.slice(stat.lastIndexOf(")") + 2).trim().split(" ");
 }
@@ -105,7 +109,10 @@ function readProc(pid: number, file: string): string | undefined {
   }
 }
 
-/** Without threads that wait for work: Deno's pool grows with each burst of I/O, and keeps them. */
+/**
+ * Counts threads that are not waiting on a futex. This excludes idle threads in Deno's pool, which grows with bursts of
+ * I/O.
+ */
 export function occupiedThreadCount(pid: number): number {
   const threads = [...Deno.readDirSync(`/proc/${pid}/task`)];
   return threads.filter(({ name }) => readProc(pid, `task/${name}/wchan`)?.includes("futex") === false).length;

@@ -1,4 +1,4 @@
-// Owns: writing a program that a test runs at once. Must not: run it.
+/** Writes an executable script and returns its path. */
 
 export function writeProgram(path: string, text: string): string {
   Deno.writeTextFileSync(path, text);

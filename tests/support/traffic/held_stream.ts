@@ -1,15 +1,19 @@
-// Owns: one long streaming answer, checked chunk by chunk. Must not reopen it: a broken stream stays broken.
+/**
+ * Holds one long streaming HTTP response open and verifies each chunk. A broken stream is never reopened.
+ *
+ * @module
+ */
 import { type FailureKind, HttpConnection, HttpFailure, type Target } from "./http_client.ts";
 import { chunkLine, endStream } from "./upstream.ts";
 
 export interface HeldStreamOptions {
   readonly target: Target;
-  /** Default: until `finish`. */
+  /** Number of chunks to request. By default the stream continues until `finish` is called. */
   readonly chunks?: number;
   readonly everyMs?: number;
-  /** How much longer than `everyMs` a chunk may take. */
+  /** How late a chunk may be, beyond `everyMs`, before the stream counts as broken. */
   readonly stallMs?: number;
-  /** Called for each chunk, as it comes. */
+  /** Called whenever a chunk arrives. */
   readonly onChunk?: () => void;
 }
 
@@ -19,12 +23,15 @@ export type StreamOutcome =
   | { readonly kind: "broken"; readonly chunks: number; readonly detail: string; readonly failure: FailureKind };
 
 export interface HeldStream {
-  /** Chunks that came so far, in order. */
+  /** Number of chunks received so far. */
   readonly received: number;
-  /** Settles when the first chunk has come: from then on the stream is held. */
+  /** Resolves when the first chunk arrives, or when the stream fails before that. */
   readonly opened: Promise<void>;
   readonly outcome: Promise<StreamOutcome>;
-  /** Lets the upstream, which must be in this process, end it now: so a stream lies across a handoff, however long that takes. */
+  /**
+   * Makes the upstream, which must run in this process, complete the stream now. This lets a stream span a handoff of
+   * any length.
+   */
   finish(): Promise<StreamOutcome>;
   abandon(): void;
 }
@@ -39,14 +46,14 @@ export function holdStream(options: HeldStreamOptions): HeldStream {
   let markOpened = () => {};
   const opened = new Promise<void>((resolve) => markOpened = resolve);
 
-  // Bytes, not decoded text: a chunk may be split anywhere.
+  // Buffer partial input, because the network may split a chunk at any byte.
   const decoder = new TextDecoder();
   let rest = "";
   const take = (piece: Uint8Array) => {
     rest += decoder.decode(piece, { stream: true });
     for (let expected = chunkLine(received); rest.length >= expected.length; expected = chunkLine(received)) {
       if (!rest.startsWith(expected)) {
-        throw new HttpFailure("malformed", `wanted ${expected}, got ${rest.slice(0, 60)}`);
+        throw new HttpFailure("malformed", `expected ${expected}, got ${rest.slice(0, 60)}`);
       }
       rest = rest.slice(expected.length);
       received++;

@@ -1,21 +1,25 @@
-// Owns: one HTTP/1.1 connection, by hand, so that each way a request can fail has exactly one name.
-// Must not retry, pool, follow redirects or obey HTTP_PROXY.
+/**
+ * A minimal HTTP/1.1 client that classifies every failure. Unlike `fetch`, it never retries, pools connections, follows
+ * redirects or uses HTTP_PROXY, any of which could hide a failure.
+ *
+ * @module
+ */
 
 export type Target = { readonly hostname?: string; readonly port: number } | { readonly path: string };
 
 export type FailureKind =
-  /** No process listens. */
+  /** The connection was refused because nothing listens on the address. */
   | "refused"
-  /** The other side reset the connection. */
+  /** The server reset the connection. */
   | "reset"
-  /** The other side ended the connection before the answer was complete. */
+  /** The server closed the connection before the response was complete. */
   | "closed_early"
   | "timeout"
-  /** A complete answer, but not the status asked for. Only callers that expect a status raise it. */
+  /** The response was complete but had an unexpected status. Raised by callers that check the status. */
   | "bad_status"
-  /** Bytes that are no HTTP/1.1 answer, or a body that is not what was expected. */
+  /** The response was not valid HTTP/1.1, or its body was not the expected one. */
   | "malformed"
-  /** This machine failed (no ephemeral ports, no descriptors), not the server. */
+  /** The client machine failed, for example by running out of ephemeral ports or file descriptors. */
   | "local";
 
 export class HttpFailure extends Error {
@@ -24,7 +28,7 @@ export class HttpFailure extends Error {
     this.name = "HttpFailure";
   }
 
-  /** Gives an error of the runtime its name; `when` goes before its text. */
+  /** Converts a Deno network error to an HttpFailure, and prefixes its message with `when`. */
   static of(error: unknown, when: string): HttpFailure {
     return asFailure(error, when);
   }
@@ -34,19 +38,19 @@ export interface HttpRequest {
   readonly method?: string;
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** An iterable is sent chunked, piece by piece. */
+  /** Request body. An iterable is sent with chunked transfer encoding. */
   readonly body?: string | AsyncIterable<Uint8Array>;
-  /** Until the answer is complete; with `onPiece` until its head has come. Default 10 s. */
+  /** Timeout for the whole response, or only for its headers if `onPiece` is set. Default: 10 s. */
   readonly timeoutMs?: number;
-  /** Takes the body piece by piece instead of collecting it; a piece is valid only during the call. */
+  /** Receives the response body as a stream instead of buffering it. The bytes are only valid during the call. */
   readonly onPiece?: (piece: Uint8Array) => void;
-  /** With `onPiece`: how long the body may pause. Default: `timeoutMs`. */
+  /** Longest allowed pause in the response body when `onPiece` is set. Default: `timeoutMs`. */
   readonly stallMs?: number;
 }
 
 export interface HttpResponse {
   readonly status: number;
-  /** Names in lower case. */
+  /** Response headers, with lower-case names. */
   readonly headers: ReadonlyMap<string, string>;
   readonly body: string;
 }
@@ -92,15 +96,14 @@ export class HttpConnection implements Disposable {
     }
   }
 
-  /** Over a connection that is there already, such as one of TLS. */
+  /** Wraps an existing connection, such as a TLS connection. */
   static over(conn: Deno.Conn, host: string): HttpConnection {
     return new HttpConnection(conn, host);
   }
 
   /**
-   * False after `connection: close`, after any failure, and once the server has closed the idle connection. That is
-   * known before the next request is written, as in any client that reads its idle connections; a close that crosses
-   * the request on the wire stays a failure.
+   * Whether another request can be sent. False after `connection: close`, after any failure, and once the server has
+   * closed the idle connection. If the server's close races with a request, that request fails.
    */
   get reusable(): boolean {
     return this.#reusable && !this.#closed;
@@ -108,10 +111,11 @@ export class HttpConnection implements Disposable {
 
   async request(request: HttpRequest): Promise<HttpResponse> {
     const timeoutMs = request.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-    this.#setDeadline(timeoutMs, `no complete answer in ${timeoutMs} ms`);
+    this.#setDeadline(timeoutMs, `no complete response in ${timeoutMs} ms`);
     try {
       const sending = this.#send(request);
-      // An answer may come before the upload has ended (413, a dying server); its failure must not go unobserved.
+      // The response may arrive before the upload finishes (413, or a dying server). Avoid an unhandled rejection in
+      // that case.
       sending.catch(() => {});
       if (request.body === undefined || typeof request.body === "string") await sending;
       const response = await this.#receive(request, timeoutMs);
@@ -232,7 +236,7 @@ export class HttpConnection implements Disposable {
     }
   }
 
-  /** The bytes up to a mark, which is taken off the buffer too. */
+  /** Consumes the input up to and including the delimiter `mark`, and returns the bytes before the delimiter. */
   async #takeUntil(mark: readonly number[]): Promise<Uint8Array> {
     for (let from = 0;;) {
       const at = indexOf(this.#buffer, mark, from);
@@ -243,7 +247,7 @@ export class HttpConnection implements Disposable {
       }
       if (this.#buffer.length > 1_000_000) throw new HttpFailure("malformed", "no end of line in 1 MB");
       from = Math.max(0, this.#buffer.length - mark.length);
-      await this.#mustFill(this.#buffer.length === 0 ? "before the answer" : "in the middle of a line");
+      await this.#mustFill(this.#buffer.length === 0 ? "before the response" : "in the middle of a line");
     }
   }
 
@@ -265,14 +269,14 @@ export class HttpConnection implements Disposable {
 }
 
 /**
- * After a pause of this process its timers come before what its sockets have to say. A client that writes at once would write to a connection that
- * the server has closed long ago, so it hears them first.
+ * Yields to the event loop so that pending socket events are processed. After this process has been starved of CPU,
+ * timers fire before socket events, so a client could otherwise write to a connection that the server closed long ago.
  */
 export async function hearSockets(): Promise<void> {
   for (let turn = 0; turn < 2; turn++) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
-/** One request on a connection of its own. */
+/** Sends one request on a new connection and closes it. */
 export async function fetchOnce(target: Target, request: HttpRequest): Promise<HttpResponse> {
   using connection = await HttpConnection.open(target, request.timeoutMs);
   return await connection.request({ ...request, headers: { connection: "close", ...request.headers } });
@@ -309,7 +313,7 @@ function asFailure(error: unknown, when: string): HttpFailure {
     error instanceof errors.ConnectionReset || error instanceof errors.ConnectionAborted ||
     error instanceof errors.BrokenPipe || error instanceof errors.NotConnected
   ) return new HttpFailure("reset", detail);
-  // TLS that ends without its close_notify.
+  // The server closed a TLS connection without sending close_notify.
   if (error instanceof errors.UnexpectedEof) return new HttpFailure("closed_early", detail);
   if (error instanceof errors.TimedOut) return new HttpFailure("timeout", detail);
   return new HttpFailure("local", detail);

@@ -1,4 +1,8 @@
-// Owns: latencies of any number of requests in bounded memory (buckets 5 % apart). Must not read a clock.
+/**
+ * A latency histogram with logarithmic buckets 5% apart, so that memory does not grow with the number of requests.
+ *
+ * @module
+ */
 
 const GROWTH = Math.log(1.05);
 const SMALLEST_MS = 0.01;
@@ -33,7 +37,7 @@ export class LatencyHistogram {
     };
   }
 
-  /** The upper bound of the bucket that holds it: at most 5 % too high, never too low. */
+  /** Returns the upper bound of the bucket that contains the percentile, which overestimates it by at most 5%. */
   #percentile(share: number): number {
     let left = Math.ceil(this.#count * share);
     for (const [index, count] of this.#buckets.entries()) {

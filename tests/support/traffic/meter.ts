@@ -1,9 +1,13 @@
-// Owns: what traffic has met so far, and the report of it. Must not send anything.
+/**
+ * Accumulates the results of test traffic (successes, failures, latency and gaps) into a report.
+ *
+ * @module
+ */
 import { type FailureKind, HttpFailure } from "./http_client.ts";
 import { LatencyHistogram, type LatencySummary } from "./latency.ts";
 
 export interface SeenFailure {
-  /** Since the traffic started. */
+  /** Time of the failure, relative to the start of the traffic. */
   readonly atMs: number;
   readonly kind: FailureKind | "broken_stream";
   readonly detail: string;
@@ -12,29 +16,29 @@ export interface SeenFailure {
 
 export interface TrafficReport {
   readonly durationMs: number;
-  /** Begun and ended, well or not; streams are not among them. */
+  /** Number of finished requests, successful or failed. Streams are counted separately. */
   readonly requests: number;
   readonly failed: number;
   readonly failuresByKind: Readonly<Record<string, number>>;
-  /** The first twenty, of requests and streams. */
+  /** The first 20 failures of requests and streams. */
   readonly failures: readonly SeenFailure[];
   readonly streamsComplete: number;
   readonly streamsBroken: number;
-  /** Still flowing as they should when the traffic was stopped. */
+  /** Streams that were still healthy and open when the traffic was stopped. */
   readonly streamsAbandoned: number;
-  /** New connections of keep-alive clients because the server said `connection: close`. */
+  /** How often a keep-alive client reconnected because the server sent `connection: close`. */
   readonly reconnects: number;
-  /** New connections of keep-alive clients because the server closed an idle connection without a word. */
+  /** How often a keep-alive client reconnected because the server closed an idle connection without notice. */
   readonly idleCloses: number;
-  /** The longest time without any good answer, the start and the end of the traffic included. */
+  /** The longest interval without a successful response, including the intervals at the start and end of the run. */
   readonly longestGapMs: number;
   readonly longestGapAtMs: number;
   readonly latency: LatencySummary;
-  /** In the order they were first seen: header `x-generation`. */
+  /** Values of the `x-generation` response header, in order of first appearance. */
   readonly generations: readonly string[];
-  /** Header `x-epoch` (RESTART_EPOCH of the Envoy that answered). */
+  /** Values of the `x-epoch` response header, which is the restart epoch of the responding Envoy. */
   readonly epochs: readonly number[];
-  /** From the admin, when the traffic was given one. */
+  /** Envoy versions reported by the admin interface. Empty unless the `admin` option is set. */
   readonly envoyVersions: readonly string[];
 }
 
@@ -84,7 +88,7 @@ export class Meter {
     this.#versions.add(version);
   }
 
-  /** Ends the time that gaps and duration are counted over. */
+  /** Stops the clock used for the duration and the longest gap. */
   finish(): void {
     if (this.#endMs !== undefined) return;
     this.#endMs = performance.now();

@@ -1,5 +1,9 @@
-// Owns: live traffic against one port while something is done to the Envoy behind it.
-// Must not retry: what fails is counted. Must not know what is being done.
+/**
+ * Sends continuous HTTP traffic to one port while a test restarts the Envoy behind it. Failed requests are counted and
+ * never retried.
+ *
+ * @module
+ */
 import { serverInfo } from "../envoy/admin.ts";
 import { hearSockets, HttpConnection, HttpFailure, type Target } from "./http_client.ts";
 import { type HeldStream, holdStream, type StreamOutcome } from "./held_stream.ts";
@@ -10,38 +14,38 @@ export type { TrafficReport } from "./meter.ts";
 export interface TrafficOptions {
   readonly port: number;
   readonly hostname?: string;
-  /** Default `/direct`: answered by Envoy itself, so that the upstream in this process costs nothing. */
+  /** Request path. The default, `/direct`, gets a direct response from Envoy and puts no load on the upstream. */
   readonly path?: string;
-  /** Clients that open a connection for each request. Default 2. */
+  /** Number of clients that open a new connection for each request. Default: 2. */
   readonly newConnectionClients?: number;
-  /** Clients that keep theirs as long as the server lets them. Default 2. */
+  /** Number of clients that reuse their connection until the server closes it. Default: 2. */
   readonly keepAliveClients?: number;
-  /** Of all clients together. Default 400; Infinity is allowed. */
+  /** Total request rate of all clients. Default: 400. Infinity disables the limit. */
   readonly requestsPerSecond?: number;
-  /** Streams that are always held: reopened when complete, not when broken. Default 0. */
+  /** Number of streaming responses to keep open. A completed stream is reopened; a broken one is not. Default: 0. */
   readonly heldStreams?: number;
   readonly stream?: { readonly chunks: number; readonly everyMs: number };
   readonly timeoutMs?: number;
-  /** Asked now and then on fresh connections, for the versions in the report. */
+  /** Envoy admin address, which is polled to collect the Envoy versions for the report. */
   readonly admin?: Target;
   readonly onFailure?: (failure: SeenFailure) => void;
-  /** For every good answer. */
+  /** Called for every successful response. */
   readonly onAnswer?: (latencyMs: number) => void;
 }
 
 export interface Traffic extends AsyncDisposable {
   snapshot(): TrafficReport;
-  /** One more stream; it counts in the report like the permanent ones. */
+  /** Opens an additional streaming response, which is included in the report. */
   hold(stream?: { readonly chunks?: number; readonly everyMs?: number }): HeldStream;
-  /** Lets requests under way end, gives up the streams that still flow, and reports. May be called twice. */
+  /** Waits for requests in flight, abandons open streams and returns the report. Safe to call more than once. */
   stop(): Promise<TrafficReport>;
 }
 
 const ADMIN_EVERY_MS = 200;
-/** A server that is down must not be asked in a tight loop. */
+/** Backoff after a failed request, so that clients do not spin while the server is down. */
 const AFTER_FAILURE_MS = 5;
 
-/** A client asks every few milliseconds: after so long this process had no CPU. */
+/** Clients send a request every few milliseconds, so a gap this long means that this process was starved of CPU. */
 const HELD_UP_MS = 100;
 
 export function startTraffic(options: TrafficOptions): Traffic {
@@ -105,7 +109,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
       const waitMs = dueMs - performance.now();
       if (waitMs > 0) await sleep(waitMs, signal);
       if (signal.aborted) break;
-      // What was missed is made up for, but not more than a moment's worth: an outage must not end in a flood.
+      // Catch up on at most 50 ms of missed requests, so that an outage is not followed by a burst.
       dueMs = Math.max(dueMs + periodMs, performance.now() - 50);
       try {
         await request();
@@ -140,7 +144,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
       try {
         const info = await serverInfo(admin, 1_000);
         if (info.state === "LIVE") meter.sawVersion(info.version);
-      } catch { /* between two epochs no admin answers */ }
+      } catch { /* the admin interface is briefly down during a handoff */ }
       await sleep(ADMIN_EVERY_MS, signal);
     }
   };

@@ -1,17 +1,26 @@
-// Owns: the HTTP server behind Envoy in tests, in the process of the test. Must not know about Envoy.
+/**
+ * The upstream HTTP server behind Envoy in tests. It runs in the test process.
+ *
+ * @module
+ */
 import { pause } from "../until.ts";
 
 export interface Upstream extends AsyncDisposable {
   readonly port: number;
-  /** Requests begun, whatever became of them. */
+  /** Number of requests received, including those that did not complete. */
   readonly requests: number;
   readonly uploadedBytes: number;
   readonly openStreams: number;
 }
 
 /**
- * `/` a short body; `/stream?chunks=100&everyMs=50&name=x` lines "chunk 0", "chunk 1", ..., which `endStream` ends earlier; `/slow?ms=500`; `/upload`
- * answers with the number of bytes it got; `/status?code=503`; `/ws` echoes websocket messages.
+ * Starts the upstream server. Routes:
+ * - `/` returns a short body.
+ * - `/stream?chunks=100&everyMs=50&name=x` streams "chunk 0", "chunk 1" and so on. `endStream` can finish it early.
+ * - `/slow?ms=500` responds after a delay.
+ * - `/upload` returns the size of the request body.
+ * - `/status?code=503` responds with that status.
+ * - `/ws` echoes WebSocket messages.
  */
 export function startUpstream(port: number, hostname = "127.0.0.1"): Upstream {
   const streams = new Set<() => void>();
@@ -59,10 +68,12 @@ export function chunkLine(index: number): string {
   return `chunk ${index}\n`;
 }
 
-/** Of every upstream in this process, by name: lets the next chunk be the last, and says how many there are then. */
+/** For each open stream, by name: a function that makes the next chunk the last and returns the final chunk count. */
 const endings = new Map<string, () => number>();
 
-/** Undefined for a stream that has ended, whole or not. */
+/**
+ * Makes the named stream finish after its next chunk. Returns its final chunk count, or undefined if it is not open.
+ */
 export function endStream(name: string): number | undefined {
   return endings.get(name)?.();
 }
@@ -83,12 +94,13 @@ function chunkStream(
     start(controller) {
       const send = () => {
         try {
-          // By the clock: a machine without CPU makes chunks late, and the stream no longer.
+          // Send all chunks that are due, so that a CPU-starved machine delays chunks without making the stream last
+          // longer.
           do controller.enqueue(encoder.encode(chunkLine(sent++))); while (
             sent < chunks && beganMs + sent * everyMs < performance.now()
           );
         } catch {
-          // The client has gone; the server knows it before it tells this stream.
+          // The client has disconnected, but the server has not cancelled this stream yet.
           return finish(() => {});
         }
         if (sent >= chunks) end();
@@ -99,12 +111,13 @@ function chunkStream(
         endings.delete(name);
         how();
       };
-      // A proper end, only too early: an error would fill the test's output, and clients count the chunks anyway.
+      // Close the stream cleanly. An error would clutter the test output, and clients detect truncation by counting
+      // chunks.
       end = () => {
         finish(() => {
           try {
             controller.close();
-          } catch { /* the client has gone */ }
+          } catch { /* the client has disconnected */ }
         });
       };
       streams.add(end);
@@ -127,7 +140,7 @@ async function countUpload(request: Request, add: (bytes: number) => void): Prom
       add(piece.length);
     }
   } catch {
-    // The client has gone in the middle: no client reads this, and Deno would write its stack to the test's output.
+    // The client disconnected during the upload. Return a response anyway, or Deno would print a stack trace.
     return new Response("incomplete\n", { status: 400 });
   }
   return new Response(`${total}\n`);
@@ -135,7 +148,7 @@ async function countUpload(request: Request, add: (bytes: number) => void): Prom
 
 function echoWebSocket(request: Request, streams: Set<() => void>): Response {
   if (request.headers.get("upgrade")?.toLowerCase() !== "websocket") {
-    return new Response("a websocket, please\n", { status: 426 });
+    return new Response("expected a WebSocket upgrade\n", { status: 426 });
   }
   const { socket, response } = Deno.upgradeWebSocket(request);
   const end = () => socket.close();

@@ -1,4 +1,8 @@
-// Owns: the resources that a test's control plane serves, as Envoy's messages (v3 API, 1.38 to 1.40). Must not serve them.
+/**
+ * Encodes the xDS resources of the test control plane as protobuf messages (v3 API, Envoy 1.38 to 1.40).
+ *
+ * @module
+ */
 import { message } from "./wire.ts";
 
 const TYPES = "type.googleapis.com/envoy.config";
@@ -7,24 +11,24 @@ export const LDS = `${TYPES}.listener.v3.Listener`;
 export const RDS = `${TYPES}.route.v3.RouteConfiguration`;
 export type TypeUrl = typeof CDS | typeof LDS | typeof RDS;
 
-/** What a control plane knows: one HTTP listener, a route table of its own, and clusters. */
+/** The configuration that the control plane serves: HTTP listeners, one route table and clusters. */
 export interface Snapshot {
   readonly listenPorts: readonly number[];
-  /** Where `/` goes, by cluster `dynamic`; `/direct` is answered by Envoy. */
+  /** Endpoint port of the cluster `dynamic`, to which `/` is routed. `/direct` gets a direct response. */
   readonly upstreamPort: number;
-  /** Comes back in the header `x-generation`. */
+  /** Value of the `x-generation` response header. */
   readonly generation: string;
-  /** Clusters beside `dynamic`. */
+  /** Number of clusters to serve in addition to `dynamic`. */
   readonly extraClusters?: number;
-  /** How long Envoy waits for its routes before it serves without them. Default: its own 15 s. */
+  /** The initial_fetch_timeout for RDS, after which Envoy serves without routes. Default: Envoy's 15 s. */
   readonly routesTimeoutS?: number;
-  /** Resources of this type are such that Envoy rejects them. */
+  /** Makes the resources of this type invalid, so that Envoy rejects them. */
   readonly broken?: TypeUrl;
 }
 
 type Named = readonly [name: string, resource: Uint8Array];
 
-/** All resources of one type, by name. */
+/** Returns the encoded resources of one type, keyed by name. */
 export function resourcesOf(type: TypeUrl, snapshot: Snapshot): ReadonlyMap<string, Uint8Array> {
   switch (type) {
     case CDS: {
@@ -50,7 +54,7 @@ function any(type: string, value: Uint8Array): Uint8Array {
   return message({ 1: type, 2: value });
 }
 
-/** config.core.v3.Address */
+/** Encodes an envoy.config.core.v3.Address on 127.0.0.1. */
 function address(port: number): Uint8Array {
   return message({ 1: message({ 2: "127.0.0.1", 3: port }) });
 }
@@ -59,7 +63,7 @@ function seconds(value: number): Uint8Array {
   return message({ 1: value });
 }
 
-/** Of Cluster.LbPolicy: a cluster of a custom resolver only may have it. */
+/** A Cluster.LbPolicy value that is only valid for custom cluster types, so Envoy rejects it on a static cluster. */
 const NO_SUCH_POLICY = 6;
 
 function cluster(name: string, port: number, policy?: number): Uint8Array {
@@ -75,7 +79,7 @@ function listener(port: number, filter: string, routesTimeoutS: number | undefin
     1: "envoy.filters.http.router",
     4: any(`${filters}.http.router.v3.${filter}`, new Uint8Array(0)),
   });
-  // ConfigSource: ads, initial_fetch_timeout, resource_api_version V3.
+  // ConfigSource fields: 3 is ads, 4 is initial_fetch_timeout, 6 is resource_api_version (V3).
   const timeout = routesTimeoutS === undefined ? undefined : seconds(routesTimeoutS);
   const source = message({ 3: new Uint8Array(0), 4: timeout, 6: 2 });
   const manager = message({ 2: `dynamic_${port}`, 3: message({ 1: source, 2: "routes" }), 5: router });
@@ -96,6 +100,6 @@ function routes({ generation, broken }: Snapshot): Uint8Array {
   const headers = [["x-generation", generation], ["x-epoch", "%ENVIRONMENT(RESTART_EPOCH)%"]].map(([key, value]) =>
     message({ 1: message({ 1: key, 2: value }) })
   );
-  // Two hosts for one domain.
+  // To make the route table invalid, give it two virtual hosts for the same domain.
   return message({ 1: "routes", 2: broken === RDS ? [host, host] : host, 4: headers });
 }

@@ -1,36 +1,42 @@
-// Owns: a working control plane for tests: ADS over gRPC, state of the world, by hand over node:http2.
-// Must not know how the resources look (resources.ts).
+/**
+ * A minimal xDS control plane for tests: state-of-the-world ADS over gRPC, implemented on node:http2.
+ *
+ * @module
+ */
 import http2 from "node:http2";
 import { isTypeUrl, resourcesOf, type Snapshot, type TypeUrl } from "./resources.ts";
 import { frame, Frames, message, text, textFields } from "./wire.ts";
 
 export type { Snapshot } from "./resources.ts";
 
-/** `silent`: requests are taken and never answered, all or those of one type. `delayMs`: each answer takes this long. */
+/**
+ * How the server responds. `silent` never responds, to any request or to those of one type. `delayMs` delays each
+ * response.
+ */
 export type Pace = "silent" | { readonly silent: TypeUrl } | { readonly delayMs: number };
 
 export interface SeenRequest {
   readonly type: string;
-  /** What Envoy has of this type; empty on a fresh stream. */
+  /** The version of this resource type that Envoy has accepted. Empty on a new stream. */
   readonly version: string;
   readonly names: readonly string[];
-  /** Why Envoy took the last answer for bad. */
+  /** The error message if this request is a NACK of the previous response. */
   readonly refused: string | undefined;
 }
 
 export interface XdsServer extends AsyncDisposable {
   readonly port: number;
-  /** Streams that are open. */
+  /** Number of open ADS streams. */
   readonly streams: number;
-  /** Of all streams ever, in the order they came. */
+  /** All discovery requests received on any stream, in order of arrival. */
   readonly requests: readonly SeenRequest[];
-  /** For what is asked from now on; what waits for an answer gets it when the silence ends. */
+  /** Sets how the server responds from now on. Leaving `silent` sends the responses that were withheld. */
   pace(pace: Pace): void;
-  /** New resources, told to everybody at once. */
+  /** Replaces the resources and pushes them to all connected Envoys. */
   serve(snapshot: Snapshot): void;
-  /** Ends every stream and listens no more: connections are refused. */
+  /** Closes all streams and stops listening, so that new connections are refused. */
   stop(): Promise<void>;
-  /** Listens again, on the same port. */
+  /** Starts listening again on the same port. */
   start(): Promise<void>;
 }
 
@@ -69,7 +75,7 @@ class Server implements XdsServer {
     const server = http2.createServer();
     this.#server = server;
     server.on("session", (session) => {
-      // Accepted while the server was stopped: it would keep `stop` waiting.
+      // Destroy a session that was accepted during shutdown, or it would block `stop`.
       if (this.#server !== server) return session.destroy();
       this.#sessions.add(session);
       session.on("error", () => {});
@@ -117,10 +123,10 @@ interface Behind {
   readonly pace: () => Pace;
 }
 
-/** One Envoy's subscriptions. */
+/** The ADS stream of one Envoy, with its subscriptions. */
 class AdsStream {
   readonly #frames = new Frames();
-  /** By type: the names asked for (none: all), and the version that was sent last. */
+  /** For each resource type, the requested names (empty means all) and the last version sent. */
   readonly #subscriptions = new Map<TypeUrl, { names: readonly string[]; sent: string }>();
   readonly #timers = new Set<ReturnType<typeof setTimeout>>();
   #nonce = 0;
@@ -130,7 +136,7 @@ class AdsStream {
     stream.on("data", (bytes: Uint8Array) => {
       for (const request of this.#frames.take(bytes)) this.#asked(request);
     });
-    // Envoy resets its streams at the end.
+    // Envoy resets its streams when it exits, so ignore stream errors.
     stream.on("error", () => {});
   }
 
@@ -144,7 +150,7 @@ class AdsStream {
     for (const type of this.#subscriptions.keys()) this.#push(type);
   }
 
-  /** envoy.service.discovery.v3.DiscoveryRequest */
+  /** Handles an encoded envoy.service.discovery.v3.DiscoveryRequest. */
   #asked(request: Uint8Array): void {
     const fields = textFields(request);
     const type = text(fields.get(4)?.[0]);
@@ -172,7 +178,7 @@ class AdsStream {
     this.#timers.add(timer);
   }
 
-  /** envoy.service.discovery.v3.DiscoveryResponse */
+  /** Sends an envoy.service.discovery.v3.DiscoveryResponse, unless Envoy already has the current version. */
   #send(type: TypeUrl): void {
     const subscription = this.#subscriptions.get(type);
     const { version, resources } = this.behind.answer(type);

@@ -1,6 +1,10 @@
-// Owns: as much of protobuf's wire format and of gRPC's framing as an xDS server in a test needs. Must not know a message.
+/**
+ * The subset of the protobuf wire format and gRPC framing that the test xDS server needs.
+ *
+ * @module
+ */
 
-/** What a field may hold; a list is a repeated field, undefined is left out. */
+/** The value of a protobuf field. An array is a repeated field, and undefined omits the field. */
 export type Value = string | number | boolean | Uint8Array | readonly Value[] | undefined;
 
 const VARINT = 0;
@@ -8,7 +12,7 @@ const BYTES = 2;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-/** A message of these fields, by field number. Numbers are unsigned integers, booleans too. */
+/** Encodes a protobuf message from values keyed by field number. Numbers and booleans become unsigned varints. */
 export function message(fields: Readonly<Record<number, Value>>): Uint8Array<ArrayBuffer> {
   const parts = Object.entries(fields).flatMap(([number, value]) => field(Number(number), value));
   return joined(parts);
@@ -30,7 +34,7 @@ function varint(value: number): Uint8Array {
   return Uint8Array.from([...bytes, value]);
 }
 
-/** The length-delimited fields of a message: texts and messages. Numbers are skipped. */
+/** Decodes the length-delimited fields (strings and submessages) of a protobuf message. Numeric fields are skipped. */
 export function textFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint8Array[]> {
   const found = new Map<number, Uint8Array[]>();
   let at = 0;
@@ -38,7 +42,7 @@ export function textFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint
     let value = 0;
     for (let scale = 1;; scale *= 128) {
       const byte = bytes[at++];
-      if (byte === undefined) throw new Error("a protobuf message that ends too early");
+      if (byte === undefined) throw new Error("truncated protobuf message");
       value += byte % 128 * scale;
       if (byte < 128) return value;
     }
@@ -54,7 +58,7 @@ export function textFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint
       const number = Math.floor(tag / 8);
       found.set(number, [...found.get(number) ?? [], bytes.subarray(at, at + length)]);
       at += length;
-    } else throw new Error(`protobuf wire type ${wire}`);
+    } else throw new Error(`unsupported protobuf wire type ${wire}`);
   }
   return found;
 }
@@ -63,14 +67,14 @@ export function text(bytes: Uint8Array | undefined): string {
   return bytes === undefined ? "" : decoder.decode(bytes);
 }
 
-/** A message as gRPC sends it: one byte that says "not compressed", four of length. */
+/** Wraps a message in a gRPC frame: one byte for "not compressed", then four bytes of length. */
 export function frame(payload: Uint8Array): Uint8Array<ArrayBuffer> {
   const head = new Uint8Array(5);
   new DataView(head.buffer).setUint32(1, payload.length);
   return joined([head, payload]);
 }
 
-/** Takes bytes as they come and gives the messages that are whole. */
+/** Reassembles complete gRPC messages from a byte stream. */
 export class Frames {
   #rest = new Uint8Array(0);
 

@@ -1,11 +1,15 @@
-// Owns: the xDS part of test bootstraps, and servers that never answer. Must not hold a working xDS server.
+/**
+ * The xDS section of test bootstraps, and a server that never responds.
+ *
+ * @module
+ */
 import type { Json } from "../envoy/listeners.ts";
 
 export type Xds =
-  /** Aggregated discovery over gRPC from a port of 127.0.0.1 (dead, a black hole or a real server). */
+  /** ADS over gRPC from a port on 127.0.0.1. */
   | { readonly kind: "ads"; readonly port: number; readonly initialFetchTimeoutMs?: number }
   | { readonly kind: "rest"; readonly port: number; readonly initialFetchTimeoutMs?: number }
-  /** Two files with a DiscoveryResponse each, as YAML or JSON. */
+  /** File-based LDS and CDS. Each file holds a DiscoveryResponse in YAML or JSON. */
   | { readonly kind: "filesystem"; readonly ldsPath: string; readonly cdsPath: string };
 
 export function dynamicResources(xds: Xds): Json {
@@ -13,7 +17,7 @@ export function dynamicResources(xds: Xds): Json {
     const source = (path: string) => ({ path_config_source: { path }, resource_api_version: "V3" });
     return { lds_config: source(xds.ldsPath), cds_config: source(xds.cdsPath) };
   }
-  // Without a value Envoy's default of 15 s holds; 0 means for ever.
+  // If initial_fetch_timeout is unset, Envoy uses 15 s. A value of 0 disables the timeout.
   const timeout = xds.initialFetchTimeoutMs === undefined
     ? {}
     : { initial_fetch_timeout: `${xds.initialFetchTimeoutMs / 1000}s` };
@@ -56,7 +60,7 @@ export interface BlackHole extends AsyncDisposable {
   readonly connections: number;
 }
 
-/** Accepts connections, reads what comes and never answers: a control plane that hangs. */
+/** Starts a TCP server that accepts connections and never responds, to simulate a hung control plane. */
 export function blackHole(port: number): BlackHole {
   const listener = Deno.listen({ hostname: "127.0.0.1", port });
   const open = new Set<Deno.TcpConn>();
@@ -67,11 +71,11 @@ export function blackHole(port: number): BlackHole {
     const bytes = new Uint8Array(4096);
     try {
       while (await conn.read(bytes) !== null);
-    } catch { /* closed by us or by them */ }
+    } catch { /* either side closed the connection */ }
     open.delete(conn);
     try {
       conn.close();
-    } catch { /* closed by us */ }
+    } catch { /* already closed */ }
   };
   const readers: Promise<void>[] = [];
   const accepting = (async () => {

@@ -62,7 +62,7 @@ Deno.test("epochd harness: flags, events, status, exit", async () => {
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("stopped");
   assert.equal((await epochd.exit).code, 0);
-  await assert.rejects(epochd.waitForEvent("never"), /no never: epochd ended with/);
+  await assert.rejects(epochd.waitForEvent("never"), /epochd did not log never: epochd exited with/);
   await epochd[Symbol.asyncDispose]();
 });
 

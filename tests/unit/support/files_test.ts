@@ -66,6 +66,6 @@ Deno.test("log lines: events apart from Envoy's text, in any cut", async () => {
   assert.deepEqual(log.envoyLines, ["[2026][info] envoy text", `{"not":"ours"}`, "half {"]);
   assert.equal((await log.waitFor("a", { where: (event) => event.n === 2 })).n, 2);
   await assert.rejects(log.waitFor("a", { since: log.mark(), timeoutMs: 20 }), /until epochd logs a[^]*envoy text/);
-  log.end("epochd ended with 1");
-  await assert.rejects(log.waitFor("b"), /no b: epochd ended with 1/);
+  log.end("epochd exited with 1");
+  await assert.rejects(log.waitFor("b"), /epochd did not log b: epochd exited with 1/);
 });

@@ -9,7 +9,7 @@ Deno.test("until gives the fact as soon as it is there", async () => {
 Deno.test("until names the fact and the last value seen", async () => {
   await assert.rejects(
     until("pigs fly", () => ({ pigs: "grounded" }).pigs === "flying", { timeoutMs: 30, everyMs: 5 }),
-    /waited 30 ms in vain until pigs fly; last seen: false/,
+    /timed out after 30 ms waiting until pigs fly; last seen: false/,
   );
 });
 
@@ -27,10 +27,10 @@ Deno.test("until takes an exception for not yet", async () => {
 });
 
 Deno.test("until ends although a look never comes back", async () => {
-  await assert.rejects(until("an answer", () => new Promise(() => {}), { timeoutMs: 20 }), /in vain until an answer/);
+  await assert.rejects(until("an answer", () => new Promise(() => {}), { timeoutMs: 20 }), /ms waiting until an answer/);
 });
 
 Deno.test("within bounds a promise", async () => {
   assert.equal(await within("it", Promise.resolve(7), 1_000), 7);
-  await assert.rejects(within("the end of time", new Promise(() => {}), 10), /in vain for the end of time/);
+  await assert.rejects(within("the end of time", new Promise(() => {}), 10), /ms waiting for the end of time/);
 });
