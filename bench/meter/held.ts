@@ -1,6 +1,6 @@
 // Owns: the life of a held client: when it asks, when it opens a new connection, and what becomes of a failure.
 // Must not: know a protocol, retry what was lost, or decide whose fault a loss is.
-import { type FailureKind, hearSockets, HttpFailure } from "../../tests/support/traffic/http_client.ts";
+import { type FailureKind, HttpFailure, processPendingSocketEvents } from "../../tests/support/traffic/http_client.ts";
 import type { Loss, LossKind, Tally } from "./results/tally.ts";
 
 /** Where everything is. */
@@ -71,7 +71,7 @@ export async function keepAsking(desk: Desk, open: () => Promise<Line>, asking: 
   let dueAtMs = now() + Math.random() * desk.everyMs;
   while (true) {
     await sleep(dueAtMs - now(), phase.over);
-    if (line !== undefined) await hearSockets();
+    if (line !== undefined) await processPendingSocketEvents();
     if (phase.over.aborted) break;
     // What was missed is not made up for: an outage must not end in a flood.
     dueAtMs = Math.max(dueAtMs + desk.everyMs, now());
@@ -118,7 +118,7 @@ const KINDS: Readonly<Record<FailureKind, LossKind>> = {
 };
 
 export function lossOf(error: unknown, sentAtMs: number): Loss {
-  const failure = HttpFailure.of(error, "exchange");
+  const failure = HttpFailure.from(error, "exchange");
   return { kind: KINDS[failure.kind], sentAtMs, atMs: now(), detail: failure.message };
 }
 

@@ -46,7 +46,7 @@ export async function openStage(version: EnvoyVersion): Promise<Stage> {
   opened.use(startTcpEcho(ports.tcpUpstream));
   opened.use(await startUdpEcho(ports.udpUpstream));
   const authorityPath = makeAuthority(directory).certPath;
-  const certificate = makeCertificate(directory, "server", { alternatives: "IP:127.0.0.1,DNS:localhost" });
+  const certificate = makeCertificate(directory, "server", { altNames: "IP:127.0.0.1,DNS:localhost" });
   const bootstrapPath = writeMeterBootstrap(directory.at("envoy.yaml"), ports, certificate);
   const link = directory.at("envoy");
   const install = (next: EnvoyVersion) => {

@@ -1,7 +1,13 @@
 // Owns: what is behind Envoy and is no HTTP/1.1 server: streaming gRPC calls, and echoes of TCP and UDP. Must not: know about Envoy.
 import dgram from "node:dgram";
 import http2 from "node:http2";
-import { frame, Frames, message, text, textFields } from "../../tests/support/xds/wire.ts";
+import {
+  decodeBytesFields,
+  decodeText,
+  encodeFrame,
+  encodeMessage,
+  FrameDecoder,
+} from "../../tests/support/xds/wire.ts";
 
 /** A call names how many messages it wants (field 1), and how many milliseconds apart (field 2). */
 export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> {
@@ -14,12 +20,12 @@ export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> 
     session.on("close", () => sessions.delete(session));
   });
   server.on("stream", (stream) => {
-    const frames = new Frames();
+    const frames = new FrameDecoder();
     stream.on("error", () => {});
     stream.on("data", (bytes: Uint8Array) => {
       for (const request of frames.take(bytes)) {
-        const fields = textFields(request);
-        const [count, everyMs] = [Number(text(fields.get(1)?.[0])), Number(text(fields.get(2)?.[0]))];
+        const fields = decodeBytesFields(request);
+        const [count, everyMs] = [Number(decodeText(fields.get(1)?.[0])), Number(decodeText(fields.get(2)?.[0]))];
         stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
         stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
         let sent = 0;
@@ -28,7 +34,7 @@ export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> 
           timers.delete(timer);
         };
         const send = () => {
-          stream.write(frame(message({ 1: String(sent++) })));
+          stream.write(encodeFrame(encodeMessage({ 1: String(sent++) })));
           if (sent < count) return;
           end();
           stream.end();

@@ -1,5 +1,5 @@
 // Owns: which failures are the bench's own, or promised, and so none of the supervisor. Must not: count.
-import type { SeenFailure } from "../../tests/support/traffic/meter.ts";
+import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 
 export interface Times {
   readonly drainMs: number;
@@ -14,7 +14,7 @@ const EXHAUSTED = /cannot assign requested address|too many open files|no buffer
  * From the end of the drain on every answer says `connection: close`. A keep-alive client that has asked nothing from then until
  * the parent shutdown time meets the close on the wire: only one that stood still has.
  */
-export function requestExcuse(failure: SeenFailure, standstillMs: number, times: Times): string | undefined {
+export function requestExcuse(failure: TrafficFailure, standstillMs: number, times: Times): string | undefined {
   const { kind, detail, client } = failure;
   if (kind === "local" && EXHAUSTED.test(detail)) return "this machine ran out of something";
   const mayBeIdleClose = client.startsWith("keep-") && (kind === "reset" || kind === "closed_early");

@@ -1,7 +1,7 @@
 // Owns: the soak's requests and held streams, and how many of them failed. Must not: know of handoffs.
 import { type HeldStream, holdStream } from "../../tests/support/traffic/held_stream.ts";
 import { LatencyHistogram, type LatencySummary } from "../../tests/support/traffic/latency.ts";
-import type { SeenFailure } from "../../tests/support/traffic/meter.ts";
+import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 import { startTraffic, type TrafficReport } from "../../tests/support/traffic/traffic.ts";
 import { pause } from "../../tests/support/until.ts";
 import { requestExcuse, streamExcuse } from "./excuse.ts";
@@ -55,7 +55,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
     newConnectionClients: 4,
     keepAliveClients: 4,
     timeoutMs: PATIENCE_MS,
-    onAnswer: (ms) => latest.add(ms),
+    onResponse: (ms) => latest.add(ms),
     onFailure: (failure) =>
       count("requestsFailed", textOf(failure), requestExcuse(failure, standstills.recentMs(), TIMES)),
   });
@@ -108,6 +108,6 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
   };
 }
 
-function textOf({ atMs, client, detail }: SeenFailure): string {
+function textOf({ atMs, client, detail }: TrafficFailure): string {
   return `${client} at ${atMs} ms: ${detail}`;
 }

@@ -1,7 +1,7 @@
 // Owns: what epochd holds, looked at again and again from outside. Must not: judge, or cost the load more than a look.
 import type { Epochd } from "../../tests/support/epochd.ts";
 import { segmentPath } from "../../tests/support/envoy/base_ids.ts";
-import { openFileCount, processFacts, rssAnonBytes, threadCount } from "../../tests/support/system/procfs.ts";
+import { openFileCount, readProcessInfo, rssAnonBytes, threadCount } from "../../tests/support/system/procfs.ts";
 import { childPids, cpuMs } from "../support/observe.ts";
 import type { Load } from "./load.ts";
 import type { Sample } from "./tally.ts";
@@ -17,7 +17,7 @@ export function takeSample(
   const rssAnon = rssAnonBytes(epochd.pid);
   if (rssAnon === 0) return undefined;
   const stateFiles = filesUnder(epochd.stateDir);
-  const children = childPids(epochd.pid).map((pid) => processFacts(pid)).filter((facts) => facts !== undefined);
+  const children = childPids(epochd.pid).map((pid) => readProcessInfo(pid)).filter((facts) => facts !== undefined);
   const { p50Ms, p99Ms, maxMs } = load.window();
   const { traffic } = load.report();
   return {

@@ -22,7 +22,7 @@ const LATE_MS = 180_000;
 export async function nextHandoff(stage: Stage, number: number, startedMs: number): Promise<HandoffRecord> {
   const trigger = TURN[(number - 1) % TURN.length]!;
   const { log } = stage.epochd;
-  log.forget(300);
+  log.truncate(300);
   const mark = log.mark();
   const askedMs = performance.now();
   const record = { number, trigger, atMs: Math.round(askedMs - startedMs) };

@@ -19,7 +19,7 @@ const EMULATOR = "qemu-aarch64-static";
 /** Why there can be none here. */
 export async function obstacle(): Promise<string | undefined> {
   if (OWN_PROCESSOR === "aarch64") return undefined;
-  const { obstacle } = debianProgram(EMULATOR, "qemu-user-static");
+  const { skipReason: obstacle } = debianProgram(EMULATOR, "qemu-user-static");
   if (obstacle !== undefined) return obstacle;
   try {
     await (await emulated())[Symbol.asyncDispose]();

@@ -108,7 +108,7 @@ export interface MtlsApi {
 export async function startWithMtlsApi(fixture: Fixture): Promise<MtlsApi> {
   const dir = fixture.directory;
   const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
+  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
   const alice = makeCertificate(dir, "alice");
   const caPath = dir.at("clients.crt");
   Deno.copyFileSync(ca.certPath, caPath);

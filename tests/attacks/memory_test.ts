@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { epochdCommand } from "../support/epochd.ts";
 import type { Json } from "../support/envoy/listeners.ts";
-import { memoryGroup } from "../support/system/memory_group.ts";
+import { createMemoryCgroup } from "../support/system/memory_group.ts";
 import { assertNoFailures, createFixture, waitForHandoff, withWrapper } from "../integration/fixture.ts";
 
 const MIB = 1_048_576;
@@ -20,21 +20,21 @@ function addMemoryHogFilter(bootstrap: Json): void {
   manager.typed_config.http_filters.unshift({ name: "envoy.filters.http.lua", typed_config });
 }
 
-const probe = memoryGroup();
+const probe = createMemoryCgroup();
 await probe?.[Symbol.asyncDispose]();
 
 Deno.test("a bootstrap that exhausts memory fails validation without affecting epochd or the serving epoch", {
   ignore: probe === undefined,
 }, async () => {
-  await using limited = memoryGroup()!;
+  await using limited = createMemoryCgroup()!;
   await using fixture = createFixture();
-  const epochd = await fixture.start({ program: withWrapper(limited.enter, epochdCommand()) });
+  const epochd = await fixture.start({ program: withWrapper(limited.commandPrefix, epochdCommand()) });
   const traffic = fixture.startTraffic();
-  limited.limitAbove(200 * MIB);
+  limited.limitAboveUsage(200 * MIB);
   fixture.editBootstrap({ change: addMemoryHogFilter });
   const failed = await epochd.waitForEvent("handoff_failed");
   assert.match(String(failed.msg), /--mode validate: killed by SIGKILL, possibly because memory ran out/);
-  assert.ok(limited.kills() >= 1);
+  assert.ok(limited.oomKills() >= 1);
   fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("handoff_live");
   assertNoFailures(await traffic.stop());

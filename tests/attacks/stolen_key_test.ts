@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { signer } from "../support/minisign.ts";
+import { createSigner } from "../support/minisign.ts";
 import { until, within } from "../support/until.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { createFixture } from "../integration/fixture.ts";
@@ -15,7 +15,7 @@ import { formatRequest, type RequestOptions, sendRawRequest, sendRequest, startW
 
 Deno.test("an admin key cannot disable or bypass signature checks for pushed binaries", async () => {
   await using fixture = createFixture();
-  const { publicKey } = signer();
+  const { publicKey } = createSigner();
   const configPath = fixture.directory.write(
     "epochd.yaml",
     JSON.stringify({
@@ -49,7 +49,7 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
   };
   const attacks: readonly (readonly [unknown, string?])[] = [
     [{ binary_public_keys: null }],
-    [{ binary_public_keys: [signer().publicKey] }],
+    [{ binary_public_keys: [createSigner().publicKey] }],
     [{ envoy_path: "/bin/sh" }],
     [{ envoy_config: "/proc/self/environ" }],
     [{ envoy_args: ["--config-yaml", "{}"] }],

@@ -75,7 +75,7 @@ Deno.test({
       0,
       "a full handshake with the old certificate must be rejected",
     );
-    const fresh = makeCertificate(fixture.directory, "fresh", { subject: "/CN=alice", by: "next" });
+    const fresh = makeCertificate(fixture.directory, "fresh", { subject: "/CN=alice", issuer: "next" });
     const saved = fixture.directory.at("fresh-session");
     assert.equal((await requestWithOpenssl({ ...api, alice: fresh }, { save: saved })).status, 200);
     assert.deepEqual(await requestWithOpenssl(api, { resume: saved }), { status: 200, isResumed: true });

@@ -129,7 +129,7 @@ test("each alert has a severity, a description and a runbook section", helmSkipR
   }
 });
 
-test("promtool accepts the alerts and the dashboard queries", helmSkipReason ?? promtool.obstacle, async () => {
+test("promtool accepts the alerts and the dashboard queries", helmSkipReason ?? promtool.skipReason, async () => {
   await using directory = tempDir();
   const alerts = directory.write("alerts.yaml", stringify(await renderRules()));
   assert.match(await runPromtool("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
@@ -186,7 +186,7 @@ const parseLabels = (series: string) =>
 
 test(
   "each alert fires only on its own condition and ignores pods of other releases",
-  helmSkipReason ?? promtool.obstacle,
+  helmSkipReason ?? promtool.skipReason,
   async () => {
     await using directory = tempDir();
     const { groups } = await renderRules("--set", "metrics.prometheusRule.driftFor=10m");

@@ -17,7 +17,7 @@ import { until } from "../support/until.ts";
 import { helmSkipReason, renderChart } from "./helm.ts";
 
 const prometheus = debianProgram("prometheus");
-const skipReason = helmSkipReason ?? prometheus.obstacle ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = helmSkipReason ?? prometheus.skipReason ?? (hasOpenssl ? undefined : "openssl is missing");
 
 // deno-lint-ignore no-explicit-any
 async function renderManifests(port: number): Promise<readonly any[]> {
@@ -48,7 +48,7 @@ Deno.test({
       documents.find((one) => one.kind === kind && String(one.metadata.name).endsWith(end));
 
     const { certPath: caPath } = makeAuthority(directory);
-    const { certPath, keyPath } = makeCertificate(directory, "epochd", { alternatives: "DNS:epochd.edge.test" });
+    const { certPath, keyPath } = makeCertificate(directory, "epochd", { altNames: "DNS:epochd.edge.test" });
     const keysPath = directory.at("keys");
     const key = (await runEpochd(["key", "create", "prometheus", "--role", "read", "--file", keysPath])).stdout.trim();
     const { args } = findManifest("DaemonSet").spec.template.spec.containers[0];

@@ -9,7 +9,7 @@ import { assertNoFailures } from "../integration/fixture.ts";
 import type { BootstrapOptions } from "../support/envoy/bootstrap.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { type BlackHole, blackHole } from "../support/xds/xds.ts";
+import { type BlackHole, startBlackHole } from "../support/xds/xds.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
 /** Bootstrap options that make Envoy wait for an unresponsive control plane, so it cannot be LIVE before the kill. */
@@ -24,7 +24,7 @@ for (const moment of STEPS_BEFORE_LIVE) {
     const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
     const traffic = fixture.startTraffic();
     const old = await fetchStatus(epochd);
-    await using controlPlane = blackHole(freePort());
+    await using controlPlane = startBlackHole(freePort());
     fixture.editBootstrap(blockOnControlPlane(controlPlane));
     const since = epochd.log.events.length;
     const command = fixture.upgrade(fixture.other);

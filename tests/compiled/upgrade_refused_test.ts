@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { signatureOf } from "../../lib/install/succession.ts";
-import { signer } from "../support/minisign.ts";
+import { createSigner } from "../support/minisign.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
 Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on probation", async () => {
@@ -67,7 +67,7 @@ Deno.test("an unusable upgrade target is refused with a specific reason and noth
 
 Deno.test("--upgrade-public-key accepts only binaries signed by that key, including the previous binary", async () => {
   await using fixture = await createUpgradeFixture();
-  const [key, stranger] = [signer(), signer()];
+  const [key, stranger] = [createSigner(), createSigner()];
   const signFile = (path: string, by = key) =>
     Deno.writeTextFileSync(signatureOf(path), by.sign(Deno.readFileSync(path)));
   signFile(fixture.installed);

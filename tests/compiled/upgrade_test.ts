@@ -11,7 +11,7 @@ import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstra
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
-import { unbindable } from "../support/envoy/unbindable.ts";
+import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
@@ -103,7 +103,7 @@ Deno.test("a service that fails to start under the new supervisor stays with the
     await epochd.waitForEvent("ready_changed", ({ service, ready }) => service === name && ready === true);
   }
   const traffics = [aListen, bListen].map((port) => startTraffic({ port }));
-  writeServiceBootstrap("b.yaml", bAdmin, bListen, unbindable());
+  writeServiceBootstrap("b.yaml", bAdmin, bListen, unbindableListenerOptions());
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
   assert.match(stderr, /upgrade_failed\): service b was not taken over \(.*\); it keeps serving the others/);

@@ -1,7 +1,7 @@
 // Owns: the control plane of main.go as a process: built where it is old, started, told what to serve. Must not: know a resource.
 import { join } from "node:path";
 import { clusterDir } from "../cluster/support/binaries.ts";
-import { go, goObstacle } from "../support/system/go.ts";
+import { goSkipReason, runGo } from "../support/system/go.ts";
 import type { Certificate } from "../support/certificates.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -13,7 +13,7 @@ const program = join(clusterDir, "bin/control_plane");
 
 /** Why there can be none; builds it where it is old. From nothing: 75 seconds of one core, and 150 MB of modules. */
 export async function controlPlaneObstacle(): Promise<string | undefined> {
-  return await goObstacle(() => go(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! }));
+  return await goSkipReason(() => runGo(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! }));
 }
 
 export interface Stream {

@@ -39,7 +39,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       });
       const authority = makeAuthority(here.directory);
       const own = makeCertificate(here.directory, "server", {
-        alternatives: `IP:127.0.0.1,IP:${addressOf(LISTENERS - 1)}`,
+        altNames: `IP:127.0.0.1,IP:${addressOf(LISTENERS - 1)}`,
       });
       Object.assign(files, makeCertificate(here.directory, "envoy"), { caPath: authority.certPath });
       here.editBootstrap({});

@@ -14,7 +14,7 @@ const SERVER_NAME = "epochd.edge.example";
 export async function createApiSecrets(cluster: Cluster, namespace: string): Promise<Readonly<Record<string, string>>> {
   await using directory = tempDir();
   const ca = makeAuthority(directory);
-  const server = makeCertificate(directory, "server", { alternatives: `DNS:${SERVER_NAME}` });
+  const server = makeCertificate(directory, "server", { altNames: `DNS:${SERVER_NAME}` });
   const keys = directory.at("keys");
   const { success, stdout, stderr } = await new Deno.Command(join(distDir, "epochd"), {
     args: ["key", "create", "operator", "--role", "read", "--file", keys],

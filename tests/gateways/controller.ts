@@ -5,7 +5,7 @@
  */
 import { clusterDir } from "../cluster/support/binaries.ts";
 import { IMAGE_USER } from "../../tools/release/image.ts";
-import { go, goObstacle } from "../support/system/go.ts";
+import { goSkipReason, runGo } from "../support/system/go.ts";
 import type { ImageSpec } from "../support/image.ts";
 
 export class GatewayController {
@@ -20,12 +20,12 @@ export class GatewayController {
   async buildOrSkipReason(): Promise<string | undefined> {
     const flags = ["-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
     const target = `${this.module}/${this.command}@${this.version}`;
-    return await goObstacle(() => go(["install", ...flags, target], { env: { GOBIN: `${clusterDir}/bin` } }));
+    return await goSkipReason(() => runGo(["install", ...flags, target], { env: { GOBIN: `${clusterDir}/bin` } }));
   }
 
   /** Returns the read-only directory with the module's source files. */
   async getSourceDir(): Promise<string> {
-    return JSON.parse(await go(["mod", "download", "-json", `${this.module}@${this.version}`])).Dir;
+    return JSON.parse(await runGo(["mod", "download", "-json", `${this.module}@${this.version}`])).Dir;
   }
 
   image(name: string): ImageSpec {

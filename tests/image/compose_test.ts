@@ -16,7 +16,7 @@ import { startTraffic, type Traffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { Docker, dockerSkipReason } from "./docker.ts";
 
-const skipReason = await dockerSkipReason() ?? debianProgram("docker-compose").obstacle;
+const skipReason = await dockerSkipReason() ?? debianProgram("docker-compose").skipReason;
 
 /** A `docker compose` plugin that calls `docker-compose`, since Debian 12 ships only the standalone program. */
 const PLUGIN = `#!/bin/sh

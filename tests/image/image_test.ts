@@ -183,7 +183,11 @@ Deno.test({
       await until("epoch 1 is the only running epoch", async () => await epochs() === "1");
       const report = await traffic.stop();
       assert.equal((await held.outcome).kind, "complete");
-      assert.deepEqual([report.failed, report.generations], [0, ["first", "second"]], JSON.stringify(report.failures));
+      assert.deepEqual(
+        [report.failed, report.generations],
+        [0, ["first", "second"]],
+        JSON.stringify(report.failures),
+      );
 
       await docker.mustRun("stop", "--time", "120", "envoy");
       const state = JSON.parse(await docker.mustRun("inspect", "--format", "{{json .State}}", "envoy"));

@@ -162,7 +162,7 @@ Deno.test(
     using client = Deno.createHttpClient({
       caCerts: [Deno.readTextFileSync(makeAuthority(fixture.directory).certPath)],
     });
-    const { certPath, keyPath } = makeCertificate(fixture.directory, "server", { alternatives: "IP:127.0.0.1" });
+    const { certPath, keyPath } = makeCertificate(fixture.directory, "server", { altNames: "IP:127.0.0.1" });
     const epochd = await fixture.start({
       program: "dist",
       extraArguments: [

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
-import { unbindable } from "../support/envoy/unbindable.ts";
+import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { until } from "../support/until.ts";
 import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
@@ -107,7 +107,7 @@ Deno.test("restart --wait exits with 1 and the reason when preflight fails, and 
 Deno.test("the last error of an Envoy that exits before LIVE appears in restart --wait, status, history and the log", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--no-watch-config"] });
-  const change = unbindable();
+  const change = unbindableListenerOptions();
   fixture.editBootstrap(change);
   const { code, stderr } = await epochd.command("restart", "--wait=live");
   assert.equal(code, 1);

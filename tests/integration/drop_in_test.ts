@@ -76,7 +76,7 @@ Deno.test("a serving drop-in matches Envoy in access log, output files and signa
           ...["--base-id-path", `${files}/base-id`, "--admin-address-path", `${files}/admin`],
         ];
         await using process = startAsEnvoy({ program, args, baseId });
-        await process.serves(fixture.listener);
+        await process.untilServing(fixture.listener);
         await until("the request is logged", () => process.stdout().includes("request /direct"));
         const [written, admin] = ["base-id", "admin"].map((name) => Deno.readTextFileSync(`${files}/${name}`));
         // Envoy exits on a signal without draining, so the drop-in must not wait for its default drain time either.
@@ -134,7 +134,7 @@ Deno.test("with --disable-hot-restart and no base id, the drop-in prints a notic
   await using fixture = createFixture();
   const args = ["-c", fixture.bootstrapPath, "--disable-hot-restart", "-l", "error"];
   await using launched = startAsEnvoy({ program: "epochd", args });
-  await launched.serves(fixture.listener);
+  await launched.untilServing(fixture.listener);
   assert.match(Deno.readTextFileSync(`/proc/${launched.pid}/comm`), /^envoy/);
   assert.match(launched.log.lines.join("\n"), /^epochd: --disable-hot-restart: .*EPOCHD_BASE_ID=auto/);
   assert.equal(await terminateAndGetExitCode(launched), 0);

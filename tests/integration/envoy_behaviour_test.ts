@@ -11,10 +11,10 @@ import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyVersion, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePorts } from "../support/ports.ts";
-import { processFacts } from "../support/system/procfs.ts";
+import { readProcessInfo } from "../support/system/procfs.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { blackHole } from "../support/xds/xds.ts";
+import { startBlackHole } from "../support/xds/xds.ts";
 
 /** The message with which Envoy aborts when its hot restart parent or child is gone. */
 const SENDMSG_ABORT_PATTERN = /sendmsg\(\) failed.*errno 111/;
@@ -31,7 +31,7 @@ async function startWithInitialisingChild(version: EnvoyVersion, initialFetchTim
   await using stack = new AsyncDisposableStack();
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
-  stack.use(blackHole(holePort));
+  stack.use(startBlackHole(holePort));
   const baseId = freeBaseId();
   stack.defer(() => removeSegment(baseId));
   const base = { listenPort, adminPort };
@@ -79,7 +79,7 @@ Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag im
     const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
     const baseId = freeBaseId();
     // The unresponsive control plane delays each start, so a premature "LIVE" conclusion would be caught.
-    await using _silent = blackHole(holePort);
+    await using _silent = startBlackHole(holePort);
     const xds = { kind: "ads", port: holePort, initialFetchTimeoutMs: 1_000 } as const;
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort, xds });
     const common = { version, baseId, bootstrapPath, parentShutdownTimeS: 60 };
@@ -136,7 +136,7 @@ Deno.test("every Envoy version: a parent that replies to a dead child aborts aft
       // Require three consecutive polls, because the child also sleeps briefly before it contacts its parent.
       let stalledPolls = 0;
       await until("the child is blocked waiting for its parent", () => {
-        const stalled = processFacts(child.pid)?.state === "S" && child.log().includes("response trailer map");
+        const stalled = readProcessInfo(child.pid)?.state === "S" && child.log().includes("response trailer map");
         return (stalledPolls = stalled ? stalledPolls + 1 : 0) >= 3;
       });
     }

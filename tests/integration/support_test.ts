@@ -14,7 +14,7 @@ import { tempDir } from "../support/tempdir.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
-import { blackHole } from "../support/xds/xds.ts";
+import { startBlackHole } from "../support/xds/xds.ts";
 
 function createEnvoyFixture() {
   const scratch = tempDir();
@@ -180,7 +180,7 @@ Deno.test("every option of the bootstrap builder works on every Envoy version", 
 });
 
 Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising", async () => {
-  await using silent = blackHole(freePort());
+  await using silent = startBlackHole(freePort());
   const controlPlanes = [
     { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 },
     { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 },

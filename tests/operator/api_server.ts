@@ -23,7 +23,7 @@ export class ApiServer implements AsyncDisposable {
     const directory = tempDir();
     const [port, etcdPort, peerPort] = freePorts(3) as [number, number, number];
     const { certPath: ca } = makeAuthority(directory);
-    const serving = makeCertificate(directory, "server", { alternatives: "IP:127.0.0.1" });
+    const serving = makeCertificate(directory, "server", { altNames: "IP:127.0.0.1" });
     const tokens = makeCertificate(directory, "tokens");
     const admin = makeCertificate(directory, "admin", { subject: "/O=system:masters/CN=admin" });
     const etcd = spawn(directory, "etcd", [

@@ -36,7 +36,7 @@ export class SimulatedNodes implements AsyncDisposable {
   private constructor(private readonly api: ApiServer, readonly port: number, world: FleetWorld) {
     this.world = world;
     const { certPath, keyPath } = makeCertificate(api.directory, "pods", {
-      alternatives: `DNS:${SERVER_NAME},IP:${nodeAddress(0)}`,
+      altNames: `DNS:${SERVER_NAME},IP:${nodeAddress(0)}`,
     });
     const pair = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
     this.#listeners = (["a", "b"] as const).map((slot, at) => {
@@ -82,7 +82,7 @@ export class SimulatedNodes implements AsyncDisposable {
     const { data } = await this.api.request("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted");
     const text = data?.["envoy.yaml"];
     if (text !== undefined) this.world.forNewPods = sha256(text);
-    this.world.renew(at);
+    this.world.recreatePod(at);
     await this.#makePod(at, spec.template);
   }
 
@@ -133,7 +133,7 @@ export class SimulatedNodes implements AsyncDisposable {
         await this.#pullImages(pod).catch(() => {});
       }
       const nowMs = performance.now();
-      this.world.pass((nowMs - lastMs) * SPEEDUP);
+      this.world.advanceTime((nowMs - lastMs) * SPEEDUP);
       lastMs = nowMs;
     }
   }

@@ -43,7 +43,7 @@ const families: Readonly<Record<(typeof PACKAGERS)[number], Family>> = {
 
 for (const packager of PACKAGERS) {
   const { program, install, remove } = families[packager];
-  const skipReason = systemdSkipReason() ?? debianProgram(program).obstacle;
+  const skipReason = systemdSkipReason() ?? debianProgram(program).skipReason;
   Deno.test({
     name: `${packager}: an upgrade drops no request, and removal leaves only the user's files${
       skipReason === undefined ? "" : ` (skipped: ${skipReason})`

@@ -67,7 +67,7 @@ function lines(text: string): readonly string[] {
 
 const shells = { bash, zsh, fish };
 for (const name of ["bash", "zsh", "fish"] as const) {
-  const { obstacle } = debianProgram(name);
+  const { skipReason: obstacle } = debianProgram(name);
   const title = `${name} completes commands, options, values and files`;
   Deno.test(obstacle === undefined ? title : `${title} (${obstacle})`, { ignore: obstacle !== undefined }, async () => {
     await using dir = tempDir();

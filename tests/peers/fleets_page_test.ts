@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { nextStep } from "../../lib/fleet/next_step.ts";
 import { buildFleetStatus, type FleetStatus } from "../../lib/fleet/status.ts";
 import { OperatorServer } from "../../lib/operator/server.ts";
-import { chromiumObstacle, openBrowser } from "../support/peers/chromium.ts";
+import { chromiumSkipReason, openBrowser } from "../support/peers/chromium.ts";
 import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
 
-const obstacle = chromiumObstacle();
+const obstacle = chromiumSkipReason();
 /** Where a developer can look at it. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
@@ -36,34 +36,34 @@ Deno.test({
       }
     };
     await using browser = await openBrowser();
-    const text = () => browser.value<string>("document.body.innerText");
+    const text = () => browser.evaluate<string>("document.body.innerText");
     const shows = (what: RegExp) =>
       until(`the page shows ${what}`, async () => what.test(await text())).catch(async (error) => {
-        assert.fail(`${error}\n${(await text()).slice(0, 2_000)}\n${browser.complaints.join("\n")}`);
+        assert.fail(`${error}\n${(await text()).slice(0, 2_000)}\n${browser.errors.join("\n")}`);
       });
     const rows = () =>
-      browser.value<string[]>("[...document.querySelectorAll('td:first-child')].map((one) => one.innerText)");
+      browser.evaluate<string[]>("[...document.querySelectorAll('td:first-child')].map((one) => one.innerText)");
 
-    await browser.go(`http://localhost:${listener.port}/`);
+    await browser.navigate(`http://localhost:${listener.port}/`);
     await shows(/has not read the fleets from the API server yet/);
     operate();
     await shows(/edge\s+Current\s+200 of 200 nodes/);
     assert.equal((await rows()).length, NODES);
-    await browser.value("getSelection().selectAllChildren(document.querySelector('td'))");
+    await browser.evaluate("getSelection().selectAllChildren(document.querySelector('td'))");
     const asked = () => browser.requests.filter((url) => url.endsWith("/fleets")).length;
     const before = asked();
     await until("it has asked again, twice", () => asked() >= before + 2);
-    assert.equal(await browser.value("getSelection().toString()"), "node1", "a selection outlives that");
+    assert.equal(await browser.evaluate("getSelection().toString()"), "node1", "a selection outlives that");
 
     // One is silent, and the first to take the change refuses it in words of elsewhere.
-    world.nodes[150]!.silent = true;
+    world.nodes[150]!.unresponsive = true;
     world.nodes[7]!.refused.push({ bootstrap: "two", detail: MARKUP });
     world.goal = { ...OLD, bootstrap: "two" };
     operate();
     await shows(/edge\s+Stopped\s+0 of 200 nodes\s+1 failed\s+1 silent\s+198 behind/);
     assert.ok((await text()).includes(`node8 (pod-node8): ${MARKUP}`));
-    assert.equal(await browser.value("document.querySelectorAll('img').length"), 0);
-    assert.equal(await browser.value("document.title"), "edge Stopped - epochd fleets");
+    assert.equal(await browser.evaluate("document.querySelectorAll('img').length"), 0);
+    assert.equal(await browser.evaluate("document.title"), "edge Stopped - epochd fleets");
     assert.deepEqual((await rows()).slice(0, 2), ["node8", "node151"], "what needs a look comes first");
     if (pictures !== undefined) {
       await browser.screenshot(`${pictures}/fleets-light.png`, "light");
@@ -80,7 +80,7 @@ Deno.test({
     await listener.close();
     await shows(/The operator is unreachable .* Showing data from \d/);
     assert.equal((await rows()).length, NODES, "what was seen last stays");
-    assert.deepEqual(browser.complaints, []);
+    assert.deepEqual(browser.errors, []);
     const own = `http://localhost:${listener.port}/`;
     const foreign = browser.requests.filter((url) => !url.startsWith(own) && !url.startsWith("data:"));
     assert.deepEqual(foreign, [], "the page asks no other host");

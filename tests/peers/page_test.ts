@@ -1,14 +1,14 @@
 // Owns: the status page in a real browser, of a supervisor with a real Envoy. Must not: test the API behind it.
 import assert from "node:assert/strict";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
-import { chromiumObstacle, forwardTo, openBrowser } from "../support/peers/chromium.ts";
+import { chromiumSkipReason, forwardPortToSocket, openBrowser } from "../support/peers/chromium.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { holdStream } from "../support/traffic/held_stream.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { freePorts } from "../support/ports.ts";
 import { pause, until } from "../support/until.ts";
 
-const obstacle = chromiumObstacle();
+const obstacle = chromiumSkipReason();
 /** Where a developer can look at it. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
@@ -19,17 +19,17 @@ function test(name: string, run: () => Promise<void>): void {
 test("the status page shows epochs, connections, a drain and a refusal while they happen, through a forwarded socket", async () => {
   await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 60_000 });
-  using forward = forwardTo(epochd.apiSocket);
+  using forward = forwardPortToSocket(epochd.apiSocket);
   await using browser = await openBrowser();
-  const text = () => browser.value<string>("document.body.innerText");
+  const text = () => browser.evaluate<string>("document.body.innerText");
   const shows = (what: RegExp) =>
     until(`the page shows ${what}`, async () => what.test(await text())).catch(async (error) => {
-      assert.fail(`${error}\n${await text()}\n${browser.complaints.join("\n")}`);
+      assert.fail(`${error}\n${await text()}\n${browser.errors.join("\n")}`);
     });
-  await browser.go(`http://localhost:${forward.port}/`);
+  await browser.navigate(`http://localhost:${forward.port}/`);
   await shows(/envoy\s+ready/);
   await shows(/live/);
-  assert.match(await browser.value("document.title"), /^ready - epochd$/);
+  assert.match(await browser.evaluate("document.title"), /^ready - epochd$/);
   const stream = holdStream({ target: here.listener, everyMs: 50, stallMs: 20_000 });
   await stream.opened;
   await shows(/\b1\s+connections/);
@@ -42,7 +42,7 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   // A change that waits for the end of a drain is checked at once.
   await epochd.waitForEvent("trigger_dropped");
   await shows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
-  assert.ok(await browser.value<number>("document.querySelectorAll('.track .drain').length") >= 1);
+  assert.ok(await browser.evaluate<number>("document.querySelectorAll('.track .drain').length") >= 1);
   if (pictures !== undefined) {
     await browser.screenshot(`${pictures}/page-light.png`, "light");
     await browser.screenshot(`${pictures}/page-dark.png`, "dark");
@@ -53,7 +53,7 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   await shows(/envoy 0 → 1\s+done\s+SIGHUP/);
   await shows(/epoch 0 ended/);
   stream.abandon();
-  assert.deepEqual(browser.complaints, []);
+  assert.deepEqual(browser.errors, []);
   const foreign = browser.requests.filter((url) =>
     !url.startsWith(`http://localhost:${forward.port}/`) && !url.startsWith("data:")
   );
@@ -65,17 +65,17 @@ test("the status page shows epochs, connections, a drain and a refusal while the
 test("a text of elsewhere stays text on the page, and a page of another site is not let in", async () => {
   await using here = createFixture();
   const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
-  using forward = forwardTo(epochd.apiSocket);
+  using forward = forwardPortToSocket(epochd.apiSocket);
   await using browser = await openBrowser();
   here.editBootstrap({ change: (bootstrap) => bootstrap["<img src=x onerror=document.title='gotcha'>"] = 1 });
   await epochd.command("restart", "--wait");
-  await browser.go(`http://localhost:${forward.port}/`);
+  await browser.navigate(`http://localhost:${forward.port}/`);
   await until(
     "the refusal",
-    async () => (await browser.value<string>("document.body.innerText")).includes("<img src=x"),
+    async () => (await browser.evaluate<string>("document.body.innerText")).includes("<img src=x"),
   );
-  assert.equal(await browser.value("document.querySelectorAll('img').length"), 0);
-  assert.match(await browser.value("document.title"), /epochd/);
+  assert.equal(await browser.evaluate("document.querySelectorAll('img').length"), 0);
+  assert.match(await browser.evaluate("document.title"), /epochd/);
   // A page of another port: whatever the browser would let it read, it must not do anything here.
   const triggers = async () =>
     (await epochd.command("events", "--json")).stdout.split("\n").filter((line) => line.includes("trigger_accepted"));
@@ -85,9 +85,9 @@ test("a text of elsewhere stays text on the page, and a page of another site is 
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
     () => new Response("<!doctype html>", { headers: { "content-type": "text/html" } }),
   );
-  await browser.go(`http://localhost:${elsewhere.addr.port}/`);
+  await browser.navigate(`http://localhost:${elsewhere.addr.port}/`);
   const target = `http://localhost:${forward.port}/v1/services/envoy/restart`;
-  await browser.value(`fetch("${target}", {method: "POST", mode: "no-cors"}).then(() => "sent", String)`);
+  await browser.evaluate(`fetch("${target}", {method: "POST", mode: "no-cors"}).then(() => "sent", String)`);
   await epochd.waitForEvent("api_audit", ({ status }) => status === 403);
   assert.deepEqual(await triggers(), before, "nothing was triggered");
   const audit = epochd.log.events.filter(({ event, status }) => event === "api_audit" && status === 403);
@@ -108,8 +108,8 @@ test("over TCP the page asks for a key before it shows anything, and asks for no
   });
   await epochd.waitForEvent("api_listening", ({ path }) => String(path).includes(String(port)));
   await using browser = await openBrowser();
-  await browser.go(`http://127.0.0.1:${port}/`);
-  const text = () => browser.value<string>("document.body.innerText");
+  await browser.navigate(`http://127.0.0.1:${port}/`);
+  const text = () => browser.evaluate<string>("document.body.innerText");
   await until("it asks for a key", async () => /wants an API key/.test(await text()));
   const denials = () => epochd.log.events.filter(({ event }) => event === "api_audit").length;
   await epochd.waitForEvent("api_audit");
@@ -117,12 +117,12 @@ test("over TCP the page asks for a key before it shows anything, and asks for no
   await pause(2_500);
   assert.equal(denials(), before, "the audit log is not filled by a tab without a key");
   assert.ok(!(await text()).includes("serving"));
-  await browser.value(
+  await browser.evaluate(
     `document.getElementById("key").value = ${
       JSON.stringify(made.stdout.trim())
     }; document.querySelector("#login button").click()`,
   );
   await until("it shows the service", async () => /envoy\s+ready[\s\S]*serving/.test(await text()));
   await until("it follows", async () => /\blive\b/.test(await text()));
-  assert.deepEqual(browser.complaints, []);
+  assert.deepEqual(browser.errors, []);
 });

@@ -14,7 +14,7 @@ import { until, within } from "../support/until.ts";
 await provideStandIn();
 
 const prometheus = debianProgram("prometheus");
-const { obstacle } = prometheus;
+const { skipReason: obstacle } = prometheus;
 const name =
   "rate() and increase() across handoffs + as a real Prometheus computes them, and Envoy's counters by epochd never fall";
 /** Envoy's admin is scraped, and epochd's listener of the metrics, which has the same counters. */

@@ -6,7 +6,7 @@ import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 
 const promtool = debianProgram("promtool", "prometheus");
-const { obstacle } = promtool;
+const { skipReason: obstacle } = promtool;
 
 async function check(text: string): Promise<string> {
   const child = new Deno.Command(promtool.path, {

@@ -59,7 +59,7 @@ Deno.test("a successor that is not LIVE by live_timeout is killed, and the next 
   ]);
   assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
   assert.deepEqual(findEvents(epochd, "segment_repaired").map(({ cleared }) => cleared), [true]);
-  fixture.envoy.behave({});
+  fixture.envoy.setBehaviour({});
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done");
   assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
@@ -80,10 +80,10 @@ for (
     await using fixture = createFakeEnvoyFixture();
     const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms"] });
     await epochd.waitForEvent("epoch_live");
-    fixture.envoy.behave(behaviours);
+    fixture.envoy.setBehaviour(behaviours);
     await epochd.waitForEvent("epoch_hung");
     await until("the ready marker is removed", () => !existsSync(epochd.readyMarker));
-    fixture.envoy.behave({});
+    fixture.envoy.setBehaviour({});
     await epochd.waitForEvent("admin_back");
     await until("the ready marker is written again", () => existsSync(epochd.readyMarker));
     await until("the third readiness change is logged", () => findEvents(epochd, "ready_changed").length >= 3);
@@ -96,7 +96,7 @@ Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", 
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms", "--on-hang", "kill"] });
   await epochd.waitForEvent("epoch_live");
-  fixture.envoy.behave({ admin: "hang" });
+  fixture.envoy.setBehaviour({ admin: "hang" });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [died] = findEvents(epochd, "newest_died");
   assert.equal(died?.exitSignal, "SIGKILL");

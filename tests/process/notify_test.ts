@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { notifyPeer } from "../support/peers/notify_peer.ts";
+import { startNotifyPeer } from "../support/peers/notify_peer.ts";
 import { until, within } from "../support/until.ts";
 import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
@@ -22,7 +22,7 @@ for (
 ) {
   Deno.test(`epochd reports start, reload, refusal and stop to a NOTIFY_SOCKET that is ${description}`, async () => {
     await using fixture = createFakeEnvoyFixture();
-    await using peer = await notifyPeer(toAddress(fixture.directory.path));
+    await using peer = await startNotifyPeer(toAddress(fixture.directory.path));
     const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address } });
     await until("READY=1", () => peer.lines().includes("READY=1"));
     await epochd.waitForEvent("epoch_live");
@@ -63,7 +63,7 @@ for (
 
 Deno.test("WATCHDOG=1 is sent only while epochd is running, not while it is paused", async () => {
   await using fixture = createFakeEnvoyFixture();
-  await using peer = await notifyPeer(`${fixture.directory.path}/notify`);
+  await using peer = await startNotifyPeer(`${fixture.directory.path}/notify`);
   const epochd = fixture.start({ environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "200000" } });
   const countPings = () => peer.lines().filter((line) => line === "WATCHDOG=1").length;
   await until("five watchdog pings have arrived", () => countPings() >= 5);
@@ -81,7 +81,7 @@ Deno.test("WATCHDOG=1 is sent only while epochd is running, not while it is paus
 
 Deno.test("no WATCHDOG=1 is sent if WATCHDOG_PID names another process", async () => {
   await using fixture = createFakeEnvoyFixture();
-  await using peer = await notifyPeer(`${fixture.directory.path}/notify`);
+  await using peer = await startNotifyPeer(`${fixture.directory.path}/notify`);
   const epochd = fixture.start({
     environment: { NOTIFY_SOCKET: peer.address, WATCHDOG_USEC: "20000", WATCHDOG_PID: "1" },
   });

@@ -33,7 +33,7 @@ Deno.test("an edit is validated once during its debounce, and a newer edit cance
   await epochd.waitForEvent("watch_changed");
   fixture.editBootstrap();
   const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("validate");
-  fixture.envoy.behave({});
+  fixture.envoy.setBehaviour({});
   fixture.editBootstrap();
   await fixture.envoy.untilRecord("validate", undefined, 2);
   assert.deepEqual(findEvents(epochd, "handoff_began"), [], "the debounce must not have ended yet");

@@ -83,7 +83,7 @@ Deno.test("a SIGHUP before the first epoch is LIVE is queued", async () => {
   await fixture.envoy.untilRecord("admin_up", 0);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("signal_received");
-  fixture.envoy.behave({});
+  fixture.envoy.setBehaviour({});
   await epochd.waitForEvent("handoff_done");
   const order = findEvents(epochd, "signal_received", "epoch_live", "handoff_began").map(({ event }) => event);
   assert.deepEqual(order, ["signal_received", "epoch_live", "handoff_began", "epoch_live"]);

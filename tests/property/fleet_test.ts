@@ -70,23 +70,23 @@ function run(world: FleetWorld, disturbances: readonly Disturbance[], check = ()
     assert.ok(step < 5_000, "no end");
     for (const { kind, node } of disturbances.filter(({ atStep }) => atStep === step)) {
       const target = world.nodes[node % world.nodes.length]!;
-      if (kind === "silent" || kind === "heard") target.silent = kind === "silent";
+      if (kind === "silent" || kind === "heard") target.unresponsive = kind === "silent";
       else if (kind === "crash") target.liveAtMs = world.nowMs;
       // A new pod has the images of the template, whatever the operator says.
       else if (kind === "renew") {
-        if (world.goal.images === OLD.images) world.renew(node % world.nodes.length);
+        if (world.goal.images === OLD.images) world.recreatePod(node % world.nodes.length);
       } else world.spec = { ...spec, paused: kind === "pause" };
     }
     if (step === LAST_DISTURBANCE - 1) {
       world.spec = spec;
-      for (const node of world.nodes) node.silent = false;
+      for (const node of world.nodes) node.unresponsive = false;
       idle = 0;
     }
     const next = nextStep(world.fleet);
     world.apply(next);
     check();
     idle = next.kind === "wait" ? idle + 1 : 0;
-    if (next.kind === "wait") world.pass(TICK_MS);
+    if (next.kind === "wait") world.advanceTime(TICK_MS);
   }
 }
 

@@ -10,9 +10,9 @@ export interface CertificateRequest {
   /** Distinguished name of the subject. Default: `/CN=<name>`. */
   readonly subject?: string;
   /** Subject alternative names in openssl syntax, such as `DNS:localhost,URI:spiffe://x/y`. */
-  readonly alternatives?: string;
+  readonly altNames?: string;
   /** Name of the CA that signs the certificate. Default: `ca`. */
-  readonly by?: string;
+  readonly issuer?: string;
 }
 
 export interface Certificate {
@@ -32,15 +32,15 @@ export const hasOpenssl: boolean = (() => {
 const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"];
 
 export function makeAuthority(dir: TempDir, name = "ca"): Certificate {
-  const paths = pathsOf(dir, name);
+  const paths = certificatePaths(dir, name);
   openssl("req", "-x509", ...newKey, "-keyout", paths.keyPath, "-out", paths.certPath, "-subj", `/CN=${name}`);
   return paths;
 }
 
 export function makeCertificate(dir: TempDir, name: string, request: CertificateRequest = {}): Certificate {
-  const { subject = `/CN=${name}`, alternatives, by = "ca" } = request;
-  const paths = pathsOf(dir, name);
-  const authority = pathsOf(dir, by);
+  const { subject = `/CN=${name}`, altNames: alternatives, issuer: by = "ca" } = request;
+  const paths = certificatePaths(dir, name);
+  const authority = certificatePaths(dir, by);
   openssl(
     "req",
     "-x509",
@@ -61,7 +61,7 @@ export function makeCertificate(dir: TempDir, name: string, request: Certificate
   return paths;
 }
 
-function pathsOf(dir: TempDir, name: string): Certificate {
+function certificatePaths(dir: TempDir, name: string): Certificate {
   return { certPath: dir.at(`${name}.crt`), keyPath: dir.at(`${name}.key`) };
 }
 

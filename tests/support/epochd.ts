@@ -113,8 +113,8 @@ export function startEpochd(options: EpochdOptions): Epochd {
         "--envoy-config": options.bootstrapPath,
         "--base-id": String(baseId),
         ...(options.concurrency === "default" ? {} : { "--concurrency": String(options.concurrency ?? 1) }),
-        "--drain-time": duration(options.drainTimeMs ?? 2_000),
-        "--parent-shutdown-time": duration(options.parentShutdownTimeMs ?? 4_000),
+        "--drain-time": formatDuration(options.drainTimeMs ?? 2_000),
+        "--parent-shutdown-time": formatDuration(options.parentShutdownTimeMs ?? 4_000),
         "--state-dir": stateDir,
         "--api-socket": apiSocket,
         "--ready-marker": readyMarker,
@@ -156,13 +156,13 @@ export function startEpochd(options: EpochdOptions): Epochd {
       return JSON.parse(stdout);
     },
     async [Symbol.asyncDispose]() {
-      await hurry({ log, signal });
+      await stopWithoutDrain({ log, signal });
       // epochd may keep waiting for a successor, so kill it after 10 s. A test of that wait awaits `exit` itself.
       await within("", exit, 10_000).catch(() => signal("SIGKILL"));
       await within(`epochd ${pid} to exit`, exit);
-      const left = await leftovers(envoyPids);
+      const left = await findLeftoverEnvoys(envoyPids);
       for (const pid of left) Deno.kill(pid, "SIGKILL");
-      await within("epochd's output to close", process.read);
+      await within("epochd's output to close", process.outputClosed);
       await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
       removeSegment(baseId);
       if (options.directory === undefined) await directory[Symbol.asyncDispose]();
@@ -172,19 +172,19 @@ export function startEpochd(options: EpochdOptions): Epochd {
 }
 
 /** Sends SIGTERM twice. The second signal skips the drain, which is of no interest once the test is over. */
-async function hurry({ log, signal }: Pick<Epochd, "log" | "signal">): Promise<void> {
+async function stopWithoutDrain({ log, signal }: Pick<Epochd, "log" | "signal">): Promise<void> {
   const since = log.mark();
   signal("SIGTERM");
   // If the log cannot be parsed, the second signal is not sent and epochd drains normally.
-  const heard = log.waitFor("stop_asked", { since, timeoutMs: 1_000 });
-  if (await heard.then(() => true, () => false)) signal("SIGTERM");
+  const stopLogged = log.waitFor("stop_asked", { since, timeoutMs: 1_000 });
+  if (await stopLogged.then(() => true, () => false)) signal("SIGTERM");
 }
 
 /** Returns the pids of Envoys still running after epochd has exited, allowing them 10 s to act on their SIGTERM. */
-async function leftovers(envoyPids: () => number[]): Promise<number[]> {
+async function findLeftoverEnvoys(envoyPids: () => number[]): Promise<number[]> {
   // Require three empty polls in a row, because /proc briefly shows no arguments for a process during exec.
-  let emptyLooks = 0;
-  const isEmpty = () => (emptyLooks = envoyPids().length === 0 ? emptyLooks + 1 : 0) >= 3;
+  let emptyPolls = 0;
+  const isEmpty = () => (emptyPolls = envoyPids().length === 0 ? emptyPolls + 1 : 0) >= 3;
   try {
     await until("all Envoys have exited", isEmpty, { timeoutMs: 10_000 });
     return [];
@@ -197,6 +197,6 @@ function defaultProgram(): Program {
   return Deno.env.get("EPOCHD_TEST_PROGRAM") === "dist" ? "dist" : "source";
 }
 
-function duration(ms: number): string {
+function formatDuration(ms: number): string {
   return ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
 }

@@ -52,7 +52,7 @@ interface Node {
   admitted?: readonly string[];
   moves: Pod["changeMarkers"];
   pulls: Record<string, ImagePull>;
-  silent: boolean;
+  unresponsive: boolean;
   /** Pod readiness. By default a pod is ready unless it is unresponsive. */
   isReady?: boolean;
 }
@@ -81,7 +81,7 @@ export class FleetWorld {
       refused: [],
       moves: {},
       pulls: {},
-      silent: false,
+      unresponsive: false,
     };
   }
 
@@ -92,7 +92,7 @@ export class FleetWorld {
       forNewPods: { bootstrap: this.forNewPods },
       persisted: this.memory,
       nowMs: this.nowMs,
-      pods: this.nodes.map(this.#pod),
+      pods: this.nodes.map(this.#toPod),
       nodesWithoutPod: 0,
     };
   }
@@ -127,18 +127,18 @@ export class FleetWorld {
   }
 
   /** Replaces a node's pod with a new one, which has no annotations and no saved state. */
-  renew(at: number): void {
-    const { name, silent } = this.nodes[at]!;
+  recreatePod(at: number): void {
+    const { name, unresponsive: silent } = this.nodes[at]!;
     const bootstrap = this.forNewPods ?? this.goal.bootstrap;
-    this.nodes[at] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, silent };
-    this.#expose(this.nodes[at]!);
+    this.nodes[at] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, unresponsive: silent };
+    this.#recordExposure(this.nodes[at]!);
   }
 
   /** Advances the clock and lets the epochd on every responsive node react. */
-  pass(ms: number): void {
+  advanceTime(ms: number): void {
     this.nowMs += ms;
     for (const node of this.nodes) {
-      if (!node.silent) this.#react(node);
+      if (!node.unresponsive) this.#react(node);
     }
   }
 
@@ -146,17 +146,17 @@ export class FleetWorld {
     const { bootstrap } = this.goal;
     const permission = node.admitted?.find((word) => isApprovalFor(word, bootstrap));
     if (
-      node.bootstrap !== bootstrap && permission !== undefined && mayTake(node, bootstrap, getRetryToken(permission))
+      node.bootstrap !== bootstrap && permission !== undefined && canApply(node, bootstrap, getRetryToken(permission))
     ) {
       node.refused = node.refused.filter((one) => one.bootstrap !== bootstrap);
       node.mark = getRetryToken(permission);
       if (this.flaws.get(bootstrap) === "refused") {
         node.refused.push({ bootstrap, detail: "bootstrap_invalid" });
-      } else this.#handOver(node, { bootstrap });
+      } else this.#handOff(node, { bootstrap });
     }
     const { activeSlot } = node;
-    if (activeSlot !== undefined && activeSlot !== node.serving && this.#isAble(node, activeSlot)) {
-      this.#handOver(node, { serving: activeSlot });
+    if (activeSlot !== undefined && activeSlot !== node.serving && this.#canTakeOver(node, activeSlot)) {
+      this.#handOff(node, { serving: activeSlot });
     }
     const isOver = this.nowMs - node.liveAtMs >= VERDICT_MS;
     if (!isOver || node.before === undefined) return;
@@ -173,25 +173,25 @@ export class FleetWorld {
     delete node.before;
   }
 
-  #handOver(node: Node, to: { readonly bootstrap?: string; readonly serving?: Slot }): void {
+  #handOff(node: Node, to: { readonly bootstrap?: string; readonly serving?: Slot }): void {
     node.before = { bootstrap: node.bootstrap, serving: node.serving };
     Object.assign(node, to);
     node.liveAtMs = this.nowMs;
-    this.#expose(node);
+    this.#recordExposure(node);
   }
 
-  #expose(node: Node): void {
+  #recordExposure(node: Node): void {
     for (const target of [node.bootstrap, node.images[node.serving]]) {
       const nodes = this.exposed.get(target) ?? new Set();
       this.exposed.set(target, nodes.add(node.name));
     }
   }
 
-  #isAble(node: Node, slot: Slot): boolean {
+  #canTakeOver(node: Node, slot: Slot): boolean {
     return this.flaws.get(node.images[slot]) !== "unable";
   }
 
-  #pod = (node: Node): Pod => {
+  #toPod = (node: Node): Pod => {
     const refusals = node.refused.map((one) => one);
     const isBad = this.flaws.get(node.images[node.serving]) === "bad_traffic";
     const isPending = this.nowMs - node.liveAtMs < VERDICT_MS;
@@ -205,15 +205,19 @@ export class FleetWorld {
       refusals,
     };
     const standby = otherSlot(node.serving);
-    const stands: SlotStatus = { kind: "stands_by", able: this.#isAble(node, standby) ? "yes" : "no", refusals: [] };
+    const standbyStatus: SlotStatus = {
+      kind: "stands_by",
+      able: this.#canTakeOver(node, standby) ? "yes" : "no",
+      refusals: [],
+    };
     const silent: SlotStatus = { kind: "silent", problem: "connection refused" };
     return {
       name: `pod-${node.name}`,
       node: node.name,
       createdAtMs: -2_000_000,
-      ready: node.isReady ?? !node.silent,
+      ready: node.isReady ?? !node.unresponsive,
       terminating: false,
-      slotStatuses: node.silent ? { a: silent, b: silent } : { [node.serving]: serves, [standby]: stands },
+      slotStatuses: node.unresponsive ? { a: silent, b: silent } : { [node.serving]: serves, [standby]: standbyStatus },
       images: node.images,
       activeSlot: node.activeSlot,
       pulls: { ...node.pulls },
@@ -225,13 +229,13 @@ export class FleetWorld {
 }
 
 /** Mirrors epochd's gate: a bootstrap that was rolled back is only retried under an approval with a new mark. */
-function mayTake({ refused }: Node, bootstrap: string, mark: string | undefined): boolean {
+function canApply({ refused }: Node, bootstrap: string, mark: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
   return before === undefined || (before.isVerdict === true && mark !== undefined && mark !== before.mark);
 }
 
 /** Formats an operator step as one transcript line. */
-export function stepText(step: Step): string {
+export function formatStep(step: Step): string {
   switch (step.kind) {
     case "wait":
       return `wait for ${step.for}`;

@@ -28,7 +28,7 @@ export interface WaitOptions {
 }
 
 const LIST_LINE = /server\.cc:\d+\] {3}\S/;
-const EVENTS_IN_BRIEF = 25;
+const EVENTS_IN_SUMMARY = 25;
 
 export class LogLines {
   readonly events: LogEvent[] = [];
@@ -37,7 +37,7 @@ export class LogLines {
   /** All lines in order of arrival, for error messages. */
   readonly lines: string[] = [];
   readonly #listeners: ((event: LogEvent) => void)[] = [];
-  #ended: string | undefined;
+  #endReason: string | undefined;
 
   /** Reads and stores lines until the stream closes. */
   async collect(stream: ReadableStream<Uint8Array>): Promise<void> {
@@ -51,8 +51,8 @@ export class LogLines {
   }
 
   /** Marks the log as finished, so that `waitFor` fails with `reason` instead of timing out. */
-  end(why: string): void {
-    this.#ended = why;
+  end(reason: string): void {
+    this.#endReason = reason;
   }
 
   /** Registers a callback for every log event read from now on. */
@@ -69,19 +69,21 @@ export class LogLines {
     const find = () => this.events.slice(since).find((event) => event.event === name && where(event));
     const found = await until(
       `epochd logs ${name}`,
-      () => find() ?? (this.#ended === undefined ? undefined : "ended" as const),
+      () => find() ?? (this.#endReason === undefined ? undefined : "ended" as const),
       { timeoutMs, everyMs: 10 },
     ).catch((error: Error) => {
-      throw new Error(`${error.message}\n${this.#brief()}\n${this.tail()}`);
+      throw new Error(`${error.message}\n${this.#summarizeEvents()}\n${this.tail()}`);
     });
-    if (found === "ended") throw new Error(`epochd did not log ${name}: ${this.#ended}\n${this.#brief()}\n${this.tail()}`);
+    if (found === "ended") {
+      throw new Error(`epochd did not log ${name}: ${this.#endReason}\n${this.#summarizeEvents()}\n${this.tail()}`);
+    }
     return found;
   }
 
   /**
    * Discards all but the last `kept` lines and events, to limit memory in long runs. Invalidates indexes from `mark()`.
    */
-  forget(kept: number): void {
+  truncate(kept: number): void {
     for (const list of [this.events, this.envoyLines, this.lines]) list.splice(0, Math.max(0, list.length - kept));
   }
 
@@ -93,8 +95,8 @@ export class LogLines {
   /**
    * Summarises the last events on one line, because the test runner's report shows only the start of an error message.
    */
-  #brief(): string {
-    const events = this.events.slice(-EVENTS_IN_BRIEF).map(({ event, epoch, refusal, answer }) =>
+  #summarizeEvents(): string {
+    const events = this.events.slice(-EVENTS_IN_SUMMARY).map(({ event, epoch, refusal, answer }) =>
       [event, epoch, refusal, answer].filter((word) => word !== undefined).join(" ")
     );
     return `last events: ${events.join(", ")}`;

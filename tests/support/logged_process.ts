@@ -22,8 +22,8 @@ export class LoggedProcess {
   /** Resolves once the process has exited and the output that it wrote has been read. */
   readonly exit: Promise<Deno.CommandStatus>;
   /** Resolves when stdout and stderr close. This can be after `exit`, because Envoys inherit the process's stderr. */
-  readonly read: Promise<void>;
-  ended: Deno.CommandStatus | undefined;
+  readonly outputClosed: Promise<void>;
+  exitStatus: Deno.CommandStatus | undefined;
   #stdout = "";
   readonly #child: Deno.ChildProcess;
 
@@ -39,11 +39,11 @@ export class LoggedProcess {
     const keep = async () => {
       for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) this.#stdout += text;
     };
-    this.read = Promise.all([this.log.collect(child.stderr), keep()]).then(() => {});
+    this.outputClosed = Promise.all([this.log.collect(child.stderr), keep()]).then(() => {});
     let isRead = false;
-    this.read.then(() => isRead = true, () => isRead = true);
+    this.outputClosed.then(() => isRead = true, () => isRead = true);
     this.exit = child.status.then(async (status) => {
-      this.ended = status;
+      this.exitStatus = status;
       // Do not wait for EOF, because an Envoy that is still running may hold the pipe open.
       for (let turn = 0; turn < TURNS_FOR_LAST_LINES && !isRead; turn++) await pause(1);
       this.log.end(`${name} exited with ${JSON.stringify(status)}`);
@@ -61,18 +61,23 @@ export class LoggedProcess {
 
   signal(signal: Deno.Signal): void {
     try {
-      if (this.ended === undefined) this.#child.kill(signal);
+      if (this.exitStatus === undefined) this.#child.kill(signal);
     } catch (error) {
       // Deno throws a TypeError if the process has exited but its status has not been delivered yet.
       if (!(error instanceof TypeError)) throw error;
     }
   }
 
-  event(name: string, where?: (event: LogEvent) => boolean, timeoutMs?: number, since = 0): Promise<LogEvent> {
+  waitForEvent(
+    name: string,
+    where?: (waitForEvent: LogEvent) => boolean,
+    timeoutMs?: number,
+    since = 0,
+  ): Promise<LogEvent> {
     return this.log.waitFor(name, { since, timeoutMs, where });
   }
 
-  said(...names: string[]): LogEvent[] {
+  eventsNamed(...names: string[]): LogEvent[] {
     return this.log.events.filter(({ event }) => names.includes(event));
   }
 }

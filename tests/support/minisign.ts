@@ -13,7 +13,7 @@ export interface Signer {
   sign(content: Uint8Array, options?: { readonly legacy?: boolean; readonly comment?: string }): string;
 }
 
-export function signer(): Signer {
+export function createSigner(): Signer {
   const { privateKey, publicKey } = generateKeyPairSync("ed25519");
   const raw = publicKey.export({ format: "der", type: "spki" }).subarray(-32);
   const id = crypto.getRandomValues(new Uint8Array(8));

@@ -11,7 +11,7 @@ import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until } from "../support/until.ts";
-import { blackHole } from "../support/xds/xds.ts";
+import { startBlackHole } from "../support/xds/xds.ts";
 import { type Host, startHost, systemdSkipReason, unitDir } from "./host.ts";
 
 const skipReason = systemdSkipReason();
@@ -146,7 +146,7 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   const other = await writeOtherVersion(here.directory.at("new/epochd"));
   // The new Envoy waits for this control plane, so the kill comes before LIVE however busy the machine is.
   // upgrade_killed_test.ts covers a kill after LIVE, which refuses connections.
-  await using controlPlane = blackHole(freePort());
+  await using controlPlane = startBlackHole(freePort());
   const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } as const;
   Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, xds }));
   const command = here.run(EPOCHD, "upgrade", "--to", other);

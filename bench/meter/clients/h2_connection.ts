@@ -55,7 +55,7 @@ export class H2Connection {
     // No table of seen headers: then none of its entries can stand for a status.
     const noTable = Uint8Array.of(0, 1, 0, 0, 0, 0);
     connection.#write(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), frame(SETTINGS, 0, 0, noTable));
-    connection.#read().catch((error) => connection.#end(HttpFailure.of(error, "read")));
+    connection.#read().catch((error) => connection.#end(HttpFailure.from(error, "read")));
     return connection;
   }
 
@@ -102,7 +102,7 @@ export class H2Connection {
     const run = async () => {
       for (let sent = 0; sent < bytes.length;) sent += await this.conn.write(bytes.subarray(sent));
     };
-    this.#writing = this.#writing.then(run).catch((error) => this.#end(HttpFailure.of(error, "write")));
+    this.#writing = this.#writing.then(run).catch((error) => this.#end(HttpFailure.from(error, "write")));
   }
   #writing: Promise<void> = Promise.resolve();
 
@@ -163,7 +163,7 @@ export class H2Connection {
           try {
             stream?.request.onData?.(payload);
           } catch (error) {
-            stream?.ended.reject(HttpFailure.of(error, "body"));
+            stream?.ended.reject(HttpFailure.from(error, "body"));
           }
         }
         break;

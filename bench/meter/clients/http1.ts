@@ -23,7 +23,7 @@ export function overTls(desk: Desk): Promise<void> {
       conn.close();
       throw error;
     }
-    return line(HttpConnection.over(conn, hostname), {});
+    return line(HttpConnection.wrap(conn, hostname), {});
   });
 }
 

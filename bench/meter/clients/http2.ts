@@ -1,11 +1,11 @@
 // Owns: HTTP/2 clients: requests on one connection until a GOAWAY, and streaming gRPC calls one after the other.
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import {
-  frame as grpcFrame,
-  Frames,
-  message as grpcMessage,
-  text,
-  textFields,
+  decodeBytesFields,
+  decodeText,
+  encodeFrame as grpcFrame,
+  encodeMessage as grpcMessage,
+  FrameDecoder,
 } from "../../../tests/support/xds/wire.ts";
 import { type Desk, keepAsking, now, ToldToGo } from "../held.ts";
 import { H2Connection } from "./h2_connection.ts";
@@ -48,7 +48,7 @@ export function serverStreaming(desk: Desk): Promise<void> {
       connection.close();
     };
     phase.over.addEventListener("abort", giveUp);
-    const frames = new Frames();
+    const frames = new FrameDecoder();
     let [received, lastMs] = [0, sentAtMs];
     try {
       await connection.request({
@@ -59,7 +59,7 @@ export function serverStreaming(desk: Desk): Promise<void> {
         body: grpcFrame(grpcMessage({ 1: String(count), 2: String(STREAM_EVERY_MS) })),
         onData: (piece) => {
           for (const bytes of frames.take(piece)) {
-            const got = text(textFields(bytes).get(1)?.[0]);
+            const got = decodeText(decodeBytesFields(bytes).get(1)?.[0]);
             if (got !== String(received)) throw new HttpFailure("malformed", `wanted message ${received}, got ${got}`);
             received++;
             tally.piece(now() - lastMs, now());

@@ -7,7 +7,7 @@ import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
-import { blackHole } from "../../support/xds/xds.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 /** Counts the established TCP connections to a local port, as listed in /proc/net/tcp on the server side. */
@@ -181,7 +181,7 @@ for (const version of ENVOY_VERSIONS) {
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: an Envoy that waits for its control plane is not LIVE`, async () => {
     const port = freePort();
-    await using _silent = blackHole(port);
+    await using _silent = startBlackHole(port);
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port, initialFetchTimeoutMs: 0 } });
     const child = envoy.start(0);
     await until("Envoy is PRE_INITIALIZING", async () => {

@@ -10,7 +10,7 @@ import { isAlive, LaunchRecords, signalProcess } from "../../../lib/adapters/pro
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
 import { servingProblem } from "../../../lib/native/launch/launcher.ts";
 import { cachedLauncher } from "../../../tools/native/launcher.ts";
-import { environmentOf, processesWithArgument, processFacts } from "../../support/system/procfs.ts";
+import { environmentOf, processesWithArgument, readProcessInfo } from "../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
@@ -35,13 +35,13 @@ async function waitUntilWatched(pid: number): Promise<void> {
       .some(({ name }) => Deno.readLinkSync(`/proc/${watcher}/fd/${name}`).includes("pidfd"));
   await until("the watcher is waiting on the pidfd", () =>
     processesWithArgument("watch", String(pid))
-      .some((watcher) => hasPidfd(watcher) && processFacts(watcher)?.state === "S"));
+      .some((watcher) => hasPidfd(watcher) && readProcessInfo(watcher)?.state === "S"));
 }
 
 Deno.test("a launched process is detached from the supervisor, gets its environment and is recorded", async () => {
   await using dir = tempDir();
   const child = launchCommand(dir, "/bin/sleep", "30");
-  const facts = processFacts(child.pid);
+  const facts = readProcessInfo(child.pid);
   assert.equal(facts?.name, "sleep");
   assert.notEqual(facts?.parentPid, Deno.pid);
   assert.equal(environmentOf(child.pid).WORD, "said");
@@ -159,7 +159,7 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");
-  await until("the process has a worker thread", () => processFacts(young.pid)?.name === "wrk:worker_0");
+  await until("the process has a worker thread", () => readProcessInfo(young.pid)?.name === "wrk:worker_0");
   assert.equal(await findUnfinishedEpoch(true), 1);
   assert.equal(await findUnfinishedEpoch(false), undefined);
   // Epoch 0 was LIVE when epoch 1 was launched, so a set flag must be a leftover of the dead epoch 1.
@@ -169,7 +169,7 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   // The test process is their supervisor and is still running, so they are not orphans.
   assert.deepEqual((await openLaunchRecords(dir).look([0])).orphans, []);
   await openLaunchRecords(dir).signal(old.pid, "SIGKILL", false, [0]);
-  assert.ok(processFacts(old.pid) !== undefined);
+  assert.ok(readProcessInfo(old.pid) !== undefined);
   assert.equal((await openLaunchRecords(dir, { place: "boot/2" }).look([0])).unfinished, undefined);
   old.signal("SIGKILL");
   await within("the exit of epoch 0", old.exit);

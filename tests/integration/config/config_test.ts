@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { isAlive } from "../../support/system/procfs.ts";
-import { unbindable } from "../../support/envoy/unbindable.ts";
+import { unbindableListenerOptions } from "../../support/envoy/unbindable.ts";
 import { until, within } from "../../support/until.ts";
 import { callApi, createConfigFixture, type FixtureService } from "./config_fixture.ts";
 import { assertNoFailures, findEvents } from "../fixture.ts";
@@ -93,7 +93,7 @@ Deno.test("an added service that cannot start does not affect the other services
   assert.match(refused.body.detail, /service extra would not start: .*nonsense/);
   assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()], before);
   // This bootstrap passes validation, but Envoy exits at startup.
-  fixture.extra.editBootstrap("first", unbindable());
+  fixture.extra.editBootstrap("first", unbindableListenerOptions());
   const taken = await callApi(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
   assert.deepEqual([taken.status, taken.body.type], [409, "urn:epochd:problem:handoff_failed"]);
   const ready = await callApi(epochd, "GET", "/readyz");

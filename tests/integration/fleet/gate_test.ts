@@ -34,9 +34,9 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   for (const node of [a, b]) node.editBootstrap({ generation: "second" });
   await Promise.all([waitForHandoff(first, 1), waitForHandoff(second, 1)]);
   await Promise.all([first, second].map((node) => node.waitForEvent("gate_left")));
-  assert.equal(server.most, 1);
+  assert.equal(server.maxHolders, 1);
   assert.deepEqual([...server.holders], []);
-  assert.deepEqual([...new Set(server.asked.map(({ group }) => group))], ["edge"]);
+  assert.deepEqual([...new Set(server.requests.map(({ group }) => group))], ["edge"]);
   for (const one of traffic) assertNoFailures(await one.stop());
 
   // This bootstrap is valid, but its extra port is in use.
@@ -130,13 +130,13 @@ Deno.test("with --gate-when-unreachable go, a handoff proceeds although the lock
   await using node = createFixture();
   const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
   const epochd = await node.start({ extraArguments: away });
-  server.trouble = "loses_answers";
+  server.fault = "loses_answers";
   node.editBootstrap({ generation: "second" });
   await waitForHandoff(epochd, 1);
   const passed = await epochd.waitForEvent("gate_passed");
   assert.equal(passed.isAway, true);
   // The server granted the lock, but its response was lost.
   assert.equal(server.holders.size, 1);
-  server.trouble = undefined;
+  server.fault = undefined;
   await until("the lock is released", () => server.holders.size === 0);
 });

@@ -18,7 +18,7 @@ Deno.test({
   fn: async () => {
     await using directory = tempDir();
     const ca = makeAuthority(directory);
-    const server = makeCertificate(directory, "server", { alternatives: "DNS:localhost,IP:127.0.0.1" });
+    const server = makeCertificate(directory, "server", { altNames: "DNS:localhost,IP:127.0.0.1" });
     const [alice, stranger] = ["alice", "stranger"].map((name) => makeCertificate(directory, name)) as [
       typeof ca,
       typeof ca,
@@ -64,7 +64,7 @@ Deno.test({
     assert.match((await runStatusAs(stranger)).stdout, new RegExp(`${names[0]} +silent .* returned status 401`));
     // A certificate from a CA that neither host trusts.
     makeAuthority(directory, "rogue");
-    assert.match((await runStatusAs(makeCertificate(directory, "forged", { by: "rogue" }))).stdout, /silent/);
+    assert.match((await runStatusAs(makeCertificate(directory, "forged", { issuer: "rogue" }))).stdout, /silent/);
   },
 });
 
@@ -75,7 +75,7 @@ Deno.test({
     await using directory = tempDir();
     await using fixture = createFixture();
     const ca = makeAuthority(directory);
-    const server = makeCertificate(directory, "server", { alternatives: "IP:127.0.0.1" });
+    const server = makeCertificate(directory, "server", { altNames: "IP:127.0.0.1" });
     const alice = makeCertificate(directory, "alice");
     const [apiPort, listenPort, adminPort] = freePorts(3) as [number, number, number];
     const buildService = (name: string, envoy_config: string) => ({

@@ -32,7 +32,7 @@ Deno.test("a node whose bootstrap is refused while it waits for the lock keeps t
   server.holders.add("other");
   const epochd = await startNode(node, server.url);
   node.editBootstrap(UNKNOWN_FIELD);
-  await until("the node has requested the lock three times", () => server.asked.length >= 3);
+  await until("the node has requested the lock three times", () => server.requests.length >= 3);
   server.holders.delete("other");
   await epochd.waitForEvent("gate_kept");
   assert.deepEqual([[...server.holders], findEvents(epochd, "gate_left")], [["a"], []]);
@@ -42,14 +42,14 @@ Deno.test("a failed node that gets a 429 remembers its lock and releases it afte
   await using server = new FleetLockServer(1);
   await using node = createFixture();
   const epochd = await startAndFail(node, server);
-  server.trouble = "rate_limited";
+  server.fault = "rate_limited";
   node.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("gate_closed");
   node.editBootstrap({});
   await epochd.waitForEvent("content_changed", () => findEvents(epochd, "content_changed").length === 3);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 2);
-  server.trouble = undefined;
+  server.fault = undefined;
   await until("the lock is released", () => server.holders.size === 0);
 });
 
@@ -86,7 +86,7 @@ Deno.test("a second supervisor that fails to start does not change the first one
 Deno.test("an https gate is verified against SSL_CERT_FILE", { ignore: !hasOpenssl }, async () => {
   await using node = createFixture();
   const authority = makeAuthority(node.directory);
-  const { certPath, keyPath } = makeCertificate(node.directory, "gate", { alternatives: "IP:127.0.0.1" });
+  const { certPath, keyPath } = makeCertificate(node.directory, "gate", { altNames: "IP:127.0.0.1" });
   const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
   await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {}, ...tls }, () => new Response());
   const url = `https://127.0.0.1:${server.addr.port}`;

@@ -12,7 +12,7 @@ import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/http_client.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
-import { blackHole } from "../../support/xds/xds.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, createFixture, waitForHandoff } from "../fixture.ts";
 
 await provideStandIn();
@@ -117,7 +117,7 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
 });
 
 Deno.test("scrapes return the serving epoch's metrics while a successor holds the admin address and after it dies", async () => {
-  await using controlPlane = blackHole(freePort());
+  await using controlPlane = startBlackHole(freePort());
   await using fixture = createFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 60_000 });
   let sent = 0;

@@ -231,7 +231,7 @@ Deno.test("each handoff exports one trace, and a failing collector is logged onc
   const drain = spans.find(({ name }) => name === "drain")!;
   assert.ok(drain.tookMs > 2_500 && drain.tookMs < 60_000, String(drain.tookMs));
   assert.equal(spans[4]?.attributes["epochd.refusal"], "bootstrap_invalid");
-  collector.answer = () => new Response("", { status: 503 });
+  collector.respond = () => new Response("", { status: 503 });
   fixture.editBootstrap({ generation: "good again" });
   await waitForHandoff(epochd, 3, "done");
   await epochd.waitForEvent("traces_failed");

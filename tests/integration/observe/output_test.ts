@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
-import { processFacts } from "../../support/system/procfs.ts";
+import { readProcessInfo } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
 import { addAccessLog, assertNoFailures, createFixture, findEnvoyLogLines, waitForHandoff } from "../fixture.ts";
 
@@ -18,7 +18,7 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
   assert.ok(envoy !== undefined);
   epochd.signal("SIGSTOP");
   try {
-    await until("epochd is stopped", () => processFacts(epochd.pid)?.state === "T");
+    await until("epochd is stopped", () => readProcessInfo(epochd.pid)?.state === "T");
     const traffic = fixture.startTraffic({ requestsPerSecond: 1_000, path: `/direct/${"x".repeat(100)}` });
     // Produce more than a pipe buffer (64 kB), which would block Envoy if the paused epochd relayed its output.
     await until("1,000 requests are sent", () => traffic.snapshot().requests >= 1_000);
@@ -30,7 +30,7 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
       "Envoy has logged the signal",
       () => findEnvoyLogLines(epochd, 0).some((line) => line.includes("SIGUSR1")),
     );
-    assert.equal(processFacts(epochd.pid)?.state, "T");
+    assert.equal(readProcessInfo(epochd.pid)?.state, "T");
   } finally {
     epochd.signal("SIGCONT");
   }

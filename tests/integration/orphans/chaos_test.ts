@@ -27,7 +27,7 @@ class ChaosRun {
   constructor(readonly host: HostFixture, readonly random: Random) {}
 
   get running(): readonly SupervisorProcess[] {
-    return this.#supervisors.filter(({ ended }) => ended === undefined);
+    return this.#supervisors.filter(({ exitStatus: ended }) => ended === undefined);
   }
 
   /** Returns each supervisor's log events as text, without Envoy's lines. */
@@ -110,7 +110,7 @@ class ChaosRun {
   async #hangup(): Promise<void> {
     for (const one of this.running) {
       // Wait until the signal handler is installed, or SIGHUP would terminate the supervisor.
-      await one.event("supervisor_started");
+      await one.waitForEvent("supervisor_started");
       one.signal("SIGHUP");
     }
   }
@@ -131,7 +131,7 @@ Deno.test(`random kills and pauses fail no request and leave no process behind (
   await using host = await createHostFixture();
   const chaos = new ChaosRun(host, new Random(SEED));
   const first = await chaos.start();
-  await first.event("ready_changed", ({ ready }) => ready === true);
+  await first.waitForEvent("ready_changed", ({ ready }) => ready === true);
   const traffic = host.node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2, requestsPerSecond: 100 });
   for (let round = 0; round < ROUNDS; round++) await chaos.runRound();
   await until("exactly one supervisor is running and ready", async () => {

@@ -10,9 +10,9 @@ import { REQUESTS } from "../../../bench/continuity/run.ts";
 import { freeLargeBaseId } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
-import { processFacts } from "../../support/system/procfs.ts";
+import { readProcessInfo } from "../../support/system/procfs.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
-import { unbindable } from "../../support/envoy/unbindable.ts";
+import { unbindableListenerOptions } from "../../support/envoy/unbindable.ts";
 import { pause, until, within } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createHostFixture } from "./host_fixture.ts";
@@ -23,10 +23,10 @@ Deno.test("with --on-supervisor-death serve, Envoy is not epochd's child but a n
   await using host = await createHostFixture();
   const epochd = await host.startServing();
   const [pid] = [...host.findEnvoys().values()] as [number];
-  assert.notEqual(processFacts(pid)?.parentPid, epochd.pid);
+  assert.notEqual(readProcessInfo(pid)?.parentPid, epochd.pid);
   await until("the epochd-launch watcher is running", () => epochd.findWatchers().length === 1);
   assert.equal(await epochd.stop(), 0);
-  assert.deepEqual(epochd.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
+  assert.deepEqual(epochd.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.deepEqual([...host.findEnvoys()], []);
   await until("no launcher is left", () => host.findLaunchers().length === 0);
 });
@@ -45,7 +45,7 @@ Deno.test(`killing and restarting epochd ${KILLS} times fails no request and bre
     await socket.close();
   }
   assertNoFailures(await traffic.stop());
-  await epochd.event("ready_changed", ({ ready }) => ready === true);
+  await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assert.equal(await epochd.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
 });
@@ -78,7 +78,7 @@ Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers 
   const traffic = host.node.startTraffic();
   await epochd.kill();
   const next = await host.startServing();
-  assert.deepEqual(next.said("orphan_awaited", "orphan_ending"), []);
+  assert.deepEqual(next.eventsNamed("orphan_awaited", "orphan_ending"), []);
   const hasEnvoyLogged = (words: string) => epochd.log.envoyLines.some((line) => line.includes(words));
   await until("the orphaned Envoy has logged its shutdown", () => hasEnvoyLogged("shutting down due to child"));
   assertNoFailures(await traffic.stop());
@@ -92,13 +92,13 @@ Deno.test("killing epochd repeatedly during its startup fails no request", async
   const traffic = host.node.startTraffic();
   for (let moment = 0; moment < KILLS; moment++) {
     const epochd = await host.start();
-    await epochd.event("supervisor_started");
+    await epochd.waitForEvent("supervisor_started");
     // Vary the moment of the kill, from before epochd's first check for orphans until after LIVE.
     await pause(moment * 40);
     await epochd.kill();
   }
   const last = await host.startServing();
-  await last.event("ready_changed", ({ ready }) => ready === true);
+  await last.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assertNoFailures(await traffic.stop());
   assert.equal(await last.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -106,9 +106,9 @@ Deno.test("killing epochd repeatedly during its startup fails no request", async
 
 Deno.test("the error of an Envoy started by epochd-launch is reported if it exits before LIVE", async () => {
   await using host = await createHostFixture();
-  const epochd = await host.start({ bootstrapPath: host.node.writeBootstrap("unbindable", unbindable()) });
+  const epochd = await host.start({ bootstrapPath: host.node.writeBootstrap("unbindable", unbindableListenerOptions()) });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-  const [ended] = epochd.said("ended");
+  const [ended] = epochd.eventsNamed("ended");
   assert.match(String(ended?.reason), /^epoch 0 exited before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
 });
 
@@ -116,7 +116,7 @@ Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd i
   await using host = await createHostFixture();
   const epochd = await host.start({ wrapper: ["unshare", "--pid", "--fork", "--mount-proc", "--mount"] });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 2);
-  const refused = epochd.said("start_refused");
+  const refused = epochd.eventsNamed("start_refused");
   assert.equal(refused.length, 1);
   assert.match(
     String(refused[0]?.problem),
@@ -129,10 +129,10 @@ Deno.test("--on-supervisor-death serve is refused with exit code 2 in a Kubernet
   await using host = await createHostFixture();
   const pod = await host.start({ environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } });
   assert.equal((await within("epochd's exit", pod.exit)).code, 2);
-  assert.match(String(pod.said("start_refused")[0]?.problem), /this is a Kubernetes pod/);
+  assert.match(String(pod.eventsNamed("start_refused")[0]?.problem), /this is a Kubernetes pod/);
   const bare = await host.start({ environment: { EPOCHD_LAUNCHER: "/none/epochd-launch" } });
   assert.equal((await within("epochd's exit", bare.exit)).code, 2);
-  assert.match(String(bare.said("start_refused")[0]?.problem), /\/none\/epochd-launch is no executable file/);
+  assert.match(String(bare.eventsNamed("start_refused")[0]?.problem), /\/none\/epochd-launch is no executable file/);
 });
 
 Deno.test("status and doctor report that Envoy outlives epochd", async () => {
@@ -177,11 +177,11 @@ Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an E
     Deno.kill(watcher, "SIGKILL");
     await until("a new watcher is running", () => epochd.findWatchers().some((pid) => pid !== watcher));
   }
-  assert.deepEqual(epochd.said("epoch_exited", "newest_died"), []);
+  assert.deepEqual(epochd.eventsNamed("epoch_exited", "newest_died"), []);
   assertNoFailures(await traffic.stop());
   const [pid] = [...host.findEnvoys().values()] as [number];
   Deno.kill(pid, "SIGKILL");
-  const died = await epochd.event("epoch_exited");
+  const died = await epochd.waitForEvent("epoch_exited");
   assert.deepEqual([died.exitCode, died.exitSignal], [137, "SIGKILL"]);
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });

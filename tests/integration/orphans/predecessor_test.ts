@@ -20,15 +20,15 @@ Deno.test("after epochd and the draining Envoy are killed, the next epochd takes
   const first = await host.startServing(LONG_DRAIN);
   const traffic = host.node.startTraffic(NEW_CONNECTIONS);
   first.signal("SIGHUP");
-  await first.event("handoff_live");
+  await first.waitForEvent("handoff_live");
   const draining = host.findEnvoys().get(0)!;
   await first.kill();
   Deno.kill(draining, "SIGKILL");
   await until("the draining Envoy has exited", () => !isAlive(draining));
   const second = await host.startServing();
-  await second.event("ready_changed", ({ ready }) => ready === true);
+  await second.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [2]);
+  assert.deepEqual(second.eventsNamed("epoch_live").map(({ epoch }) => epoch), [2]);
   assert.equal(await second.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
   await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
@@ -38,15 +38,15 @@ Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks 
   await using host = await createHostFixture();
   const first = await host.startServing(LONG_DRAIN);
   first.signal("SIGHUP");
-  await first.event("handoff_live");
+  await first.waitForEvent("handoff_live");
   Deno.kill(host.findEnvoys().get(0)!, "SIGKILL");
-  await first.event("stand_in_began");
+  await first.waitForEvent("stand_in_began");
   const serving = host.findEnvoys().get(1)!;
   await first.kill();
   Deno.kill(serving, "SIGKILL");
   await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
   const second = await host.startServing();
-  assert.deepEqual(second.said("epoch_exited", "epoch_live").map(({ event, epoch }) => [event, epoch]), [
+  assert.deepEqual(second.eventsNamed("epoch_exited", "epoch_live").map(({ event, epoch }) => [event, epoch]), [
     ["epoch_live", 0],
   ]);
   assert.equal(await second.stop(), 0);
@@ -59,11 +59,11 @@ Deno.test("after epochd and the serving Envoy are killed in a handoff, the next 
   const parent = host.findEnvoys().get(0)!;
   Deno.kill(parent, "SIGSTOP");
   first.signal("SIGHUP");
-  await first.event("epoch_spawned", ({ epoch }) => epoch === 1);
+  await first.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
   await first.kill();
   Deno.kill(parent, "SIGKILL");
   const second = await host.start();
-  await second.event("epoch_live");
+  await second.waitForEvent("epoch_live");
   assert.equal(await second.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
 });

@@ -18,7 +18,7 @@ async function pushEnvoy(epochd: SupervisorProcess, version: "1.39.3" | "1.40.0"
 }
 
 function getLiveEnvoyVersion(epochd: SupervisorProcess): string {
-  return String(epochd.said("epoch_live").at(-1)?.version).split("/")[1] ?? "";
+  return String(epochd.eventsNamed("epoch_live").at(-1)?.version).split("/")[1] ?? "";
 }
 
 Deno.test("a restarted epochd rolls back a pushed binary that was still on probation and keeps one that had passed", async () => {
@@ -30,13 +30,13 @@ Deno.test("a restarted epochd rolls back a pushed binary that was still on proba
   await pushEnvoy(first, "1.40.0");
   await first.kill();
   const second = await start("--binary-trial", "0s");
-  assert.match(String(second.said("binary_store_repaired")[0]?.what), /had not passed its trial/);
+  assert.match(String(second.eventsNamed("binary_store_repaired")[0]?.what), /had not passed its trial/);
   assert.equal(getLiveEnvoyVersion(second), "1.38.3");
   await pushEnvoy(second, "1.39.3");
-  await second.event("binary_proven");
+  await second.waitForEvent("binary_proven");
   await second.kill();
   const third = await start();
-  assert.deepEqual(third.said("binary_store_repaired"), []);
+  assert.deepEqual(third.eventsNamed("binary_store_repaired"), []);
   assert.equal(getLiveEnvoyVersion(third), "1.39.3");
   await until("the service is ready", async () => (await third.status()).ready);
   assertNoFailures(await traffic.stop());

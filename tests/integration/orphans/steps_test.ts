@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { segmentFlags } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
-import { isAlive, processFacts } from "../../support/system/procfs.ts";
+import { isAlive, readProcessInfo } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
-import { blackHole } from "../../support/xds/xds.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { createHostFixture } from "./host_fixture.ts";
 
@@ -33,7 +33,7 @@ for (
     await epochd.log.waitFor(fact, { since });
     await epochd.kill();
     const next = await host.startServing();
-    await next.event("ready_changed", ({ ready }) => ready === true);
+    await next.waitForEvent("ready_changed", ({ ready }) => ready === true);
     assertNoFailures(await traffic.stop());
     assert.equal(segmentFlags(host.node.baseId), 0n);
     assert.equal(await next.stop(), 0);
@@ -45,10 +45,10 @@ for (const fact of ["supervisor_started", "start_began", "epoch_spawned", "epoch
   Deno.test(`after epochd is killed at ${fact} of its first start, the next one serves with a single Envoy`, async () => {
     await using host = await createHostFixture();
     const first = await host.start();
-    await first.event(fact);
+    await first.waitForEvent(fact);
     await first.kill();
     const second = await host.startServing();
-    await second.event("ready_changed", ({ ready }) => ready === true);
+    await second.waitForEvent("ready_changed", ({ ready }) => ready === true);
     await until("exactly one Envoy is running", () => host.findEnvoys().size === 1);
     assert.equal(await second.stop(), 0);
     assert.deepEqual([...host.findEnvoys()], []);
@@ -58,25 +58,28 @@ for (const fact of ["supervisor_started", "start_began", "epoch_spawned", "epoch
 Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_timeout, without failing requests", async () => {
   await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
-  await using _hole = blackHole(xdsPort);
+  await using _hole = startBlackHole(xdsPort);
   const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
   const first = await host.startServing();
   const traffic = host.node.startTraffic();
   const serves = host.findEnvoys().get(0)!;
   await first.kill();
   const second = await host.start({ bootstrapPath: stuck });
-  const { pid } = await second.event("epoch_spawned") as unknown as { pid: number };
-  await second.event("epoch_progress");
+  const { pid } = await second.waitForEvent("epoch_spawned") as unknown as { pid: number };
+  await second.waitForEvent("epoch_progress");
   await second.kill();
   assert.ok(isAlive(pid), "the stuck Envoy must outlive its supervisor");
   const third = await host.startServing({ flags: ["--live-timeout", "2s"] });
-  assert.deepEqual(third.said("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]).slice(0, 1), [
-    [1, "SIGKILL", "not_live"],
-  ]);
+  assert.deepEqual(
+    third.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]).slice(0, 1),
+    [
+      [1, "SIGKILL", "not_live"],
+    ],
+  );
   assert.ok(!isAlive(pid));
   // Epoch 0 must exit on its successor's Terminate request, without a signal from epochd.
   await until("epoch 0 has exited", () => !isAlive(serves));
-  await third.event("ready_changed", ({ ready }) => ready === true);
+  await third.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assertNoFailures(await traffic.stop());
   assert.equal(await third.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -87,7 +90,7 @@ Deno.test("after epochd is killed during a shutdown, the next one serves again",
   const first = await host.startServing({ flags: ["--drain-time", "20s", "--parent-shutdown-time", "25s"] });
   const traffic = host.node.startTraffic({ newConnectionClients: 0 });
   first.signal("SIGTERM");
-  await first.event("drain_began");
+  await first.waitForEvent("drain_began");
   await first.kill();
   await host.startServing();
   assertNoFailures(await traffic.stop());
@@ -100,21 +103,21 @@ Deno.test("the next epochd starts at epoch 0 if the orphaned Envoy has died", as
   Deno.kill(host.findEnvoys().get(0)!, "SIGKILL");
   await until("the orphaned Envoy has exited", () => host.findEnvoys().size === 0);
   const second = await host.startServing();
-  assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [0]);
+  assert.deepEqual(second.eventsNamed("epoch_live").map(({ epoch }) => epoch), [0]);
 });
 
 Deno.test("stopping epochd before it has taken over terminates the orphaned Envoys and exits with 0", async () => {
   await using host = await createHostFixture();
   const first = await host.startServing({ flags: ["--parent-shutdown-time", "30s"] });
   first.signal("SIGHUP");
-  await first.event("handoff_live");
+  await first.waitForEvent("handoff_live");
   await first.kill();
   assert.equal(host.findEnvoys().size, 2);
   // The new supervisor cannot take over until the older of the two Envoys has exited.
   const second = await host.start();
-  await second.event("predecessor_sought");
+  await second.waitForEvent("predecessor_sought");
   assert.equal(await second.stop(), 0);
-  assert.deepEqual(second.said("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
+  assert.deepEqual(second.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
     [1, "SIGTERM", "stop"],
   ]);
   await until("no Envoy is left", () => host.findEnvoys().size === 0);
@@ -131,7 +134,7 @@ Deno.test("launch records from an earlier boot are ignored", async () => {
   const words = [...rest.slice(0, 3), "another-boot/1"];
   Deno.writeTextFileSync(path, `${Deno.pid} ${start} ${at} ${words.join(" ")}\n`);
   const second = await host.startServing();
-  assert.deepEqual(second.said("orphan_awaited", "orphan_ending"), []);
+  assert.deepEqual(second.eventsNamed("orphan_awaited", "orphan_ending"), []);
   assert.equal(await second.stop(), 0);
 });
 
@@ -140,11 +143,11 @@ Deno.test("a supervisor takes the service back when the supervisor that replaced
   const first = await host.startServing();
   const traffic = host.node.startTraffic();
   const second = await host.start({ flags: ["--ready-marker", host.node.directory.at("run/other")] });
-  await second.event("epoch_live");
+  await second.waitForEvent("epoch_live");
   await second.kill();
-  await first.event("successor_attached");
-  await first.event("epoch_live", ({ epoch }) => epoch === 2);
-  await first.event("ready_changed", ({ ready, epoch }) => ready === true && epoch === 2);
+  await first.waitForEvent("successor_attached");
+  await first.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
+  await first.waitForEvent("ready_changed", ({ ready, epoch }) => ready === true && epoch === 2);
   assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -153,17 +156,17 @@ Deno.test("a supervisor takes the service back when the supervisor that replaced
 Deno.test("a supervisor kills the stuck Envoy left by a killed second supervisor and keeps serving", async () => {
   await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
-  await using _hole = blackHole(xdsPort);
+  await using _hole = startBlackHole(xdsPort);
   const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
   const first = await host.startServing({ flags: ["--live-timeout", "3s"] });
   const traffic = host.node.startTraffic();
   const flags = ["--ready-marker", host.node.directory.at("run/other")];
   const second = await host.start({ bootstrapPath: stuck, flags });
-  await second.event("epoch_progress");
+  await second.waitForEvent("epoch_progress");
   await second.kill();
-  await first.event("orphan_ending", ({ epoch, why }) => epoch === 1 && why === "not_live");
+  await first.waitForEvent("orphan_ending", ({ epoch, why }) => epoch === 1 && why === "not_live");
   // The stuck Envoy took the admin address, so a recovery handoff follows.
-  await first.event("handoff_done");
+  await first.waitForEvent("handoff_done");
   assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -177,10 +180,10 @@ Deno.test("epochd resumes a paused orphaned predecessor so that it does not bloc
   const second = await host.startServing({ flags: ["--parent-shutdown-time", "20s"] });
   const traffic = host.node.startTraffic();
   Deno.kill(orphan, "SIGSTOP");
-  await until("the orphan is paused", () => processFacts(orphan)?.state === "T");
-  await until("the orphan is resumed", () => processFacts(orphan)?.state !== "T");
+  await until("the orphan is paused", () => readProcessInfo(orphan)?.state === "T");
+  await until("the orphan is resumed", () => readProcessInfo(orphan)?.state !== "T");
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(second.said("epoch_hung", "newest_died"), []);
+  assert.deepEqual(second.eventsNamed("epoch_hung", "newest_died"), []);
 });
 
 Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orphan that holds its base id", async () => {
@@ -190,7 +193,7 @@ Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orp
   const traffic = host.node.startTraffic();
   const second = await host.start({ flags: ["--on-supervisor-death", "end"] });
   assert.equal((await within("the second epochd's exit", second.exit)).code, 3);
-  const [refused] = second.said("preflight_refused");
+  const [refused] = second.eventsNamed("preflight_refused");
   assert.equal(refused?.refusal, "base_id_held");
   assert.ok(String(refused?.detail).includes(String(host.findEnvoys().get(0))), String(refused?.detail));
   assertNoFailures(await traffic.stop());
@@ -213,6 +216,6 @@ Deno.test("an Envoy started by restart --drained also outlives epochd", async ()
   const traffic = host.node.startTraffic();
   const second = await host.startServing();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(second.said("epoch_live").map(({ epoch }) => epoch), [1]);
+  assert.deepEqual(second.eventsNamed("epoch_live").map(({ epoch }) => epoch), [1]);
   assert.equal(await second.stop(), 0);
 });

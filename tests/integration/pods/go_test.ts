@@ -28,7 +28,7 @@ Deno.test("epochd takes over from the Go supervisor and hands back to it without
   const traffic = node.startTraffic();
   const pod = node.startPod("pod", { concurrency: 1 });
   await pod.waitForReady();
-  assert.deepEqual(pod.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
+  assert.deepEqual(pod.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
   assert.equal((await within("the exit of the Go supervisor's Envoy", before.envoy.exit)).code, 0);
   assert.equal((await serverInfo({ port: node.adminPort })).concurrency, 2);
   await until(
@@ -44,9 +44,9 @@ Deno.test("epochd takes over from the Go supervisor and hands back to it without
     concurrency: 2,
     drainTimeS: 1,
   });
-  await pod.event("superseded");
+  await pod.waitForEvent("superseded");
   assert.ok(isMarkerFresh(pod.marker), "the old pod must stay ready until the new one can be");
-  await pod.event("ready_changed", ({ ready }) => ready === false);
+  await pod.waitForEvent("ready_changed", ({ ready }) => ready === false);
   await readiness.stop();
   assert.deepEqual(readiness.findGaps().readyButFailing, []);
   assertNoFailures(await traffic.stop());
@@ -72,7 +72,7 @@ Deno.test("epochd finds the Go supervisor's epoch by its heartbeat if its admin 
   const [elsewhere] = (await import("../../support/ports.ts")).freePorts(1) as [number];
   const pod = node.startPod("pod", { bootstrap: { adminPort: elsewhere } });
   await pod.waitForReady();
-  assert.deepEqual(pod.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "beat"]]);
+  assert.deepEqual(pod.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "beat"]]);
   assert.equal((await within("the exit of the Go supervisor's Envoy", before.envoy.exit)).code, 0);
   assertNoFailures(await traffic.stop());
 });

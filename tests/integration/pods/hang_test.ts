@@ -29,7 +29,7 @@ async function startRoll(
   await old.waitForLive(0);
   const pid = old.findEnvoys().get(0)!;
   const next = node.startPod("p1", options);
-  await Promise.all([next.waitForLive(1), old.event("successor_attached")]);
+  await Promise.all([next.waitForLive(1), old.waitForEvent("successor_attached")]);
   await until("the old Envoy has closed its listeners", async () => {
     return (await readListening(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic === false;
   });
@@ -40,22 +40,22 @@ Deno.test("the old pod's supervisor resumes its Envoy if that is paused while dr
   await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
   const { old, next, pid, traffic } = await startRoll(node, { parentShutdownTime: "8s" });
   Deno.kill(pid, "SIGSTOP");
-  await old.event("superseded");
+  await old.waitForEvent("superseded");
   await next.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(node.pods.flatMap((pod) => pod.said("predecessor_overdue", "newest_died")), []);
+  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("predecessor_overdue", "newest_died")), []);
 });
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
   await using node = createNodeFixture(NO_FLUSH);
   const { old, next, pid, traffic } = await startRoll(node, { parentShutdownTime: "8s", watchdog: "30s" });
   await using _ = await deadlock(pid);
-  await old.event("predecessor_overdue", undefined, 90_000);
-  await old.event("superseded");
+  await old.waitForEvent("predecessor_overdue", undefined, 90_000);
+  await old.waitForEvent("superseded");
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.said("newest_died"), []);
+  assert.deepEqual(next.eventsNamed("newest_died"), []);
 });
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
@@ -64,10 +64,10 @@ Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM 
   await using _ = await deadlock(pid);
   const result = await next.command("drain", "--finish");
   assert.equal(result.code, 0, result.stderr);
-  await old.event("predecessor_overdue");
+  await old.waitForEvent("predecessor_overdue");
   await next.waitForReady();
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.said("newest_died", "stand_in_failed"), []);
+  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed"), []);
 });

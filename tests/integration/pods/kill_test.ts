@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { segmentFlags } from "../../support/envoy/base_ids.ts";
 import { freePorts } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
-import { blackHole } from "../../support/xds/xds.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { MAX_RECOVERY_MS } from "../faults/support/scenario.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
@@ -21,7 +21,7 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
   // The unresponsive control plane keeps the joining Envoy from becoming LIVE before the kill.
-  await using unresponsiveXds = blackHole(xdsPort);
+  await using unresponsiveXds = startBlackHole(xdsPort);
   const stuckOnXds = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
   const old = node.startPod("old", { version: "1.39.3", watchdog: "30s" });
   await old.waitForReady();
@@ -34,10 +34,10 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
     if (moment % 2 === 0) await waitPartOfStartup(joining, moment / KILL_POINTS);
     else await killChild(joining, moment / KILL_POINTS);
     // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
-    if (moment === KILL_POINTS - 2) await joining.event("epoch_progress");
+    if (moment === KILL_POINTS - 2) await joining.waitForEvent("epoch_progress");
     await joining.kill();
     if (segmentFlags(node.baseId) % 2n === 1n) poisoned++;
-    assert.equal(old.ended, undefined);
+    assert.equal(old.exitStatus, undefined);
   }
   assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
   assert.ok(unresponsiveXds.connections > 0, "at least one Envoy must have reached its control plane");
@@ -45,11 +45,11 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   // Stop watching readiness now, because only the old pod is watched and it is about to be replaced.
   await readiness.stop();
   const next = node.startPod("next");
-  await next.event("epoch_live");
+  await next.waitForEvent("epoch_live");
   await next.waitForReady();
   assertNoFailures(await traffic.stop());
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  assert.ok(Number(next.said("epoch_live")[0]?.epoch) > epoch);
+  assert.ok(Number(next.eventsNamed("epoch_live")[0]?.epoch) > epoch);
   assert.equal(segmentFlags(node.baseId), 0n);
   assert.equal(await old.stop(), 0);
 });
@@ -68,10 +68,10 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
   await next.waitForLive(1, since);
   await assertStreamCompletes(held);
   await next.waitForReady(since);
-  const [gap] = next.said("service_gap");
+  const [gap] = next.eventsNamed("service_gap");
   assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
-  await old.event("epoch_exited");
-  assert.deepEqual(old.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
+  await old.waitForEvent("epoch_exited");
+  assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.equal(await old.stop(), 0);
   assert.equal(await next.stop(), 0);
 });
@@ -85,19 +85,19 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
   await held.opened;
   const next = node.startPod("next", { parentShutdownTime: "6s" });
   await next.waitForLive(1);
-  await old.event("successor_attached");
+  await old.waitForEvent("successor_attached");
   await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
   const readiness = watchReadiness([old], node.listenPort);
   await next.kill();
-  await old.event("successor_vanished", ({ wasLive }) => wasLive === true);
+  await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === true);
   await old.waitForLive(1);
   await assertStreamCompletes(held);
   await readiness.stop();
-  const [gap] = old.said("service_gap");
+  const [gap] = old.eventsNamed("service_gap");
   assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
-  await until("the old pod is ready again", () => old.said("ready_changed").at(-1)?.ready === true);
+  await until("the old pod is ready again", () => old.eventsNamed("ready_changed").at(-1)?.ready === true);
   // A later pod can still take over.
-  await old.event("handoff_done");
+  await old.waitForEvent("handoff_done");
   const third = node.startPod("third");
   await third.waitForLive(2);
   await third.waitForReady();
@@ -107,36 +107,36 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
 Deno.test("killing a joining supervisor outside a container leaves the old Envoy serving", async () => {
   await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
-  await using unresponsiveXds = blackHole(xdsPort);
+  await using unresponsiveXds = startBlackHole(xdsPort);
   const stuckOnXds = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
   const old = node.startPod("old");
   await old.waitForReady();
   const traffic = node.startTraffic();
   const joining = node.startPod("joining", { bootstrap: stuckOnXds, isolated: false });
   await until("the successor has connected to its control plane", () => unresponsiveXds.connections > 0);
-  await old.event("successor_attached");
+  await old.waitForEvent("successor_attached");
   // The child must not get SIGTERM when its supervisor dies, because it would then terminate its parent too.
   await joining.kill();
-  await old.event("successor_vanished", ({ wasLive }) => wasLive === false);
+  await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === false);
   await old.waitForLive(1);
-  await old.event("handoff_done");
+  await old.waitForEvent("handoff_done");
   assertNoFailures(await traffic.stop());
   assert.equal(await old.stop(), 0);
 });
 
 /** Waits for a `fraction` (0 to 1) of a pod's startup. The pod needs under 1.5 s to reach its control plane. */
 async function waitPartOfStartup(joining: Pod, fraction: number): Promise<void> {
-  if (fraction > 0.4) await joining.event("supervisor_started");
+  if (fraction > 0.4) await joining.waitForEvent("supervisor_started");
   await pause(fraction * 1_000);
 }
 
 async function killChild(joining: Pod, fraction: number): Promise<void> {
-  await joining.event("epoch_spawned");
+  await joining.waitForEvent("epoch_spawned");
   await pause(fraction * 400);
   const pid = await until("the joining pod's Envoy is running", () => [...joining.findEnvoys().values()][0]);
   const since = joining.log.mark();
   Deno.kill(pid, "SIGKILL");
-  await joining.event("segment_repaired", undefined, 10_000, since).catch(() => {});
+  await joining.waitForEvent("segment_repaired", undefined, 10_000, since).catch(() => {});
 }
 
 function findLatestEnvoy(pod: Pod): Promise<[number, number] | undefined> {

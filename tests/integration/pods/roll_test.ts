@@ -36,7 +36,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
     await until("the new pod's ready marker is fresh", () => isMarkerFresh(next.marker));
     // Like a DaemonSet with maxSurge, stop the old pod once the new one is ready.
     assert.equal(await old.stop(), 0);
-    assert.deepEqual(old.said("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
+    assert.deepEqual(old.eventsNamed("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
     const { epoch, state, concurrency } = await serverInfo({ port: node.adminPort });
     assert.deepEqual({ epoch, state, concurrency }, { epoch: roll, state: "LIVE", concurrency: 1 });
     const seen = await stats(

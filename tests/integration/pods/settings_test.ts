@@ -22,8 +22,8 @@ Deno.test("a new pod with a different --concurrency adopts the running Envoy's v
   const b = node.startPod("b", { concurrency: 3 });
   await b.waitForReady();
   assert.equal((await serverInfo({ port: node.adminPort })).concurrency, 1);
-  assert.deepEqual(b.said("settings_adopted").map(({ concurrency, pod }) => [concurrency, pod]), [[1, "a"]]);
-  assert.match(String(b.said("concurrency_chosen")[0]?.msg), /--concurrency 1, .* not 3/);
+  assert.deepEqual(b.eventsNamed("settings_adopted").map(({ concurrency, pod }) => [concurrency, pod]), [[1, "a"]]);
+  assert.match(String(b.eventsNamed("concurrency_chosen")[0]?.msg), /--concurrency 1, .* not 3/);
   // Without owner.json, the pod must get the concurrency from Envoy's admin.
   await using _ = await holdLock(`${node.stateDir}/epoch.lock`);
   Deno.removeSync(`${node.stateDir}/owner.json`);
@@ -41,7 +41,7 @@ Deno.test("a new pod with a different admin address finds the running Envoy thro
   const b = node.startPod("b", { bootstrap: { adminPort: secondPort } });
   await b.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(b.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
+  assert.deepEqual(b.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
   assert.equal((await serverInfo({ port: secondPort })).epoch, 1);
   // owner.json only says that the pod is ready after its next heartbeat.
   const owner = await until("owner.json says that pod b is ready", () => {
@@ -60,7 +60,7 @@ Deno.test("a new pod shortens its parent shutdown time to fit the old pod's grac
   const pid = await until("the new pod's Envoy is running", () => b.findEnvoys().get(1));
   const argv = argvOf(pid);
   assert.equal(argv[argv.indexOf("--parent-shutdown-time-s") + 1], "4");
-  assert.deepEqual(b.said("settings_adopted").map((record) => record.parentShutdownTimeMs), [4_000]);
+  assert.deepEqual(b.eventsNamed("settings_adopted").map((record) => record.parentShutdownTimeMs), [4_000]);
   await b.waitForReady();
   assert.equal(await a.stop(), 0);
 });
@@ -84,7 +84,7 @@ Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection
   const c = node.startPod("c", { parentShutdownTime: "4s" });
   await c.waitForLive(2);
   await c.waitForReady();
-  assert.deepEqual(c.said("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
+  assert.deepEqual(c.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
 });
 
 Deno.test("a pod whose user does not own the shared memory segment exits with 3 while the old pod keeps serving", async () => {
@@ -123,7 +123,7 @@ Deno.test("a state directory cannot be used with another base id while its Envoy
   assert.equal(await a.stop(), 0);
   const c = otherNode.startPod("c", { stateDir: node.stateDir });
   await c.waitForReady();
-  assert.deepEqual(c.said("start_began").map(({ epoch, cause }) => [epoch, cause]), [[0, "first"]]);
+  assert.deepEqual(c.eventsNamed("start_began").map(({ epoch, cause }) => [epoch, cause]), [[0, "first"]]);
 });
 
 Deno.test("a new pod finds the running Envoy by its sockets and admin when the state files are corrupt or stale", async () => {
@@ -167,15 +167,15 @@ Deno.test("with a read-only state directory the service keeps serving and report
     const traffic = node.startTraffic();
     // The remount fails while a file is open for writing, so retry it.
     await until("the state directory is remounted read-only", () => mount("-o", "remount,ro", node.stateDir).success);
-    await a.event("publish_failed");
+    await a.waitForEvent("publish_failed");
     a.signal("SIGHUP");
-    await a.event("handoff_failed");
+    await a.waitForEvent("handoff_failed");
     assert.equal((await a.status()).ready, true);
     const b = node.startPod("b", { isolated: false });
     assert.equal((await within("the new pod's exit", b.exit)).code, 2);
     assert.ok(mount("-o", "remount,rw", node.stateDir).success);
-    await a.event("publish_back");
-    await a.event("handoff_done");
+    await a.waitForEvent("publish_back");
+    await a.waitForEvent("handoff_done");
     assertNoFailures(await traffic.stop());
     assert.equal(await a.stop(), 0);
   } finally {

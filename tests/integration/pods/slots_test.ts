@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
-import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
+import { installIncompatibleEnvoy } from "../../support/envoy/incompatible_envoy.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import type { TrafficReport } from "../../support/traffic/traffic.ts";
 import { until } from "../../support/until.ts";
@@ -41,7 +41,7 @@ function createNodeWithBootstrap(): NodeFixture {
 }
 
 async function waitUntilAbleToTakeOver(slot: Pod): Promise<void> {
-  await slot.event("standby_checked", ({ refusal }) => refusal === undefined);
+  await slot.waitForEvent("standby_checked", ({ refusal }) => refusal === undefined);
 }
 
 Deno.test("slots take over from each other by annotation and by command, and one is always ready", async () => {
@@ -51,7 +51,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   const b = startContainer(node, "b", { version: "1.40.0", flags: file });
   await a.waitForLive(0);
   await waitUntilAbleToTakeOver(b);
-  assert.deepEqual([(await b.status()).phase, b.said("epoch_spawned")], ["standing_by", []]);
+  assert.deepEqual([(await b.status()).phase, b.eventsNamed("epoch_spawned")], ["standing_by", []]);
   await until("slot a's ready marker is fresh", () => isMarkerFresh(a.marker));
   const traffic = node.startTraffic({ requestsPerSecond: 500 });
   const readiness = watchReadiness([a, b], node.listenPort);
@@ -60,7 +60,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   writeSlotAnnotation(node, "b");
   await b.waitForLive(1);
   await assertStreamCompletes(first);
-  await a.event("stands_by");
+  await a.waitForEvent("stands_by");
   const second = traffic.hold();
   await second.opened;
   const takeover = a.command("takeover", "--wait");
@@ -70,7 +70,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 is serving, epoch 1 has exited/);
   // The annotation still names b, but it was already acted on, so b must stay on standby.
-  await b.event("stands_by", () => true, undefined, b.log.events.length);
+  await b.waitForEvent("stands_by", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
   assert.deepEqual([again.code, again.stdout], [0, "slot a is already serving, or is about to\n"]);
   await readiness.stop();
@@ -78,7 +78,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  assert.deepEqual([...a.said("epoch_ending"), ...b.said("epoch_ending")], [], "no Envoy may get a signal from epochd");
+  assert.deepEqual([...a.eventsNamed("epoch_ending"), ...b.eventsNamed("epoch_ending")], [], "no Envoy may get a signal from epochd");
   assert.equal(await b.stop(), 0);
   assert.equal(await a.stop(), 0);
 });
@@ -99,30 +99,30 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
     return refused.some(({ refusal }) => refusal.name === "bootstrap_invalid");
   });
   await a.kill();
-  const gone = await b.event("fails_over");
+  const gone = await b.waitForEvent("fails_over");
   assert.equal(gone.epoch, 1);
   await b.waitForLive(0);
   await b.waitForReady();
   const response = await fetchOnce({ port: node.listenPort }, { path: "/direct" });
   assert.equal(response.headers.get("x-generation"), "second");
   const a2 = startContainer(node, "a2", { version: "1.39.3" });
-  await a2.event("stands_by");
+  await a2.waitForEvent("stands_by");
   // Kill only the Envoy: its supervisor keeps running and lets the other slot take over.
   const before = b.log.events.length;
   const newest = [...b.findEnvoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
   Deno.kill(newest[1], "SIGKILL");
-  await a2.event("fails_over");
+  await a2.waitForEvent("fails_over");
   await a2.waitForLive(0);
-  await b.event("stands_by", undefined, undefined, before);
+  await b.waitForEvent("stands_by", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
   // Kill both containers: the slot that served last starts first.
   await Promise.all([a2.kill(), b.kill()]);
   const b3 = startContainer(node, "b3");
   const a3 = startContainer(node, "a3", { version: "1.39.3" });
   await a3.waitForLive(0);
-  await b3.event("stands_by");
-  assert.deepEqual(b3.said("epoch_spawned"), []);
+  await b3.waitForEvent("stands_by");
+  assert.deepEqual(b3.eventsNamed("epoch_spawned"), []);
 });
 
 Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not affect the serving slot", async () => {
@@ -131,11 +131,11 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   const a = startContainer(node, "a", { flags: file });
   await a.waitForLive(0);
   const b = startContainer(node, "b", { envoyPath: "/bin/false", flags: file });
-  const refused = await b.event("standby_checked");
+  const refused = await b.waitForEvent("standby_checked");
   assert.ok(typeof refused.refusal === "string" && refused.refusal !== "", JSON.stringify(refused));
   const traffic = node.startTraffic();
   writeSlotAnnotation(node, "b");
-  const failed = await b.event("handoff_failed");
+  const failed = await b.waitForEvent("handoff_failed");
   assert.deepEqual([failed.refusal, failed.from], [refused.refusal, 0]);
   const { code, stderr } = await b.command("takeover", "--wait");
   assert.equal(code, 1);
@@ -144,10 +144,10 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   assert.equal(phase, "standing_by");
   assert.equal((list as { refusal: { name: string } }[])[0]?.refusal.name, refused.refusal);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual([a.said("successor_attached"), b.said("epoch_spawned")], [[], []]);
+  assert.deepEqual([a.eventsNamed("successor_attached"), b.eventsNamed("epoch_spawned")], [[], []]);
   // An invalid slot name is logged, and the previously requested slot stays in effect.
   writeSlotAnnotation(node, "c");
-  await b.event("slot_file_unusable");
+  await b.waitForEvent("slot_file_unusable");
   // A replacement container with a working Envoy carries out the pending takeover.
   await b.kill();
   writeSlotAnnotation(node, "b");
@@ -164,7 +164,7 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   assert.equal(await a.stop(), 0);
   await b.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(b.said("fails_over"), []);
+  assert.deepEqual(b.eventsNamed("fails_over"), []);
   await using otherNode = createNodeWithBootstrap();
   const off = ["--slot-failover", "off"];
   const first = startContainer(otherNode, "a", { flags: off });
@@ -175,7 +175,7 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   const third = startContainer(otherNode, "a3", { flags: off });
   await third.waitForLive(0);
   await third.waitForReady();
-  assert.deepEqual([second.said("epoch_spawned"), (await second.status()).phase], [[], "standing_by"]);
+  assert.deepEqual([second.eventsNamed("epoch_spawned"), (await second.status()).phase], [[], "standing_by"]);
 });
 
 Deno.test("the old slot serves again if the new slot's Envoy dies soon after a takeover", async () => {
@@ -204,7 +204,7 @@ Deno.test("the old slot serves again if the new slot's Envoy dies soon after a t
   await assertStreamCompletes(held);
   // The failed takeover must not be retried automatically.
   const { phase, step } = await b.status();
-  assert.deepEqual([phase, step, b.said("epoch_spawned").length], ["standing_by", "unable", 1]);
+  assert.deepEqual([phase, step, b.eventsNamed("epoch_spawned").length], ["standing_by", "unable", 1]);
 });
 
 Deno.test("takeover --drained switches between slots with incompatible hot restart versions, and reverts on failure", async () => {
@@ -212,18 +212,18 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   const a = startContainer(node, "a");
   await a.waitForLive(0);
   const later = node.directory.at("later");
-  const b = startContainer(node, "b", { envoyPath: installIncompatible(later) });
-  const { refusal } = await b.event("standby_checked");
+  const b = startContainer(node, "b", { envoyPath: installIncompatibleEnvoy(later) });
+  const { refusal } = await b.waitForEvent("standby_checked");
   assert.equal(refusal, "hot_restart_version_differs");
   for (const [to, from] of [[b, a], [a, b]] as const) {
     const { code, stdout, stderr } = await to.command("takeover", "--drained", "--wait");
     assert.equal(code, 0, stderr);
     assert.match(stdout, /epoch 0 is serving, epoch 0 has exited/);
-    assert.deepEqual([from.said("makes_way").length, (await from.status()).phase], [1, "standing_by"]);
+    assert.deepEqual([from.eventsNamed("makes_way").length, (await from.status()).phase], [1, "standing_by"]);
     await until("the new slot is ready", async () => (await to.status()).ready);
   }
   // This Envoy passes preflight but exits at startup.
-  installIncompatible(later, "exit 41");
+  installIncompatibleEnvoy(later, "exit 41");
   const { code, stderr } = await b.command("takeover", "--drained", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\)/);
@@ -238,11 +238,11 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
 Deno.test("a standby with an incompatible hot restart version stays unable to take over after a bootstrap edit", async () => {
   await using node = createNodeWithBootstrap();
   await startContainer(node, "a").waitForLive(0);
-  const b = startContainer(node, "b", { envoyPath: installIncompatible(node.directory.at("later")) });
-  await b.event("standby_checked");
+  const b = startContainer(node, "b", { envoyPath: installIncompatibleEnvoy(node.directory.at("later")) });
+  await b.waitForEvent("standby_checked");
   node.writeBootstrap("envoy", { generation: "edited" });
-  await until("slot b has checked the edit", () => b.said("standby_checked").length > 1);
-  assert.equal(b.said("standby_checked").at(-1)?.refusal, "hot_restart_version_differs");
+  await until("slot b has checked the edit", () => b.eventsNamed("standby_checked").length > 1);
+  assert.equal(b.eventsNamed("standby_checked").at(-1)?.refusal, "hot_restart_version_differs");
 });
 
 Deno.test("a standby whose bootstrap references a missing file can take over once the file exists", async () => {
@@ -254,7 +254,7 @@ Deno.test("a standby whose bootstrap references a missing file can take over onc
     append: true,
   });
   const b = startContainer(node, "b", { bootstrapPath });
-  assert.equal((await b.event("standby_checked")).refusal, "bootstrap_invalid");
+  assert.equal((await b.waitForEvent("standby_checked")).refusal, "bootstrap_invalid");
   node.directory.write("late.yaml", "resources: []\n");
   await waitUntilAbleToTakeOver(b);
   assert.equal((await b.status()).step, "able");

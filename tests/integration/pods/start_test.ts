@@ -18,18 +18,18 @@ for (const count of [2, 3]) {
   Deno.test(`${count} supervisors started together on an empty state directory run epochs 0 to ${count - 1} in turn`, async () => {
     await using node = createNodeFixture();
     const pods = Array.from({ length: count }, (_, index) => node.startPod(`p${index}`));
-    const epochs = await Promise.all(pods.map(async (pod) => Number((await pod.event("epoch_live")).epoch)));
+    const epochs = await Promise.all(pods.map(async (pod) => Number((await pod.waitForEvent("epoch_live")).epoch)));
     assert.deepEqual(epochs.toSorted(), Array.from({ length: count }, (_, index) => index));
     const last = pods[epochs.indexOf(count - 1)]!;
     await last.waitForReady();
-    const causes = pods.flatMap((pod) => pod.said("start_began").map(({ cause }) => cause)).toSorted();
+    const causes = pods.flatMap((pod) => pod.eventsNamed("start_began").map(({ cause }) => cause)).toSorted();
     assert.deepEqual(causes, ["first", ...Array.from({ length: count - 1 }, () => "join")]);
     for (const pod of pods) {
-      if (pod !== last) assert.equal((await pod.event("superseded")).policy, "wait");
+      if (pod !== last) assert.equal((await pod.waitForEvent("superseded")).policy, "wait");
     }
     assert.equal((await serverInfo({ port: node.adminPort })).epoch, count - 1);
     // No epoch may have crashed or outlived its parent shutdown time.
-    assert.equal(pods.flatMap((pod) => pod.said("newest_died", "predecessor_overdue")).length, 0);
+    assert.equal(pods.flatMap((pod) => pod.eventsNamed("newest_died", "predecessor_overdue")).length, 0);
     for (const pod of pods) assert.equal(await pod.stop(), 0);
   });
 }
@@ -38,14 +38,14 @@ Deno.test("a joining pod skips validation only if its bootstrap and binary match
   await using node = createNodeFixture();
   const path = node.writeBootstrap("shared");
   const [a, b] = await rollPods(node, path);
-  assert.deepEqual(b.said("preflight_passed").map(({ cached }) => cached), [true]);
+  assert.deepEqual(b.eventsNamed("preflight_passed").map(({ cached }) => cached), [true]);
   assert.equal(await a.stop(), 0);
   const other = node.startPod("other", { bootstrapPath: path, version: "1.39.3" });
   await other.waitForReady();
-  assert.deepEqual(other.said("preflight_passed").map(({ cached }) => cached), [false]);
+  assert.deepEqual(other.eventsNamed("preflight_passed").map(({ cached }) => cached), [false]);
   const edited = node.startPod("edited", { version: "1.39.3" });
   await edited.waitForReady();
-  assert.deepEqual(edited.said("preflight_passed").map(({ cached }) => cached), [false]);
+  assert.deepEqual(edited.eventsNamed("preflight_passed").map(({ cached }) => cached), [false]);
   const wrong = node.startPod("wrong", {
     version: "1.39.3",
     bootstrap: { change: (bootstrap) => bootstrap.no_such = 1 },
@@ -60,12 +60,15 @@ Deno.test("a bootstrap edit seen by two pods triggers a handoff only in the serv
   const [a, b] = await rollPods(node, path);
   const traffic = node.startTraffic();
   node.writeBootstrap("shared", { generation: "edited" });
-  await b.event("handoff_done", ({ to }) => to === 2);
-  await a.event("trigger_dropped", ({ refusal }) => refusal === "superseded" || String(refusal).includes("superseded"));
+  await b.waitForEvent("handoff_done", ({ to }) => to === 2);
+  await a.waitForEvent(
+    "trigger_dropped",
+    ({ refusal }) => refusal === "superseded" || String(refusal).includes("superseded"),
+  );
   const report = await traffic.stop();
   assertNoFailures(report);
   assert.deepEqual(report.generations, ["shared", "edited"]);
-  assert.deepEqual(a.said("handoff_began"), []);
+  assert.deepEqual(a.eventsNamed("handoff_began"), []);
   assert.equal((await serverInfo({ port: node.adminPort })).epoch, 2);
 });
 
@@ -77,7 +80,7 @@ Deno.test("a bootstrap edit made while another pod joins is applied without fail
   await a.waitForReady();
   const traffic = node.startTraffic();
   const b = node.startPod("b", { bootstrapPath: path, flags });
-  await b.event("supervisor_started");
+  await b.waitForEvent("supervisor_started");
   node.writeBootstrap("shared", { generation: "edited" });
   await until("the edited bootstrap is served", () => traffic.snapshot().generations.includes("edited"));
   await until("one pod is serving and the other is superseded", async () => {
@@ -100,7 +103,7 @@ Deno.test("a joining pod waits for an unreachable control plane while the old po
   const traffic = node.startTraffic({ port: dynamicPort });
   await xds.stop();
   const b = node.startPod("b", { bootstrap });
-  await b.event("control_plane_awaited");
+  await b.waitForEvent("control_plane_awaited");
   assert.equal((await a.status()).ready, true);
   await xds.start();
   await b.waitForLive(1);
@@ -125,8 +128,8 @@ Deno.test("while handoff.lock is held, a joining pod exits with 4 and the servin
   old.signal("SIGHUP");
   const next = node.startPod("next", { flags: ["--live-timeout", "1s"] });
   assert.equal((await within("the joining pod's exit", next.exit)).code, 4);
-  assert.match(String(next.said("ended")[0]?.msg), /another supervisor has held handoff\.lock for 2 s/);
-  await old.event("handoff_failed", ({ msg }) => String(msg).includes("handoff.lock"));
+  assert.match(String(next.eventsNamed("ended")[0]?.msg), /another supervisor has held handoff\.lock for 2 s/);
+  await old.waitForEvent("handoff_failed", ({ msg }) => String(msg).includes("handoff.lock"));
   assert.equal((await old.status()).ready, true);
   // Shutdown must not wait for the lock either.
   assertNoFailures(await traffic.stop());
@@ -139,14 +142,17 @@ Deno.test("while epoch.lock is held, heartbeats are skipped and logged but pods 
   await old.waitForReady();
   {
     await using _ = await holdLock(`${node.stateDir}/epoch.lock`);
-    await old.event("publish_failed", ({ problem }) => String(problem).includes("epoch.lock is held by another"));
+    await old.waitForEvent(
+      "publish_failed",
+      ({ problem }) => String(problem).includes("epoch.lock is held by another"),
+    );
     // Without a fresh heartbeat, the new pod finds the running Envoy by its sockets and admin.
     const next = node.startPod("next");
     await next.waitForLive(1);
-    await old.event("superseded");
+    await old.waitForEvent("superseded");
   }
   const next = node.pods.at(-1)!;
-  await next.event("publish_back");
+  await next.waitForEvent("publish_back");
   await next.waitForReady();
 });
 
@@ -159,12 +165,12 @@ Deno.test("without --cross-pod, a base id in use fails the start with exit code 
   const elsewhere = { isolated: false, bootstrap: { listenPort, adminPort }, stateDir: node.directory.at("elsewhere") };
   const second = node.startPod("second", { ...elsewhere, flags });
   assert.equal((await within("the second supervisor's exit", second.exit)).code, 3);
-  const [refused] = second.said("ended");
+  const [refused] = second.eventsNamed("ended");
   assert.match(String(refused?.msg), /base_id_held: .* held by process \d+; stop it or use another --base-id/);
   assert.equal(first.findEnvoys().size, 1);
   const third = node.startPod("third", { ...elsewhere, flags: [...flags, "--base-id", "auto"] });
   await third.waitForReady();
-  const [chosen] = third.said("base_id_chosen");
+  const [chosen] = third.eventsNamed("base_id_chosen");
   assert.notEqual(chosen?.baseId, node.baseId);
   assert.equal((await serverInfo({ port: adminPort })).state, "LIVE");
   assert.equal(await third.stop(), 0);
@@ -184,6 +190,6 @@ async function rollPods(node: NodeFixture, bootstrapPath: string): Promise<[Pod,
   await a.waitForReady();
   const b = node.startPod("b", { bootstrapPath });
   await b.waitForReady();
-  await a.event("superseded");
+  await a.waitForEvent("superseded");
   return [a, b];
 }

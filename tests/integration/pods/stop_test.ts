@@ -11,7 +11,7 @@ import { envoyPath } from "../../support/envoy/envoys.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { startXdsServer } from "../../support/xds/server.ts";
-import { blackHole } from "../../support/xds/xds.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
@@ -30,18 +30,18 @@ Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain unt
   const held = traffic.hold();
   await held.opened;
   await next.waitForLive(1);
-  await old.event("successor_attached");
+  await old.waitForEvent("successor_attached");
   old.signal("SIGTERM");
-  await old.event("stop_asked", ({ times }) => times === 1);
+  await old.waitForEvent("stop_asked", ({ times }) => times === 1);
   old.signal("SIGTERM");
-  await old.event("stop_asked", ({ times }) => times === 2);
+  await old.waitForEvent("stop_asked", ({ times }) => times === 2);
   await assertStreamCompletes(held);
   assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.waitForReady();
   await readiness.stop();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(old.said("epoch_ending", "drain_began"), []);
-  assert.deepEqual(old.said("epoch_exited").map(({ exitCode }) => exitCode), [0]);
+  assert.deepEqual(old.eventsNamed("epoch_ending", "drain_began"), []);
+  assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   // Do not check noneReady: the old pod exits with its Envoy, possibly before the new pod is reported ready.
   assert.deepEqual(readiness.findGaps().readyButFailing, []);
 });
@@ -51,7 +51,7 @@ Deno.test("after SIGTERM, the old pod keeps serving while its successor waits fo
   const [xdsPort, dynamicPort] = freePorts(2) as [number, number];
   const snapshot = { listenPorts: [dynamicPort], upstreamPort: node.listenPort, generation: "dynamic" };
   await using xds = await startXdsServer(xdsPort, snapshot);
-  xds.pace("silent");
+  xds.setResponseMode("silent");
   const old = node.startPod("old", { gracePeriod: "60s" });
   await old.waitForReady();
   const traffic = node.startTraffic();
@@ -60,17 +60,17 @@ Deno.test("after SIGTERM, the old pod keeps serving while its successor waits fo
   const readiness = watchReadiness(node.pods, node.listenPort);
   await until("the successor has sent an xDS request", () => xds.requests.length > 0);
   old.signal("SIGTERM");
-  const stopEvent = await old.event("stop_asked");
+  const stopEvent = await old.waitForEvent("stop_asked");
   // The old pod must still be running after ten seconds in which the new one cannot serve.
   await until("ten seconds have passed", () => Date.now() - stopEvent.receivedAtMs > 10_000, { everyMs: 200 });
-  assert.equal(old.ended, undefined);
-  xds.pace({ delayMs: 0 });
+  assert.equal(old.exitStatus, undefined);
+  xds.setResponseMode({ delayMs: 0 });
   await next.waitForLive(1);
   assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.waitForReady();
   await readiness.stop();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(old.said("epoch_ending", "drain_began"), []);
+  assert.deepEqual(old.eventsNamed("epoch_ending", "drain_began"), []);
   assert.deepEqual(readiness.findGaps().readyButFailing, []);
 });
 
@@ -85,7 +85,7 @@ Deno.test("after SIGTERM, the old pod waits for a successor that is still in pre
   const next = node.startPod("next", { envoyPath: binary, gracePeriod: "60s" });
   await until("the new pod is validating its bootstrap", () => existsSync(`${gate}.reached`));
   old.signal("SIGTERM");
-  await old.event("successor_awaited");
+  await old.waitForEvent("successor_awaited");
   assert.equal(old.findEnvoys().size, 1);
   const readiness = watchReadiness([old, next], node.listenPort);
   await until("ten readiness samples are taken", () => readiness.samples.length >= 10);
@@ -95,13 +95,13 @@ Deno.test("after SIGTERM, the old pod waits for a successor that is still in pre
   assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await readiness.stop();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(old.said("epoch_ending", "drain_began"), []);
+  assert.deepEqual(old.eventsNamed("epoch_ending", "drain_began"), []);
 });
 
 Deno.test("after SIGTERM, the old pod drains and exits with 0 if its successor dies before LIVE", async () => {
   await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
-  await using unresponsiveXds = blackHole(xdsPort);
+  await using unresponsiveXds = startBlackHole(xdsPort);
   const old = node.startPod("old", { gracePeriod: "60s" });
   await old.waitForReady();
   const stuckOnXds = { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } } as const;
@@ -109,10 +109,10 @@ Deno.test("after SIGTERM, the old pod drains and exits with 0 if its successor d
   await until("the successor has connected to its control plane", () => unresponsiveXds.connections > 0);
   const traffic = node.startTraffic();
   old.signal("SIGTERM");
-  await old.event("successor_attached");
+  await old.waitForEvent("successor_attached");
   await next.kill();
-  await old.event("successor_vanished", ({ wasLive }) => wasLive === false);
-  const began = await old.event("drain_began");
+  await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === false);
+  const began = await old.waitForEvent("drain_began");
   assertNoFailures(await traffic.stop());
   const { code } = await within("the old pod's exit", old.exit);
   assert.equal(code, 0);
@@ -128,10 +128,10 @@ Deno.test("SIGTERM to a pod without a successor drains it and lets an open strea
   const held = traffic.hold();
   await held.opened;
   old.signal("SIGTERM");
-  await old.event("drain_began");
+  await old.waitForEvent("drain_began");
   await assertStreamCompletes(held);
   assert.equal((await within("the pod's exit", old.exit)).code, 0);
-  assert.deepEqual(old.said("drain_ended").map(({ why }) => why), ["quiet"]);
+  assert.deepEqual(old.eventsNamed("drain_ended").map(({ why }) => why), ["quiet"]);
 });
 
 Deno.test("SIGTERM to a superseded pod exits with 0 immediately and does not affect the new pod", async () => {
@@ -139,12 +139,12 @@ Deno.test("SIGTERM to a superseded pod exits with 0 immediately and does not aff
   const old = node.startPod("old");
   await old.waitForReady();
   const next = node.startPod("next", { version: "1.39.3" });
-  await old.event("superseded");
+  await old.waitForEvent("superseded");
   await next.waitForReady();
   assert.equal((await old.status()).phase, "superseded");
   assert.equal((await old.command("restart")).code === 0, false, "a superseded pod must refuse a restart");
   assert.equal(await old.stop(), 0);
-  assert.deepEqual(old.said("drain_began"), [], "a superseded pod has no Envoy to drain");
+  assert.deepEqual(old.eventsNamed("drain_began"), [], "a superseded pod has no Envoy to drain");
   assert.equal(next.findEnvoys().size, 1);
 });
 
@@ -159,11 +159,11 @@ Deno.test("SIGTERM to the new pod waits for the old pod's Envoy to drain, and th
   await next.waitForLive(1);
   next.signal("SIGTERM");
   await assertStreamCompletes(held);
-  await old.event("epoch_exited");
+  await old.waitForEvent("epoch_exited");
   assert.equal((await within("the new pod's exit", next.exit)).code, 0);
   // The old pod was not asked to stop, so it starts a new Envoy.
-  await old.event("successor_vanished");
-  await old.waitForLive(0, old.said("epoch_live").length);
+  await old.waitForEvent("successor_vanished");
+  await old.waitForLive(0, old.eventsNamed("epoch_live").length);
   assert.equal(await old.stop(), 0);
 });
 
@@ -175,15 +175,15 @@ Deno.test("the new pod's Envoy keeps serving with a stand-in parent if the old p
   await next.waitForLive(1);
   const traffic = node.startTraffic({ keepAliveClients: 0 });
   await old.kill();
-  await next.event("peer_lost");
-  await next.event("stand_in_began");
+  await next.waitForEvent("peer_lost");
+  await next.waitForEvent("stand_in_began");
   await next.waitForReady();
-  assert.equal((await next.event("stand_in_ended", undefined, 40_000)).why, "terminated");
+  assert.equal((await next.waitForEvent("stand_in_ended", undefined, 40_000)).why, "terminated");
   const third = node.startPod("third", { parentShutdownTime: "2s" });
   await third.waitForReady();
   const { failures } = await traffic.stop();
   assert.deepEqual(failures, []);
-  assert.equal(next.said("newest_died").length, 0);
+  assert.equal(next.eventsNamed("newest_died").length, 0);
   const { state, epoch } = await serverInfo({ port: node.adminPort });
   assert.deepEqual({ state, epoch }, { state: "LIVE", epoch: 2 });
 });
@@ -196,10 +196,10 @@ Deno.test("a third pod can take over immediately after the draining first pod is
   await next.waitForLive(1);
   const traffic = node.startTraffic({ keepAliveClients: 0 });
   await old.kill();
-  await next.event("stand_in_began");
+  await next.waitForEvent("stand_in_began");
   const third = node.startPod("third", { parentShutdownTime: "2s" });
   await third.waitForLive(2);
-  assert.equal((await next.event("stand_in_ended")).why, "terminated");
+  assert.equal((await next.waitForEvent("stand_in_ended")).why, "terminated");
   await third.waitForReady();
   assert.deepEqual((await traffic.stop()).failures, []);
 });

@@ -37,14 +37,14 @@ Deno.test("until_empty between pods: the old pod's Envoy ends with its last conn
     await next.waitForLive(epoch);
     await heldByOne(old);
     await assertStreamCompletes(held);
-    await old.event("predecessor_empty");
+    await old.waitForEvent("predecessor_empty");
     await next.waitForReady();
-    assert.deepEqual([next.said("peer_ended").length, next.said("peer_lost")], [1, []]);
+    assert.deepEqual([next.eventsNamed("peer_ended").length, next.eventsNamed("peer_lost")], [1, []]);
     assert.equal(await old.stop(), 0);
     old = next;
   }
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(node.pods.flatMap((pod) => pod.said("newest_died", "stand_in_failed")), []);
+  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("newest_died", "stand_in_failed")), []);
   assert.equal(await old.stop(), 0);
 });
 
@@ -64,9 +64,9 @@ Deno.test("until_empty between pods: kill -9 of the old pod, which a connection 
   await next.waitForReady();
   // A successor that can't tell its own parent to terminate is never LIVE.
   next.signal("SIGHUP");
-  await next.event("handoff_done");
+  await next.waitForEvent("handoff_done");
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.said("newest_died", "stand_in_failed"), []);
+  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed"), []);
 });
 
 Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ended with what it holds, and hands over itself", async () => {
@@ -76,21 +76,21 @@ Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ende
   const held = holdStream({ target: { port: node.listenPort } });
   await held.opened;
   const next = node.startPod("p1", UPPER_BOUND);
-  await Promise.all([next.waitForLive(1), old.event("successor_attached")]);
+  await Promise.all([next.waitForLive(1), old.waitForEvent("successor_attached")]);
   const traffic = node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2 });
   const elsewhere = await old.command("drain", "--finish");
   assert.equal(elsewhere.code, 1);
   assert.match(elsewhere.stderr, /run `epochd drain --finish` there, in the new pod/);
   const result = await next.command("drain", "--finish");
   assert.equal(result.code, 0, result.stderr);
-  await old.event("drain_finished");
+  await old.waitForEvent("drain_finished");
   assert.equal((await held.outcome).kind, "broken");
   await next.waitForReady();
   // A successor that can't tell its own parent to terminate is never LIVE.
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.said("newest_died", "stand_in_failed", "peer_lost"), []);
+  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed", "peer_lost"), []);
 });
 
 Deno.test("until_empty between slots: a takeover there and back ends with the last connection, nothing fails", async () => {
@@ -109,9 +109,9 @@ Deno.test("until_empty between slots: a takeover there and back ends with the la
     });
     const { code, stderr } = await to.command("takeover");
     assert.equal(code, 0, stderr);
-    await from.event("predecessor_empty", undefined, undefined, since);
-    await from.event("stands_by", undefined, undefined, since);
+    await from.waitForEvent("predecessor_empty", undefined, undefined, since);
+    await from.waitForEvent("stands_by", undefined, undefined, since);
   }
   assertNoFailures(await traffic.stop());
-  assert.deepEqual([a, b].flatMap((one) => one.said("newest_died", "stand_in_failed", "peer_lost")), []);
+  assert.deepEqual([a, b].flatMap((one) => one.eventsNamed("newest_died", "stand_in_failed", "peer_lost")), []);
 });

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
-import { installIncompatible } from "../../support/envoy/incompatible_envoy.ts";
+import { installIncompatibleEnvoy } from "../../support/envoy/incompatible_envoy.ts";
 import { createFixture, findEvents, installByRename, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
@@ -19,7 +19,7 @@ Deno.test("restart --drained switches to an Envoy with an incompatible hot resta
   const traffic = fixture.startTraffic();
   const held = traffic.hold({ chunks: 2_000, everyMs: 50 });
   await held.opened;
-  installIncompatible(envoy);
+  installIncompatibleEnvoy(envoy);
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "hot_restart_version_differs");
@@ -54,7 +54,7 @@ Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails 
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.0"), envoy);
   const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
-  installIncompatible(envoy, "exit 41");
+  installIncompatibleEnvoy(envoy, "exit 41");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.equal(code, 1, stdout);
   assert.match(stderr, /^refused \(child_died\): epoch 0 exited before LIVE: exit code 41$/m);

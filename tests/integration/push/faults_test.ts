@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
-import { signer } from "../../support/minisign.ts";
+import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
 import { listStoredBinaries, listStoreEntries, readStoreLink, startWithBinaryStore } from "./helpers.ts";
@@ -234,7 +234,7 @@ Deno.test("a push refused in preflight frees its disk space for the next one", a
 
 Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled back to or started", async () => {
   await using fixture = createFixture();
-  const [mine, other] = [signer(), signer()];
+  const [mine, other] = [createSigner(), createSigner()];
   const copy = fixture.directory.at("envoy-1.40.0");
   Deno.copyFileSync(envoyPath("1.40.0"), copy);
   const bytes = Deno.readFileSync(copy);

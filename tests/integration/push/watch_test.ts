@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
-import { signer } from "../../support/minisign.ts";
+import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { readStoreLink, startWithBinaryStore } from "./helpers.ts";
 import {
@@ -87,7 +87,7 @@ Deno.test("--watch-binary follows the installed binary only until the store has 
 
 Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe permissions or no signature", async () => {
   await using fixture = createFixture();
-  const mine = signer();
+  const mine = createSigner();
   const extraArguments = [...WATCH, "--binary-public-key", mine.publicKey];
   const epochd = await startWithBinaryStore(fixture, {
     ...SHORT_DRAIN,

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { exitCodes } from "../../../lib/native/stand_in/exit_codes.ts";
-import { bytesOf, DatagramSocket } from "../../support/system/datagrams.ts";
+import { DatagramSocket, fromHex } from "../../support/system/datagrams.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
@@ -30,26 +30,26 @@ Deno.test("stand-in: takes the file of the dead one, closed to others, and answe
     string,
   ];
   {
-    await using _alive = await new DatagramSocket(parent, child).bound();
+    await using _alive = await new DatagramSocket(parent, child).untilBound();
     assert.deepEqual(await run(path), {
       code: exitCodes.nameTaken,
       stderr: `error: another process has the name ${parent}\n`,
     });
   }
   const dead = Deno.lstatSync(parent).ino;
-  await using successor = await new DatagramSocket(child, parent).bound();
+  await using successor = await new DatagramSocket(child, parent).untilBound();
   const standing = run(path);
   await until("what the dead one may owe", () => successor.received.some(({ hex }) => hex === ANSWER));
   const { ino, mode } = Deno.lstatSync(parent);
   assert.notEqual(ino, dead);
   assert.equal((mode ?? 0) & 0o777, 0o600);
   {
-    await using other = await new DatagramSocket(dir.at("envoy_child_70"), parent).bound();
-    await other.send(bytesOf(TERMINATE));
+    await using other = await new DatagramSocket(dir.at("envoy_child_70"), parent).untilBound();
+    await other.send(fromHex(TERMINATE));
   }
-  await successor.send(bytesOf("00000000000000040a021a00"));
+  await successor.send(fromHex("00000000000000040a021a00"));
   await until("its answer", () => successor.received.length === 2);
-  await successor.send(bytesOf(TERMINATE));
+  await successor.send(fromHex(TERMINATE));
   assert.deepEqual(await within("its end", standing), { code: exitCodes.terminated, stderr: "" });
   assert.deepEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name).sort(), [
     "envoy_child_70",
@@ -62,7 +62,7 @@ Deno.test("stand-in: takes the file of the dead one, closed to others, and answe
 Deno.test("stand-in: the file of the dead one is never missing, not for a moment", async () => {
   await using dir = tempDir();
   const parent = dir.at("envoy_parent_71");
-  await (await new DatagramSocket(parent, dir.at("envoy_child_72")).bound())[Symbol.asyncDispose]();
+  await (await new DatagramSocket(parent, dir.at("envoy_child_72")).untilBound())[Symbol.asyncDispose]();
   const look = `
 import os, sys
 missed = looks = 0

@@ -10,7 +10,7 @@ import { compileStandIn, provideStandIn } from "../../../tools/native/stand_in.t
 import { zig } from "../../../tools/native/probe.ts";
 import { exitCodes } from "../../../lib/native/stand_in/exit_codes.ts";
 import { domainSockets, freeBaseId, freeLargeBaseId, socketNumber } from "../../support/envoy/base_ids.ts";
-import { bytesOf, DatagramSocket } from "../../support/system/datagrams.ts";
+import { DatagramSocket, fromHex } from "../../support/system/datagrams.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
@@ -23,7 +23,7 @@ const ANSWER = "000000000000000412021a00";
 
 /** A whole message: its length, then the protobuf. */
 function message(hex: string): Uint8Array<ArrayBuffer> {
-  return bytesOf((hex.length / 2).toString(16).padStart(16, "0") + hex);
+  return fromHex((hex.length / 2).toString(16).padStart(16, "0") + hex);
 }
 
 interface Standing extends AsyncDisposable {
@@ -71,7 +71,7 @@ async function stand(
 
 function successor(baseId: number, { slot = 2, padded = true } = {}): Promise<DatagramSocket> {
   const name = `envoy_domain_socket_child_${socketNumber(baseId, slot)}`;
-  return new DatagramSocket(name, `envoy_domain_socket_parent_${socketNumber(baseId, 1)}`, padded).bound();
+  return new DatagramSocket(name, `envoy_domain_socket_parent_${socketNumber(baseId, 1)}`, padded).untilBound();
 }
 
 function count(socket: DatagramSocket, hex: string): number {
@@ -146,7 +146,7 @@ Deno.test("stand-in: garbage is neither answered nor obeyed, whatever it is", as
     "0000000000000004" + "8a02" + "2a00",
     "0000000000000000",
   ];
-  for (const hex of garbage) await child.send(bytesOf(hex));
+  for (const hex of garbage) await child.send(fromHex(hex));
   await child.send(new Uint8Array(60_000).fill(0x2a));
   await child.send(message(STATS));
   await until("the answer to the one question", () => count(child, ANSWER) === 2);

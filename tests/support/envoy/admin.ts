@@ -8,7 +8,7 @@ import { fetchOnce, type HttpResponse, type Target } from "../traffic/http_clien
 /**
  * Admin request timeout. It is long because a CPU-starved Envoy responds slowly, while a dead one refuses immediately.
  */
-const LIMIT_MS = 30_000;
+const ADMIN_TIMEOUT_MS = 30_000;
 
 export interface ServerInfo {
   readonly epoch: number;
@@ -19,12 +19,17 @@ export interface ServerInfo {
   readonly concurrency: number;
 }
 
-export function adminRequest(admin: Target, path: string, method = "GET", timeoutMs = LIMIT_MS): Promise<HttpResponse> {
+export function adminRequest(
+  admin: Target,
+  path: string,
+  method = "GET",
+  timeoutMs = ADMIN_TIMEOUT_MS,
+): Promise<HttpResponse> {
   const headers: Record<string, string> = method === "POST" ? { "content-length": "0" } : {};
   return fetchOnce(admin, { method, path, headers, timeoutMs });
 }
 
-export async function serverInfo(admin: Target, timeoutMs = LIMIT_MS): Promise<ServerInfo> {
+export async function serverInfo(admin: Target, timeoutMs = ADMIN_TIMEOUT_MS): Promise<ServerInfo> {
   const { body } = await adminRequest(admin, "/server_info", "GET", timeoutMs);
   const info = JSON.parse(body);
   return {

@@ -28,7 +28,7 @@ export interface AsEnvoy extends AsyncDisposable {
   readonly stdout: () => string;
   readonly apiSocket: string;
   /** Waits until `target` responds with 200. Throws with the log tail if the process exits first. */
-  serves(target: Target): Promise<void>;
+  untilServing(target: Target): Promise<void>;
   signal(signal: Deno.Signal): void;
 }
 
@@ -52,7 +52,7 @@ export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvo
   });
   const { log, startedPid: pid } = process;
   const exit = process.exit.then(async (status) => {
-    await process.read;
+    await process.outputClosed;
     return status;
   });
   return {
@@ -61,11 +61,13 @@ export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvo
     exit,
     stdout: () => process.stdout,
     apiSocket,
-    async serves(target) {
-      const answered = async () =>
-        process.ended !== undefined || (await fetchOnce(target, { path: "/direct" })).status === 200;
-      await until("the process serves requests", answered);
-      if (process.ended !== undefined) throw new Error(`the process exited with ${JSON.stringify(await exit)}:\n${log.tail()}`);
+    async untilServing(target) {
+      const hasRespondedOrExited = async () =>
+        process.exitStatus !== undefined || (await fetchOnce(target, { path: "/direct" })).status === 200;
+      await until("the process serves requests", hasRespondedOrExited);
+      if (process.exitStatus !== undefined) {
+        throw new Error(`the process exited with ${JSON.stringify(await exit)}:\n${log.tail()}`);
+      }
     },
     signal: (name) => process.signal(name),
     async [Symbol.asyncDispose]() {

@@ -12,20 +12,20 @@ const handedOut = new Set<number>();
 
 /** Returns a random base id that no Envoy uses. Its shared memory segment is removed when the test file finishes. */
 export function freeBaseId(): number {
-  return free(FIRST_BASE_ID, LAST_BASE_ID);
+  return allocateBaseId(FIRST_BASE_ID, LAST_BASE_ID);
 }
 
 /** Returns a free base id whose socket numbers are 2^31 or more. Envoy sign-extends those in its socket names. */
 export function freeLargeBaseId(): number {
-  return free(2 ** 31 / 10 + 1, LAST_LARGE_BASE_ID);
+  return allocateBaseId(2 ** 31 / 10 + 1, LAST_LARGE_BASE_ID);
 }
 
 /** Returns the number in the name of a hot restart socket. Envoy sign-extends it from 32 to 64 bits. */
-export function socketNumber(baseId: number, slot: number): bigint {
-  return BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId * 10 + slot)));
+export function socketNumber(baseId: number, socketIndex: number): bigint {
+  return BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId * 10 + socketIndex)));
 }
 
-function free(first: number, last: number): number {
+function allocateBaseId(first: number, last: number): number {
   while (true) {
     const baseId = Math.floor(first + Math.random() * (last - first));
     if (handedOut.has(baseId) || hasSegment(baseId) || domainSockets(baseId).length > 0) continue;
@@ -59,12 +59,12 @@ export function removeSegment(baseId: number): void {
 /** Lists the abstract sockets of a base id, without their NUL padding, such as `envoy_domain_socket_parent_70`. */
 export function domainSockets(baseId: number): string[] {
   const own = /@(envoy_domain_socket_(?:udp_)?(?:parent|child)_(\d+))/;
-  const slots = new Set([0, 1, 2].map((slot) => String(socketNumber(baseId, slot))));
+  const numbers = new Set([0, 1, 2].map((socketIndex) => String(socketNumber(baseId, socketIndex))));
   // Deduplicate, because connections accepted by a fake Envoy are listed under the listener's name too.
   const names = new Set<string>();
   for (const line of Deno.readTextFileSync("/proc/net/unix").split("\n")) {
     const match = own.exec(line);
-    if (match?.[1] !== undefined && slots.has(match[2]!)) names.add(match[1]);
+    if (match?.[1] !== undefined && numbers.has(match[2]!)) names.add(match[1]);
   }
   return [...names].sort();
 }

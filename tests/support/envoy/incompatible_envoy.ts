@@ -6,7 +6,7 @@ import { envoyPath } from "./envoys.ts";
  *
  * @param start Shell command that the wrapper runs when it is started to serve traffic.
  */
-export function installIncompatible(path: string, start = `exec ${envoyPath("1.39.3")} "$@"`): string {
+export function installIncompatibleEnvoy(path: string, start = `exec ${envoyPath("1.39.3")} "$@"`): string {
   const draft = `${path}.new`;
   Deno.writeTextFileSync(
     draft,

@@ -7,7 +7,7 @@ import { freePort } from "../ports.ts";
  *
  * epochd's address check skips listeners that have socket options, because it cannot know their effect.
  */
-export function unbindable(): Partial<BootstrapOptions> {
+export function unbindableListenerOptions(): Partial<BootstrapOptions> {
   return {
     extraListenPorts: [freePort()],
     change: (it) => {

@@ -14,7 +14,7 @@ interface AdminSetup {
   readonly flags: FakeFlags;
   readonly bootstrap: string;
   readonly behaviour: () => FakeBehaviour;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
   /** Called before the response is sent, so a client that has the response can rely on the request being recorded. */
   readonly onRequest: (method: string, path: string) => void;
   /** Called after the response to `/quitquitquit` has been sent. */
@@ -49,7 +49,7 @@ export class FakeAdmin {
     try {
       admin.#listener = "path" in address ? listenUnix(address.path) : Deno.listen(address);
     } catch (error) {
-      setup.say(String(error));
+      setup.log(String(error));
       return undefined;
     }
     admin.#accepting = admin.#accept(admin.#listener);
@@ -66,7 +66,7 @@ export class FakeAdmin {
   async #accept(listener: Deno.Listener): Promise<void> {
     // The loop finishes when the listener is closed.
     for await (const conn of listener) {
-      this.#answerAll(conn).catch(() => {}).finally(() => {
+      this.#serveConnection(conn).catch(() => {}).finally(() => {
         try {
           conn.close();
         } catch { /* the client already closed the connection */ }
@@ -74,7 +74,7 @@ export class FakeAdmin {
     }
   }
 
-  async #answerAll(conn: Deno.Conn): Promise<void> {
+  async #serveConnection(conn: Deno.Conn): Promise<void> {
     const decoder = new TextDecoder();
     const encoder = new TextEncoder();
     const bytes = new Uint8Array(8192);
@@ -96,7 +96,7 @@ export class FakeAdmin {
 
       const [method = "", target = ""] = head.split(" ", 2);
       const url = new URL(target, "http://admin");
-      const { status, body, type = "text/plain; charset=UTF-8" } = this.#answer(method, url);
+      const { status, body, type = "text/plain; charset=UTF-8" } = this.#route(method, url);
       if (status === 200) this.setup.onRequest(method, url.pathname + url.search);
       const close = /^connection: *close/im.test(head);
       const payload = encoder.encode(body);
@@ -114,7 +114,7 @@ export class FakeAdmin {
     }
   }
 
-  #answer(method: string, url: URL): { status: number; body: string; type?: string } {
+  #route(method: string, url: URL): { status: number; body: string; type?: string } {
     if (POST_ONLY.has(url.pathname) && method !== "POST") {
       return { status: 405, body: `Method ${method} not allowed, POST required.` };
     }
@@ -122,7 +122,7 @@ export class FakeAdmin {
       case "/server_info":
         return { status: 200, body: this.setup.behaviour().serverInfo ?? this.#serverInfo(), type: "application/json" };
       case "/ready":
-        return { status: this.#shownState() === "LIVE" ? 200 : 503, body: `${this.#shownState()}\n` };
+        return { status: this.#reportedState() === "LIVE" ? 200 : 503, body: `${this.#reportedState()}\n` };
       case "/stats":
         return { status: 200, body: this.#stats(url.searchParams) };
       case "/healthcheck/fail":
@@ -138,7 +138,7 @@ export class FakeAdmin {
     }
   }
 
-  #shownState(): string {
+  #reportedState(): string {
     return this.#failing ? "DRAINING" : this.state;
   }
 
@@ -148,7 +148,7 @@ export class FakeAdmin {
     const uptime = `${Math.floor((Date.now() - STARTED_MS) / 1000)}s`;
     const info = {
       version: `${"0".repeat(40)}/${version}/Clean/RELEASE/BoringSSL`,
-      state: this.#shownState(),
+      state: this.#reportedState(),
       uptime_current_epoch: uptime,
       uptime_all_epochs: uptime,
       hot_restart_version: hotRestartVersion,
@@ -174,7 +174,7 @@ export class FakeAdmin {
       "server.concurrency": this.setup.flags.concurrency,
       "server.hot_restart_epoch": this.setup.epoch,
       "server.hot_restart_generation": this.setup.epoch + 1,
-      "server.live": this.#shownState() === "LIVE" ? 1 : 0,
+      "server.live": this.#reportedState() === "LIVE" ? 1 : 0,
       "server.total_connections": 0,
       ...this.setup.behaviour().stats,
     };

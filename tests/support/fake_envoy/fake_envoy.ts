@@ -8,7 +8,7 @@
  */
 import { until } from "../until.ts";
 
-export type Ending =
+export type ExitSpec =
   | { readonly code: number }
   /** The fake sends itself this signal. SIGKILL simulates the OOM killer, and SIGABRT a panic. */
   | { readonly signal: Deno.Signal };
@@ -29,7 +29,7 @@ export interface FakeBehaviour {
    * - `after_admin`: the parent's admin interface is closed and the fake's own is listening.
    * - `after_live`: the fake is LIVE and the parent is draining.
    */
-  readonly dieAt?: Ending & {
+  readonly dieAt?: ExitSpec & {
     readonly moment: "before_init" | "after_admin" | "after_live";
     readonly afterMs?: number;
   };
@@ -80,7 +80,7 @@ export interface FakeEnvoy {
    * Replaces the configured behaviour, including that of running fakes. Delays that have already started are
    * unaffected.
    */
-  behave(behaviours: FakeBehaviours): void;
+  setBehaviour(behaviours: FakeBehaviours): void;
   records(): FakeRecord[];
   recordsOf<K extends FakeRecord["kind"]>(kind: K, epoch?: number): RecordOf<K>[];
   /** Waits until at least `count` records of this kind exist, and returns them. */
@@ -93,17 +93,17 @@ export function fakeEnvoy(directory: string, behaviours: FakeBehaviours = {}, na
   const behaviourPath = `${path}.behaviour.json`;
   const recordPath = `${path}.records.jsonl`;
   const program = decodeURIComponent(new URL("./main.ts", import.meta.url).pathname);
-  const behave = (next: FakeBehaviours) => {
+  const setBehaviour = (next: FakeBehaviours) => {
     Deno.writeTextFileSync(`${behaviourPath}.draft`, JSON.stringify(next));
     Deno.renameSync(`${behaviourPath}.draft`, behaviourPath);
   };
-  behave(behaviours);
+  setBehaviour(behaviours);
   Deno.writeTextFileSync(recordPath, "");
   // Pin DENO_DIR: the supervisor may give its child a different environment, and a cold cache adds a second to startup.
   const lines = [
     "#!/bin/sh",
-    `export DENO_DIR=${quoted(denoDir())} DENO_NO_UPDATE_CHECK=1`,
-    `exec ${quoted(Deno.execPath())} run -A --quiet --no-lock ${quoted(program)} ${quoted(path)} "$@"`,
+    `export DENO_DIR=${shellQuote(denoDir())} DENO_NO_UPDATE_CHECK=1`,
+    `exec ${shellQuote(Deno.execPath())} run -A --quiet --no-lock ${shellQuote(program)} ${shellQuote(path)} "$@"`,
   ];
   Deno.writeTextFileSync(path, lines.join("\n") + "\n");
   Deno.chmodSync(path, 0o755);
@@ -116,7 +116,7 @@ export function fakeEnvoy(directory: string, behaviours: FakeBehaviours = {}, na
     );
   return {
     path,
-    behave,
+    setBehaviour,
     records,
     recordsOf,
     untilRecord(kind, epoch, count = 1) {
@@ -132,6 +132,6 @@ function denoDir(): string {
   return Deno.env.get("DENO_DIR") ?? `${Deno.env.get("HOME") ?? "/root"}/.cache/deno`;
 }
 
-function quoted(text: string): string {
+function shellQuote(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`;
 }

@@ -6,10 +6,10 @@
  *
  * @module
  */
-import type { Ending, FakeBehaviour, FakeBehaviours, FakeRecord } from "./fake_envoy.ts";
+import type { ExitSpec, FakeBehaviour, FakeBehaviours, FakeRecord } from "./fake_envoy.ts";
 import { FakeAdmin } from "./admin.ts";
 import { parseArguments, usageError } from "./args.ts";
-import { ChildSide, holdSockets, ParentSide, Segment } from "./restart.ts";
+import { bindSockets, ChildSide, ParentSide, Segment } from "./restart.ts";
 
 const [wrapper = "", ...argv] = Deno.args;
 const encoder = new TextEncoder();
@@ -25,19 +25,19 @@ function record(body: Body<FakeRecord>): void {
   file.writeSync(encoder.encode(line));
 }
 
-function behaviour(): FakeBehaviour {
+function readBehaviour(): FakeBehaviour {
   const { epochs, ...all }: FakeBehaviours = JSON.parse(Deno.readTextFileSync(`${wrapper}.behaviour.json`));
   return { ...all, ...epochs?.[epoch] };
 }
 
-function say(text: string): void {
+function log(text: string): void {
   try {
     Deno.stderr.writeSync(encoder.encode(`${text}\n`));
   } catch { /* nothing reads stderr any more */ }
 }
 
-function end(ending: Ending, why: string): never {
-  say(`[fake envoy ${epoch}] ${why}`);
+function exit(ending: ExitSpec, why: string): never {
+  log(`[fake envoy ${epoch}] ${why}`);
   record({ kind: "end", ...ending, why });
   if ("signal" in ending) {
     Deno.kill(Deno.pid, ending.signal);
@@ -47,25 +47,25 @@ function end(ending: Ending, why: string): never {
   Deno.exit(ending.code);
 }
 
-function after(ms: number | "never"): Promise<void> {
+function delay(ms: number | "never"): Promise<void> {
   // A pending promise alone does not keep the process alive, so start an interval timer.
   if (ms === "never") return new Promise(() => setInterval(() => {}, 1_000_000));
   return ms === 0 ? Promise.resolve() : new Promise((resolve) => setTimeout(resolve, ms));
 }
 
 async function dieIfAt(moment: "before_init" | "after_admin" | "after_live"): Promise<void> {
-  const { dieAt } = behaviour();
+  const { dieAt } = readBehaviour();
   if (dieAt?.moment !== moment) return;
-  if (dieAt.afterMs !== undefined) await after(dieAt.afterMs);
-  end("signal" in dieAt ? { signal: dieAt.signal } : { code: dieAt.code }, `configured to die at ${moment}`);
+  if (dieAt.afterMs !== undefined) await delay(dieAt.afterMs);
+  exit("signal" in dieAt ? { signal: dieAt.signal } : { code: dieAt.code }, `configured to die at ${moment}`);
 }
 
 function readBootstrap(path: string | undefined): string {
-  if (path === undefined) end({ code: 1 }, "At least one of --config-path or --config-yaml should be non-empty");
+  if (path === undefined) exit({ code: 1 }, "At least one of --config-path or --config-yaml should be non-empty");
   try {
     return Deno.readTextFileSync(path);
   } catch {
-    end({ code: 1 }, `unable to read file: ${path}`);
+    exit({ code: 1 }, `unable to read file: ${path}`);
   }
 }
 
@@ -84,70 +84,70 @@ async function serve(): Promise<void> {
     Deno.addSignalListener(signal, () => {
       record({ kind: "signal", signal });
       const ends = signal === "SIGTERM" || signal === "SIGINT";
-      if (ends && behaviour().ignoreTerm !== true) end({ code: 0 }, `caught ${signal}`);
+      if (ends && readBehaviour().ignoreTerm !== true) exit({ code: 0 }, `caught ${signal}`);
     });
   }
   dieWithParent();
   // Record the start only now, because a test that sees the record may immediately signal this process or kill its
   // parent.
   record({ kind: "start", argv, env: Deno.env.toObject(), bootstrap });
-  const { stderr } = behaviour();
-  if (stderr !== undefined) say(stderr);
+  const { stderr } = readBehaviour();
+  if (stderr !== undefined) log(stderr);
 
-  const sockets = holdSockets(flags.baseId, epoch);
-  if (sockets === undefined) end({ code: 1 }, "unable to bind domain socket, errno=98 (see --base-id option)");
+  const sockets = bindSockets(flags.baseId, epoch);
+  if (sockets === undefined) exit({ code: 1 }, "unable to bind domain socket, errno=98 (see --base-id option)");
   const segment = Segment.attach(flags.baseId, epoch);
-  if (segment === undefined) end({ signal: "SIGABRT" }, "cannot open shared memory region, errno=2");
-  if (segment.initializing) end({ code: 1 }, "previous envoy process is still initializing");
+  if (segment === undefined) exit({ signal: "SIGABRT" }, "cannot open shared memory region, errno=2");
+  if (segment.initializing) exit({ code: 1 }, "previous envoy process is still initializing");
   segment.initializing = true;
   await dieIfAt("before_init");
 
   const parent = epoch === 0 ? undefined : await ChildSide.connect(flags.baseId, epoch - 1);
-  if (epoch > 0 && parent === undefined && !flags.skipOnNoParent) end({ signal: "SIGABRT" }, "no parent, errno=111");
-  parent?.onLost(() => end({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
-  await parent?.ask("shutdown_admin");
+  if (epoch > 0 && parent === undefined && !flags.skipOnNoParent) exit({ signal: "SIGABRT" }, "no parent, errno=111");
+  parent?.onLost(() => exit({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
+  await parent?.request("shutdown_admin");
 
   const admin = FakeAdmin.start({
     epoch,
     flags,
     bootstrap,
-    behaviour,
-    say,
+    behaviour: readBehaviour,
+    log,
     onRequest: (method, path) => record({ kind: "admin", method, path }),
-    onQuit: () => end({ code: 0 }, "received /quitquitquit"),
+    onQuit: () => exit({ code: 0 }, "received /quitquitquit"),
   });
-  if (admin === undefined) end({ code: 1 }, "cannot bind the admin address: Address already in use");
+  if (admin === undefined) exit({ code: 1 }, "cannot bind the admin address: Address already in use");
   record({ kind: "admin_up" });
   ParentSide.serve(sockets.parent, async (what) => {
     record({ kind: "asked_by_child", what });
     if (what === "shutdown_admin") {
       // As in Envoy, when epoch N+2 starts, epoch N is terminated immediately, even if it still has connections.
-      await parent?.ask("terminate");
+      await parent?.request("terminate");
       await admin.stopListening();
     }
-    if (what === "terminate") queueMicrotask(() => end({ code: 0 }, "terminated by the successor"));
+    if (what === "terminate") queueMicrotask(() => exit({ code: 0 }, "terminated by the successor"));
   });
   await dieIfAt("after_admin");
 
-  await after(behaviour().liveAfterMs ?? 20);
+  await delay(readBehaviour().liveAfterMs ?? 20);
   segment.initializing = false;
   admin.state = "LIVE";
   record({ kind: "live" });
-  await parent?.ask("drain");
+  await parent?.request("drain");
   await dieIfAt("after_live");
-  await after(flags.parentShutdownTimeS * 1000);
-  await parent?.ask("terminate");
+  await delay(flags.parentShutdownTimeS * 1000);
+  await parent?.request("terminate");
 }
 
 switch (parsed.kind) {
   case "usage":
-    say(usageError(parsed));
+    log(usageError(parsed));
     Deno.exit(1);
     break;
   case "version": {
     record({ kind: "version", argv });
-    const { version = "1.40.0", hotRestartVersion = "11.104", versionAfterMs = 0 } = behaviour();
-    await after(versionAfterMs);
+    const { version = "1.40.0", hotRestartVersion = "11.104", versionAfterMs = 0 } = readBehaviour();
+    await delay(versionAfterMs);
     const text = `\n${wrapper}  version: ${"0".repeat(40)}/${version}/Clean/RELEASE/BoringSSL\n\n`;
     Deno.stdout.writeSync(encoder.encode(parsed.hotRestart ? `${hotRestartVersion}\n` : text));
     break;
@@ -155,9 +155,9 @@ switch (parsed.kind) {
   case "validate": {
     const bootstrap = readBootstrap(parsed.configPath);
     record({ kind: "validate", argv, bootstrap });
-    const { code = 0, stderr, afterMs = 0 } = behaviour().validate ?? {};
-    await after(afterMs);
-    if (stderr !== undefined) say(stderr);
+    const { code = 0, stderr, afterMs = 0 } = readBehaviour().validate ?? {};
+    await delay(afterMs);
+    if (stderr !== undefined) log(stderr);
     if (code === 0) Deno.stdout.writeSync(encoder.encode(`configuration '${parsed.configPath}' OK\n`));
     Deno.exit(code);
     break;

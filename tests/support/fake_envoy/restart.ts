@@ -50,7 +50,7 @@ export class Segment {
 }
 
 /** Binds this epoch's hot restart sockets until the process exits. Returns undefined if one of the names is in use. */
-export function holdSockets(baseId: number, epoch: number): { readonly parent: Deno.UnixListener } | undefined {
+export function bindSockets(baseId: number, epoch: number): { readonly parent: Deno.UnixListener } | undefined {
   try {
     for (const role of ["child", "udp_child", "udp_parent"]) {
       Deno.listen({ transport: "unix", path: socketName(role, baseId, epoch) });
@@ -64,9 +64,9 @@ export function holdSockets(baseId: number, epoch: number): { readonly parent: D
 
 /** The child's connection to its parent, over which it sends hot restart requests. */
 export class ChildSide {
-  #lost = () => {};
-  #mayGo = false;
-  readonly #answers: (() => void)[] = [];
+  #onLost = () => {};
+  #terminateSent = false;
+  readonly #pendingResponses: (() => void)[] = [];
 
   private constructor(readonly conn: Deno.UnixConn) {}
 
@@ -74,7 +74,7 @@ export class ChildSide {
     try {
       const path = socketName("parent", baseId, parentEpoch);
       const child = new ChildSide(await Deno.connect({ transport: "unix", path }));
-      child.#readAnswers();
+      child.#readResponses();
       return child;
     } catch {
       return undefined;
@@ -83,47 +83,47 @@ export class ChildSide {
 
   /** Registers a callback for the case that the parent exits before it was sent `terminate`. */
   onLost(lost: () => void): void {
-    this.#lost = lost;
+    this.#onLost = lost;
   }
 
-  async ask(what: "shutdown_admin" | "drain" | "terminate"): Promise<void> {
-    if (this.#mayGo) return;
-    if (what === "terminate") this.#mayGo = true;
-    const answered = new Promise<void>((resolve) => this.#answers.push(resolve));
+  async request(what: "shutdown_admin" | "drain" | "terminate"): Promise<void> {
+    if (this.#terminateSent) return;
+    if (what === "terminate") this.#terminateSent = true;
+    const responded = new Promise<void>((resolve) => this.#pendingResponses.push(resolve));
     try {
       await this.conn.write(new TextEncoder().encode(`${what}\n`));
     } catch {
-      return this.#ended();
+      return this.#onDisconnect();
     }
-    await answered;
+    await responded;
   }
 
-  async #readAnswers(): Promise<void> {
+  async #readResponses(): Promise<void> {
     const bytes = new Uint8Array(64);
     try {
       while (true) {
         const count = await this.conn.read(bytes);
         if (count === null) break;
         // Each response is a single byte.
-        for (let i = 0; i < count; i++) this.#answers.shift()?.();
+        for (let i = 0; i < count; i++) this.#pendingResponses.shift()?.();
       }
     } catch { /* treat a read error like EOF */ }
-    this.#ended();
+    this.#onDisconnect();
   }
 
-  #ended(): void {
-    if (!this.#mayGo) this.#lost();
-    for (const answer of this.#answers.splice(0)) answer();
+  #onDisconnect(): void {
+    if (!this.#terminateSent) this.#onLost();
+    for (const answer of this.#pendingResponses.splice(0)) answer();
   }
 }
 
 /** Serves hot restart requests from children. A parent can have several in turn if earlier ones fail. */
 export class ParentSide {
-  static async serve(listener: Deno.UnixListener, onAsked: (what: string) => Promise<void>): Promise<void> {
-    for await (const conn of listener) ParentSide.#hear(conn, onAsked).catch(() => {});
+  static async serve(listener: Deno.UnixListener, onRequest: (what: string) => Promise<void>): Promise<void> {
+    for await (const conn of listener) ParentSide.#serveChild(conn, onRequest).catch(() => {});
   }
 
-  static async #hear(conn: Deno.UnixConn, onAsked: (what: string) => Promise<void>): Promise<void> {
+  static async #serveChild(conn: Deno.UnixConn, onRequest: (what: string) => Promise<void>): Promise<void> {
     let text = "";
     const decoder = new TextDecoder();
     const bytes = new Uint8Array(256);
@@ -132,7 +132,7 @@ export class ParentSide {
       if (count === null) return;
       text += decoder.decode(bytes.subarray(0, count));
       for (let at = text.indexOf("\n"); at >= 0; at = text.indexOf("\n")) {
-        await onAsked(text.slice(0, at));
+        await onRequest(text.slice(0, at));
         text = text.slice(at + 1);
         await conn.write(new Uint8Array([1]));
       }

@@ -9,22 +9,22 @@ import { tempDir } from "../tempdir.ts";
 import { until, within } from "../until.ts";
 
 /** Returns why browser tests must be skipped, or undefined if Chromium is installed. */
-export function chromiumObstacle(): string | undefined {
-  return debianProgram("chromium").obstacle;
+export function chromiumSkipReason(): string | undefined {
+  return debianProgram("chromium").skipReason;
 }
 
 export interface Browser extends AsyncDisposable {
-  go(url: string): Promise<void>;
+  navigate(url: string): Promise<void>;
   /** Evaluates a JavaScript expression in the page and returns its JSON-serialisable result. */
-  value<T>(expression: string): Promise<T>;
+  evaluate<T>(expression: string): Promise<T>;
   /** Uncaught exceptions and browser log entries, such as Content Security Policy violations. */
-  readonly complaints: readonly string[];
+  readonly errors: readonly string[];
   /** URLs of all requests that the page has sent. */
   readonly requests: readonly string[];
   screenshot(path: string, scheme: "light" | "dark"): Promise<void>;
 }
 
-type Answer = { readonly result?: Record<string, unknown>; readonly error?: { readonly message: string } };
+type DevToolsResponse = { readonly result?: Record<string, unknown>; readonly error?: { readonly message: string } };
 
 export async function openBrowser(size = { width: 1280, height: 1500 }): Promise<Browser> {
   const profile = tempDir();
@@ -70,7 +70,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   await within("the DevTools WebSocket to open", new Promise((resolve) => socket.onopen = resolve));
   const complaints: string[] = [];
   const requests: string[] = [];
-  const waiting = new Map<number, (answer: Answer) => void>();
+  const waiting = new Map<number, (answer: DevToolsResponse) => void>();
   const loads = new Set<() => void>();
   let last = 0;
   socket.onmessage = ({ data }) => {
@@ -89,7 +89,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
     const id = ++last;
     const answer = await within(
       method,
-      new Promise<Answer>((resolve) => {
+      new Promise<DevToolsResponse>((resolve) => {
         waiting.set(id, resolve);
         socket.send(JSON.stringify({ id, method, params }));
       }),
@@ -100,15 +100,15 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   };
   for (const domain of ["Page", "Runtime", "Log", "Network"]) await send(`${domain}.enable`);
   return {
-    complaints,
+    errors: complaints,
     requests,
-    async go(url) {
+    async navigate(url) {
       const loaded = new Promise<void>((resolve) => loads.add(resolve));
       await send("Page.navigate", { url });
       await within(`${url} to load`, loaded);
       loads.clear();
     },
-    async value(expression) {
+    async evaluate(expression) {
       const { result, exceptionDetails } = await send("Runtime.evaluate", {
         expression,
         awaitPromise: true,
@@ -144,10 +144,10 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
 }
 
 /** Forwards a local TCP port to a unix socket, like `ssh -L`. */
-export function forwardTo(path: string): Disposable & { readonly port: number } {
+export function forwardPortToSocket(path: string): Disposable & { readonly port: number } {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const open = new Set<Deno.Conn>();
-  const pass = async (from: Deno.Conn, to: Deno.Conn) => {
+  const pipe = async (from: Deno.Conn, to: Deno.Conn) => {
     try {
       const buffer = new Uint8Array(16_384);
       for (let count = await from.read(buffer); count !== null; count = await from.read(buffer)) {
@@ -172,8 +172,8 @@ export function forwardTo(path: string): Disposable & { readonly port: number } 
         continue;
       }
       open.add(near).add(far);
-      void pass(near, far);
-      void pass(far, near);
+      void pipe(near, far);
+      void pipe(far, near);
     }
   })();
   return {

@@ -9,7 +9,7 @@ export interface Collector extends AsyncDisposable {
   readonly posts: readonly { readonly path: string; readonly headers: Headers; readonly body: Json }[];
   /** Returns all spans received so far, with their attributes converted to an object. */
   spans(): readonly CollectedSpan[];
-  answer: () => Response | Promise<Response>;
+  respond: () => Response | Promise<Response>;
 }
 
 // deno-lint-ignore no-explicit-any
@@ -29,7 +29,7 @@ export function startCollector(): Collector {
   const posts: { path: string; headers: Headers; body: Json }[] = [];
   const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, async (request) => {
     posts.push({ path: new URL(request.url).pathname, headers: request.headers, body: await request.json() });
-    return await collector.answer();
+    return await collector.respond();
   });
   const collector: Collector = {
     endpoint: `http://127.0.0.1:${server.addr.port}`,
@@ -42,7 +42,7 @@ export function startCollector(): Collector {
           span.attributes.map(({ key, value }: Json) => [key, value.stringValue ?? value.intValue]),
         ),
       })),
-    answer: () => new Response("{}"),
+    respond: () => new Response("{}"),
     [Symbol.asyncDispose]: () => server.shutdown(),
   };
   return collector;

@@ -6,7 +6,7 @@
 
 import { freePort } from "../ports.ts";
 
-export type Trouble =
+export type LockServerFault =
   /** The server processes the request and grants the lock, but the response is lost. */
   | "loses_answers"
   /** A proxy responds with 503 because the server behind it is down. */
@@ -16,7 +16,7 @@ export type Trouble =
   /** A proxy rejects requests with 429. */
   | "rate_limited";
 
-export interface Asked {
+export interface LockRequest {
   readonly operation: string;
   readonly id: string;
   readonly group: string;
@@ -25,13 +25,13 @@ export interface Asked {
 export class FleetLockServer implements AsyncDisposable {
   readonly port = freePort();
   readonly holders = new Set<string>();
-  readonly asked: Asked[] = [];
+  readonly requests: LockRequest[] = [];
   /** The largest number of nodes that have held a lock at the same time. */
-  most = 0;
-  trouble: Trouble | undefined;
+  maxHolders = 0;
+  fault: LockServerFault | undefined;
   #server: Deno.HttpServer | undefined;
 
-  constructor(readonly places = 1) {
+  constructor(readonly capacity = 1) {
     this.start();
   }
 
@@ -42,7 +42,7 @@ export class FleetLockServer implements AsyncDisposable {
   start(): void {
     this.#server = Deno.serve(
       { port: this.port, hostname: "127.0.0.1", onListen: () => {} },
-      (request) => this.#answer(request),
+      (request) => this.#handle(request),
     );
   }
 
@@ -55,28 +55,28 @@ export class FleetLockServer implements AsyncDisposable {
     await this.stop();
   }
 
-  async #answer(request: Request): Promise<Response> {
+  async #handle(request: Request): Promise<Response> {
     const { pathname } = new URL(request.url);
     const operation = /^\/base\/v1\/(pre-reboot|steady-state)$/.exec(pathname)?.[1];
     const body = await request.text();
     if (operation === undefined || request.method !== "POST") return new Response("not found", { status: 404 });
     if (request.headers.get("fleet-lock-protocol") !== "true") return new Response("wrong header", { status: 400 });
-    if (this.trouble === "rate_limited") return new Response("slow down", { status: 429 });
-    if (this.trouble === "no_server") return new Response("", { status: 503 });
-    if (this.trouble === "no_etcd") return new Response("context deadline exceeded\n", { status: 500 });
+    if (this.fault === "rate_limited") return new Response("slow down", { status: 429 });
+    if (this.fault === "no_server") return new Response("", { status: 503 });
+    if (this.fault === "no_etcd") return new Response("context deadline exceeded\n", { status: 500 });
     const { client_params: { id, group } } = JSON.parse(body);
-    this.asked.push({ operation, id, group });
-    const refusal = operation === "pre-reboot" ? this.#take(id) : void this.holders.delete(id);
-    if (this.trouble === "loses_answers") return new Response("", { status: 504 });
+    this.requests.push({ operation, id, group });
+    const refusal = operation === "pre-reboot" ? this.#acquire(id) : void this.holders.delete(id);
+    if (this.fault === "loses_answers") return new Response("", { status: 504 });
     return refusal === undefined ? new Response(null, { status: 200 }) : new Response(`${refusal}\n`, { status: 500 });
   }
 
-  #take(id: string): string | undefined {
-    if (!this.holders.has(id) && this.holders.size >= this.places) {
-      return `all ${this.places} semaphore slots currently locked`;
+  #acquire(id: string): string | undefined {
+    if (!this.holders.has(id) && this.holders.size >= this.capacity) {
+      return `all ${this.capacity} semaphore slots currently locked`;
     }
     this.holders.add(id);
-    this.most = Math.max(this.most, this.holders.size);
+    this.maxHolders = Math.max(this.maxHolders, this.holders.size);
     return undefined;
   }
 }

@@ -19,7 +19,7 @@ export interface NotifyPeer extends AsyncDisposable {
 }
 
 /** Starts the listener. It is written in Python because Deno before 2.9 has no abstract datagram sockets. */
-export async function notifyPeer(address: string): Promise<NotifyPeer> {
+export async function startNotifyPeer(address: string): Promise<NotifyPeer> {
   const script = decodeURIComponent(new URL("notify_peer.py", import.meta.url).pathname);
   const child = new Deno.Command("python3", { args: [script, address], stdin: "null", stdout: "piped" }).spawn();
   const notices: Notice[] = [];
@@ -30,9 +30,9 @@ export async function notifyPeer(address: string): Promise<NotifyPeer> {
       const lines = `${rest}${text}`.split("\n");
       rest = lines.pop()!;
       for (const line of lines) {
-        const said = JSON.parse(line);
-        if ("listening" in said) isListening = true;
-        else notices.push(said);
+        const message = JSON.parse(line);
+        if ("listening" in message) isListening = true;
+        else notices.push(message);
       }
     }
   })();

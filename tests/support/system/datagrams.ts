@@ -19,7 +19,7 @@ export class DatagramSocket implements AsyncDisposable {
   readonly #writer: WritableStreamDefaultWriter<Uint8Array>;
   readonly #read: Promise<void>;
   #sent = 0;
-  #answered = 0;
+  #acknowledged = 0;
   #isBound = false;
 
   /**
@@ -38,7 +38,7 @@ export class DatagramSocket implements AsyncDisposable {
     this.#read = this.#collect();
   }
 
-  async bound(): Promise<this> {
+  async untilBound(): Promise<this> {
     await until("the socket is bound", () => this.#isBound);
     return this;
   }
@@ -46,8 +46,8 @@ export class DatagramSocket implements AsyncDisposable {
   /** Sends a datagram. Resolves once the kernel has accepted or rejected it. */
   async send(bytes: Uint8Array): Promise<void> {
     const count = ++this.#sent;
-    await this.#writer.write(new TextEncoder().encode(`${hexOf(bytes)}\n`));
-    await until("the datagram is sent", () => this.#answered >= count, { everyMs: 2 });
+    await this.#writer.write(new TextEncoder().encode(`${toHex(bytes)}\n`));
+    await until("the datagram is sent", () => this.#acknowledged >= count, { everyMs: 2 });
   }
 
   async #collect(): Promise<void> {
@@ -57,7 +57,7 @@ export class DatagramSocket implements AsyncDisposable {
       rest = lines.pop() ?? "";
       for (const line of lines) {
         if (line === "bound") this.#isBound = true;
-        else if (line.startsWith("sent ")) this.#answered++;
+        else if (line.startsWith("sent ")) this.#acknowledged++;
         else this.received.push(JSON.parse(line) as Datagram);
       }
     }
@@ -70,10 +70,10 @@ export class DatagramSocket implements AsyncDisposable {
   }
 }
 
-export function hexOf(bytes: Uint8Array): string {
+export function toHex(bytes: Uint8Array): string {
   return [...bytes].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-export function bytesOf(hex: string): Uint8Array<ArrayBuffer> {
+export function fromHex(hex: string): Uint8Array<ArrayBuffer> {
   return Uint8Array.from({ length: hex.length / 2 }, (_, at) => parseInt(hex.slice(2 * at, 2 * at + 2), 16));
 }

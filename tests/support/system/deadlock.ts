@@ -23,6 +23,9 @@ while os.WIFSTOPPED(os.waitpid(pid, 0)[1]):
 /** Stops the main thread of `pid` and resolves once it has stopped. Disposing the result resumes the thread. */
 export async function deadlock(pid: number): Promise<AsyncDisposable> {
   const tracer = new Deno.Command("python3", { args: ["-c", TRACER, `${pid}`], stdin: "null" }).spawn();
-  await until(`the main thread of process ${pid} is stopped`, () => /^State:\tt/m.test(Deno.readTextFileSync(`/proc/${pid}/status`)));
+  await until(
+    `the main thread of process ${pid} is stopped`,
+    () => /^State:\tt/m.test(Deno.readTextFileSync(`/proc/${pid}/status`)),
+  );
   return tracer;
 }

@@ -13,7 +13,7 @@ export interface GoOptions {
 }
 
 /** Runs `go` and returns its stdout. On failure, throws an error with the last line of its stderr. */
-export async function go(args: readonly string[], { cwd = "/", env = {} }: GoOptions = {}): Promise<string> {
+export async function runGo(args: readonly string[], { cwd = "/", env = {} }: GoOptions = {}): Promise<string> {
   const { success, stdout, stderr } = await new Deno.Command("go", {
     args: [...args],
     cwd,
@@ -28,7 +28,7 @@ export async function go(args: readonly string[], { cwd = "/", env = {} }: GoOpt
 }
 
 /** Runs `build` and returns the reason to skip the tests if it fails, or undefined if it succeeds. */
-export async function goObstacle(build: () => Promise<unknown>): Promise<string | undefined> {
+export async function goSkipReason(build: () => Promise<unknown>): Promise<string | undefined> {
   try {
     await build();
     return undefined;

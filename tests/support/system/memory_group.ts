@@ -5,16 +5,16 @@
  */
 import { until } from "../until.ts";
 
-export interface MemoryGroup extends AsyncDisposable {
+export interface MemoryCgroup extends AsyncDisposable {
   /** Command prefix that runs a program inside the cgroup. */
-  readonly enter: readonly [string, ...string[]];
+  readonly commandPrefix: readonly [string, ...string[]];
   /** Sets the cgroup's memory limit to its current usage plus `bytes`. */
-  limitAbove(bytes: number): void;
+  limitAboveUsage(bytes: number): void;
   /** Returns the number of OOM kills in the cgroup. */
-  kills(): number;
+  oomKills(): number;
 }
 
-const PLACES = [
+const CGROUP_VERSIONS = [
   {
     root: "/sys/fs/cgroup/memory",
     limit: "memory.limit_in_bytes",
@@ -25,8 +25,8 @@ const PLACES = [
 ] as const;
 
 /** Creates the cgroup. Returns undefined if this user cannot write to a cgroup file system with a memory controller. */
-export function memoryGroup(): MemoryGroup | undefined {
-  for (const { root, limit, events, noSwap } of PLACES) {
+export function createMemoryCgroup(): MemoryCgroup | undefined {
+  for (const { root, limit, events, noSwap } of CGROUP_VERSIONS) {
     const dir = `${root}/epochd-test-${crypto.randomUUID().slice(0, 8)}`;
     try {
       Deno.mkdirSync(dir);
@@ -43,8 +43,8 @@ export function memoryGroup(): MemoryGroup | undefined {
     }
     const number = (file: string, field: string) => Number(new RegExp(`^${field} (\\d+)$`, "m").exec(read(file))![1]);
     return {
-      enter: ["sh", "-c", `echo $$ > ${dir}/cgroup.procs && exec "$@"`, "sh"],
-      limitAbove(bytes) {
+      commandPrefix: ["sh", "-c", `echo $$ > ${dir}/cgroup.procs && exec "$@"`, "sh"],
+      limitAboveUsage(bytes) {
         // Disable swap for the cgroup, or its processes would be swapped out instead of being OOM-killed.
         try {
           Deno.writeTextFileSync(`${dir}/${noSwap[0]}`, noSwap[1]);
@@ -54,7 +54,7 @@ export function memoryGroup(): MemoryGroup | undefined {
         const used = number("memory.stat", limit === "memory.max" ? "anon" : "rss");
         Deno.writeTextFileSync(`${dir}/${limit}`, String(used + bytes));
       },
-      kills: () => number(events, "oom_kill"),
+      oomKills: () => number(events, "oom_kill"),
       async [Symbol.asyncDispose]() {
         await until("the cgroup has no processes", () => read("cgroup.procs") === "");
         Deno.removeSync(dir);

@@ -13,7 +13,7 @@ export interface OtherUser extends AsyncDisposable {
 }
 
 /** Script prelude that drops root after the imports, because other users may be unable to read Python's library. */
-const DROP = `import json, os, socket, struct, sys, time
+const DROP_PRIVILEGES = `import json, os, socket, struct, sys, time
 if os.getuid() == 0:
   os.setgroups([])
   os.setresgid(${OTHER_UID}, ${OTHER_UID}, ${OTHER_UID})
@@ -21,21 +21,21 @@ if os.getuid() == 0:
 `;
 
 /** Runs a Python script as `nobody` without groups if the tests run as root, and as the current user otherwise. */
-export function asOtherUser(python: string, args: readonly string[]): OtherUser {
+export function runAsOtherUser(python: string, args: readonly string[]): OtherUser {
   const child = new Deno.Command("python3", {
-    args: ["-u", "-c", DROP + python, ...args],
+    args: ["-u", "-c", DROP_PRIVILEGES + python, ...args],
     cwd: "/",
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
   }).spawn();
-  let said = "";
+  let output = "";
   const read = Promise.all([child.stdout, child.stderr].map(async (stream) => {
-    for await (const text of stream.pipeThrough(new TextDecoderStream())) said += text;
+    for await (const text of stream.pipeThrough(new TextDecoderStream())) output += text;
   }));
-  const ended = child.status.then(({ code, signal }) => void (said += `\nended with ${signal ?? code}`));
+  const ended = child.status.then(({ code, signal }) => void (output += `\nended with ${signal ?? code}`));
   return {
-    output: () => said,
+    output: () => output,
     async [Symbol.asyncDispose]() {
       try {
         child.kill("SIGKILL");

@@ -4,7 +4,7 @@
  * @module
  */
 
-export interface ProcessFacts {
+export interface ProcessInfo {
   readonly pid: number;
   readonly parentPid: number;
   /** Process state from /proc/PID/stat, such as R, S, D, Z (zombie) or T (stopped). */
@@ -13,7 +13,7 @@ export interface ProcessFacts {
 }
 
 /** Reads /proc/PID/stat. Returns undefined if the process does not exist. */
-export function processFacts(pid: number): ProcessFacts | undefined {
+export function readProcessInfo(pid: number): ProcessInfo | undefined {
   const stat = readProc(pid, "stat");
   if (stat === undefined) return undefined;
   const fields = statFields(stat);
@@ -27,16 +27,16 @@ export function processFacts(pid: number): ProcessFacts | undefined {
 
 /** Returns whether the process exists and is not a zombie. */
 export function isAlive(pid: number): boolean {
-  const facts = processFacts(pid);
-  return facts !== undefined && facts.state !== "Z" && facts.state !== "X";
+  const info = readProcessInfo(pid);
+  return info !== undefined && info.state !== "Z" && info.state !== "X";
 }
 
-export function childrenOf(pid: number): ProcessFacts[] {
-  return allProcesses().filter((facts) => facts.parentPid === pid);
+export function childrenOf(pid: number): ProcessInfo[] {
+  return allProcesses().filter((info) => info.parentPid === pid);
 }
 
-export function zombiesOf(pid: number): ProcessFacts[] {
-  return childrenOf(pid).filter((facts) => facts.state === "Z");
+export function zombiesOf(pid: number): ProcessInfo[] {
+  return childrenOf(pid).filter((info) => info.state === "Z");
 }
 
 /** Returns the pids of running processes whose argv contains `flag` followed by `value`, such as `--base-id 7`. */
@@ -92,8 +92,8 @@ function allPids(): number[] {
   return pids;
 }
 
-function allProcesses(): ProcessFacts[] {
-  return allPids().map(processFacts).filter((facts) => facts !== undefined);
+function allProcesses(): ProcessInfo[] {
+  return allPids().map(readProcessInfo).filter((info) => info !== undefined);
 }
 
 /** Splits /proc/PID/stat after the process name, which may contain spaces and parentheses. Field 0 is the state. */
@@ -113,7 +113,7 @@ function readProc(pid: number, file: string): string | undefined {
  * Counts threads that are not waiting on a futex. This excludes idle threads in Deno's pool, which grows with bursts of
  * I/O.
  */
-export function occupiedThreadCount(pid: number): number {
+export function busyThreadCount(pid: number): number {
   const threads = [...Deno.readDirSync(`/proc/${pid}/task`)];
   return threads.filter(({ name }) => readProc(pid, `task/${name}/wchan`)?.includes("futex") === false).length;
 }

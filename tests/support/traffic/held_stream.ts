@@ -73,7 +73,7 @@ export function holdStream(options: HeldStreamOptions): HeldStream {
     } catch (error) {
       if (abandoned) return { kind: "abandoned", chunks: received };
       const detail = `${error instanceof Error ? error.message : String(error)}; ${received} of ${chunks} chunks came`;
-      return { kind: "broken", chunks: received, detail, failure: HttpFailure.of(error, "stream").kind };
+      return { kind: "broken", chunks: received, detail, failure: HttpFailure.from(error, "stream").kind };
     } finally {
       connection?.close();
       markOpened();

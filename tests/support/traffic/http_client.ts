@@ -29,7 +29,7 @@ export class HttpFailure extends Error {
   }
 
   /** Converts a Deno network error to an HttpFailure, and prefixes its message with `when`. */
-  static of(error: unknown, when: string): HttpFailure {
+  static from(error: unknown, when: string): HttpFailure {
     return asFailure(error, when);
   }
 }
@@ -97,7 +97,7 @@ export class HttpConnection implements Disposable {
   }
 
   /** Wraps an existing connection, such as a TLS connection. */
-  static over(conn: Deno.Conn, host: string): HttpConnection {
+  static wrap(conn: Deno.Conn, host: string): HttpConnection {
     return new HttpConnection(conn, host);
   }
 
@@ -272,7 +272,7 @@ export class HttpConnection implements Disposable {
  * Yields to the event loop so that pending socket events are processed. After this process has been starved of CPU,
  * timers fire before socket events, so a client could otherwise write to a connection that the server closed long ago.
  */
-export async function hearSockets(): Promise<void> {
+export async function processPendingSocketEvents(): Promise<void> {
   for (let turn = 0; turn < 2; turn++) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 

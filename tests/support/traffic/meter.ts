@@ -6,7 +6,7 @@
 import { type FailureKind, HttpFailure } from "./http_client.ts";
 import { LatencyHistogram, type LatencySummary } from "./latency.ts";
 
-export interface SeenFailure {
+export interface TrafficFailure {
   /** Time of the failure, relative to the start of the traffic. */
   readonly atMs: number;
   readonly kind: FailureKind | "broken_stream";
@@ -21,7 +21,7 @@ export interface TrafficReport {
   readonly failed: number;
   readonly failuresByKind: Readonly<Record<string, number>>;
   /** The first 20 failures of requests and streams. */
-  readonly failures: readonly SeenFailure[];
+  readonly failures: readonly TrafficFailure[];
   readonly streamsComplete: number;
   readonly streamsBroken: number;
   /** Streams that were still healthy and open when the traffic was stopped. */
@@ -47,7 +47,7 @@ const KEPT_FAILURES = 20;
 export class Meter {
   readonly #startMs = performance.now();
   readonly #latency = new LatencyHistogram();
-  readonly #failures: SeenFailure[] = [];
+  readonly #failures: TrafficFailure[] = [];
   readonly #failuresByKind: Record<string, number> = {};
   readonly #generations = new Set<string>();
   readonly #epochs = new Set<number>();
@@ -60,9 +60,9 @@ export class Meter {
   #endMs: number | undefined;
   readonly counts = { streamsComplete: 0, streamsBroken: 0, streamsAbandoned: 0, reconnects: 0, idleCloses: 0 };
 
-  constructor(readonly onFailure: (failure: SeenFailure) => void = () => {}) {}
+  constructor(readonly onFailure: (failure: TrafficFailure) => void = () => {}) {}
 
-  good(latencyMs: number, headers: ReadonlyMap<string, string>): void {
+  recordSuccess(latencyMs: number, headers: ReadonlyMap<string, string>): void {
     this.#requests++;
     this.#latency.add(latencyMs);
     this.#closeGap(performance.now());
@@ -72,19 +72,19 @@ export class Meter {
     if (epoch !== undefined && /^\d+$/.test(epoch)) this.#epochs.add(Number(epoch));
   }
 
-  failed(client: string, error: unknown): void {
+  recordFailure(client: string, error: unknown): void {
     this.#requests++;
     this.#failed++;
     const failure = error instanceof HttpFailure ? error : new HttpFailure("local", String(error));
-    this.#keep(failure.kind, failure.message, client);
+    this.#storeFailure(failure.kind, failure.message, client);
   }
 
-  streamBroken(client: string, detail: string): void {
+  recordBrokenStream(client: string, detail: string): void {
     this.counts.streamsBroken++;
-    this.#keep("broken_stream", detail, client);
+    this.#storeFailure("broken_stream", detail, client);
   }
 
-  sawVersion(version: string): void {
+  recordVersion(version: string): void {
     this.#versions.add(version);
   }
 
@@ -124,7 +124,7 @@ export class Meter {
     this.#lastGoodMs = nowMs;
   }
 
-  #keep(kind: SeenFailure["kind"], detail: string, client: string): void {
+  #storeFailure(kind: TrafficFailure["kind"], detail: string, client: string): void {
     this.#failuresByKind[kind] = (this.#failuresByKind[kind] ?? 0) + 1;
     const failure = { atMs: Math.round(performance.now() - this.#startMs), kind, detail, client };
     if (this.#failures.length < KEPT_FAILURES) this.#failures.push(failure);

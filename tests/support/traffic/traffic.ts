@@ -5,9 +5,9 @@
  * @module
  */
 import { serverInfo } from "../envoy/admin.ts";
-import { hearSockets, HttpConnection, HttpFailure, type Target } from "./http_client.ts";
+import { HttpConnection, HttpFailure, processPendingSocketEvents, type Target } from "./http_client.ts";
 import { type HeldStream, holdStream, type StreamOutcome } from "./held_stream.ts";
-import { Meter, type SeenFailure, type TrafficReport } from "./meter.ts";
+import { Meter, type TrafficFailure, type TrafficReport } from "./meter.ts";
 
 export type { TrafficReport } from "./meter.ts";
 
@@ -28,9 +28,9 @@ export interface TrafficOptions {
   readonly timeoutMs?: number;
   /** Envoy admin address, which is polled to collect the Envoy versions for the report. */
   readonly admin?: Target;
-  readonly onFailure?: (failure: SeenFailure) => void;
+  readonly onFailure?: (failure: TrafficFailure) => void;
   /** Called for every successful response. */
-  readonly onAnswer?: (latencyMs: number) => void;
+  readonly onResponse?: (latencyMs: number) => void;
 }
 
 export interface Traffic extends AsyncDisposable {
@@ -46,7 +46,7 @@ const ADMIN_EVERY_MS = 200;
 const AFTER_FAILURE_MS = 5;
 
 /** Clients send a request every few milliseconds, so a gap this long means that this process was starved of CPU. */
-const HELD_UP_MS = 100;
+const STARVED_MS = 100;
 
 export function startTraffic(options: TrafficOptions): Traffic {
   const { newConnectionClients = 2, keepAliveClients = 2, heldStreams = 0, requestsPerSecond = 400 } = options;
@@ -60,30 +60,30 @@ export function startTraffic(options: TrafficOptions): Traffic {
   const streams = new Set<HeldStream>();
   const outcomes = new Set<Promise<unknown>>();
 
-  const ask = async (connection: HttpConnection, headers: Record<string, string>, startMs: number) => {
+  const sendRequest = async (connection: HttpConnection, headers: Record<string, string>, startMs: number) => {
     const response = await connection.request({ path, headers, timeoutMs });
     if (response.status !== 200) {
       throw new HttpFailure("bad_status", `${response.status} ${response.body.slice(0, 100)}`);
     }
     const latencyMs = performance.now() - startMs;
-    meter.good(latencyMs, response.headers);
-    options.onAnswer?.(latencyMs);
+    meter.recordSuccess(latencyMs, response.headers);
+    options.onResponse?.(latencyMs);
   };
 
   const newConnectionRequest = async () => {
     const startMs = performance.now();
     using connection = await HttpConnection.open(target, timeoutMs);
-    await ask(connection, { connection: "close" }, startMs);
+    await sendRequest(connection, { connection: "close" }, startMs);
   };
 
   const keepAliveRequest = () => {
     let connection: HttpConnection | undefined;
     let announced = false;
-    let askedMs = 0;
+    let lastRequestMs = 0;
     const request = async () => {
       const startMs = performance.now();
-      if (connection !== undefined && startMs - askedMs > HELD_UP_MS) await hearSockets();
-      askedMs = startMs;
+      if (connection !== undefined && startMs - lastRequestMs > STARVED_MS) await processPendingSocketEvents();
+      lastRequestMs = startMs;
       if (connection !== undefined && !connection.reusable) {
         meter.counts[announced ? "reconnects" : "idleCloses"]++;
         connection.close();
@@ -91,7 +91,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
       }
       try {
         connection ??= await HttpConnection.open(target, timeoutMs);
-        await ask(connection, {}, startMs);
+        await sendRequest(connection, {}, startMs);
         announced = !connection.reusable;
       } catch (error) {
         connection?.close();
@@ -114,7 +114,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
       try {
         await request();
       } catch (error) {
-        meter.failed(name, error);
+        meter.recordFailure(name, error);
         await sleep(AFTER_FAILURE_MS, signal);
       }
     }
@@ -132,7 +132,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
     return held;
   };
   const count = (outcome: StreamOutcome) => {
-    if (outcome.kind === "broken") meter.streamBroken("stream", outcome.detail);
+    if (outcome.kind === "broken") meter.recordBrokenStream("stream", outcome.detail);
     else meter.counts[outcome.kind === "complete" ? "streamsComplete" : "streamsAbandoned"]++;
   };
   const runStream = async () => {
@@ -143,7 +143,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
     while (!signal.aborted) {
       try {
         const info = await serverInfo(admin, 1_000);
-        if (info.state === "LIVE") meter.sawVersion(info.version);
+        if (info.state === "LIVE") meter.recordVersion(info.version);
       } catch { /* the admin interface is briefly down during a handoff */ }
       await sleep(ADMIN_EVERY_MS, signal);
     }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { message } from "./wire.ts";
+import { encodeMessage } from "./wire.ts";
 
 const TYPES = "type.googleapis.com/envoy.config";
 export const CDS = `${TYPES}.cluster.v3.Cluster`;
@@ -29,20 +29,20 @@ export interface Snapshot {
 type Named = readonly [name: string, resource: Uint8Array];
 
 /** Returns the encoded resources of one type, keyed by name. */
-export function resourcesOf(type: TypeUrl, snapshot: Snapshot): ReadonlyMap<string, Uint8Array> {
+export function encodeResources(type: TypeUrl, snapshot: Snapshot): ReadonlyMap<string, Uint8Array> {
   switch (type) {
     case CDS: {
       const names = ["dynamic", ...Array.from({ length: snapshot.extraClusters ?? 0 }, (_, index) => `extra-${index}`)];
-      const policy = snapshot.broken === CDS ? NO_SUCH_POLICY : undefined;
-      return new Map(names.map((name): Named => [name, any(CDS, cluster(name, snapshot.upstreamPort, policy))]));
+      const policy = snapshot.broken === CDS ? INVALID_LB_POLICY : undefined;
+      return new Map(names.map((name): Named => [name, encodeAny(CDS, cluster(name, snapshot.upstreamPort, policy))]));
     }
     case LDS:
       return new Map(snapshot.listenPorts.map((port): Named => [
         `dynamic-${port}`,
-        any(LDS, listener(port, snapshot.broken === LDS ? "Ruter" : "Router", snapshot.routesTimeoutS)),
+        encodeAny(LDS, listener(port, snapshot.broken === LDS ? "Ruter" : "Router", snapshot.routesTimeoutS)),
       ]));
     case RDS:
-      return new Map([["routes", any(RDS, routes(snapshot))]]);
+      return new Map([["routes", encodeAny(RDS, routes(snapshot))]]);
   }
 }
 
@@ -50,56 +50,60 @@ export function isTypeUrl(text: string): text is TypeUrl {
   return [CDS, LDS, RDS].includes(text as TypeUrl);
 }
 
-function any(type: string, value: Uint8Array): Uint8Array {
-  return message({ 1: type, 2: value });
+function encodeAny(type: string, value: Uint8Array): Uint8Array {
+  return encodeMessage({ 1: type, 2: value });
 }
 
 /** Encodes an envoy.config.core.v3.Address on 127.0.0.1. */
 function address(port: number): Uint8Array {
-  return message({ 1: message({ 2: "127.0.0.1", 3: port }) });
+  return encodeMessage({ 1: encodeMessage({ 2: "127.0.0.1", 3: port }) });
 }
 
 function seconds(value: number): Uint8Array {
-  return message({ 1: value });
+  return encodeMessage({ 1: value });
 }
 
 /** A Cluster.LbPolicy value that is only valid for custom cluster types, so Envoy rejects it on a static cluster. */
-const NO_SUCH_POLICY = 6;
+const INVALID_LB_POLICY = 6;
 
 function cluster(name: string, port: number, policy?: number): Uint8Array {
-  const endpoint = message({ 1: message({ 1: address(port) }) });
-  const assignment = message({ 1: name, 2: message({ 2: endpoint }) });
-  const many = message({ 2: message({ 1: 10_000 }), 3: message({ 1: 10_000 }), 4: message({ 1: 10_000 }) });
-  return message({ 1: name, 4: seconds(1), 6: policy, 10: message({ 1: many }), 33: assignment });
+  const endpoint = encodeMessage({ 1: encodeMessage({ 1: address(port) }) });
+  const assignment = encodeMessage({ 1: name, 2: encodeMessage({ 2: endpoint }) });
+  const many = encodeMessage({
+    2: encodeMessage({ 1: 10_000 }),
+    3: encodeMessage({ 1: 10_000 }),
+    4: encodeMessage({ 1: 10_000 }),
+  });
+  return encodeMessage({ 1: name, 4: seconds(1), 6: policy, 10: encodeMessage({ 1: many }), 33: assignment });
 }
 
 function listener(port: number, filter: string, routesTimeoutS: number | undefined): Uint8Array {
   const filters = "type.googleapis.com/envoy.extensions.filters";
-  const router = message({
+  const router = encodeMessage({
     1: "envoy.filters.http.router",
-    4: any(`${filters}.http.router.v3.${filter}`, new Uint8Array(0)),
+    4: encodeAny(`${filters}.http.router.v3.${filter}`, new Uint8Array(0)),
   });
   // ConfigSource fields: 3 is ads, 4 is initial_fetch_timeout, 6 is resource_api_version (V3).
   const timeout = routesTimeoutS === undefined ? undefined : seconds(routesTimeoutS);
-  const source = message({ 3: new Uint8Array(0), 4: timeout, 6: 2 });
-  const manager = message({ 2: `dynamic_${port}`, 3: message({ 1: source, 2: "routes" }), 5: router });
-  const network = message({
+  const source = encodeMessage({ 3: new Uint8Array(0), 4: timeout, 6: 2 });
+  const manager = encodeMessage({ 2: `dynamic_${port}`, 3: encodeMessage({ 1: source, 2: "routes" }), 5: router });
+  const network = encodeMessage({
     1: "envoy.filters.network.http_connection_manager",
-    4: any(`${filters}.network.http_connection_manager.v3.HttpConnectionManager`, manager),
+    4: encodeAny(`${filters}.network.http_connection_manager.v3.HttpConnectionManager`, manager),
   });
-  return message({ 1: `dynamic-${port}`, 2: address(port), 3: message({ 3: network }) });
+  return encodeMessage({ 1: `dynamic-${port}`, 2: address(port), 3: encodeMessage({ 3: network }) });
 }
 
 function routes({ generation, broken }: Snapshot): Uint8Array {
-  const direct = message({
-    1: message({ 1: "/direct" }),
-    7: message({ 1: 200, 2: message({ 3: "direct\n" }) }),
+  const direct = encodeMessage({
+    1: encodeMessage({ 1: "/direct" }),
+    7: encodeMessage({ 1: 200, 2: encodeMessage({ 3: "direct\n" }) }),
   });
-  const forward = message({ 1: message({ 1: "/" }), 2: message({ 1: "dynamic", 8: seconds(0) }) });
-  const host = message({ 1: "all", 2: "*", 3: [direct, forward] });
+  const forward = encodeMessage({ 1: encodeMessage({ 1: "/" }), 2: encodeMessage({ 1: "dynamic", 8: seconds(0) }) });
+  const host = encodeMessage({ 1: "all", 2: "*", 3: [direct, forward] });
   const headers = [["x-generation", generation], ["x-epoch", "%ENVIRONMENT(RESTART_EPOCH)%"]].map(([key, value]) =>
-    message({ 1: message({ 1: key, 2: value }) })
+    encodeMessage({ 1: encodeMessage({ 1: key, 2: value }) })
   );
   // To make the route table invalid, give it two virtual hosts for the same domain.
-  return message({ 1: "routes", 2: broken === RDS ? [host, host] : host, 4: headers });
+  return encodeMessage({ 1: "routes", 2: broken === RDS ? [host, host] : host, 4: headers });
 }

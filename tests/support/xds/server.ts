@@ -4,8 +4,8 @@
  * @module
  */
 import http2 from "node:http2";
-import { isTypeUrl, resourcesOf, type Snapshot, type TypeUrl } from "./resources.ts";
-import { frame, Frames, message, text, textFields } from "./wire.ts";
+import { encodeResources, isTypeUrl, type Snapshot, type TypeUrl } from "./resources.ts";
+import { decodeBytesFields, decodeText, encodeFrame, encodeMessage, FrameDecoder } from "./wire.ts";
 
 export type { Snapshot } from "./resources.ts";
 
@@ -13,15 +13,15 @@ export type { Snapshot } from "./resources.ts";
  * How the server responds. `silent` never responds, to any request or to those of one type. `delayMs` delays each
  * response.
  */
-export type Pace = "silent" | { readonly silent: TypeUrl } | { readonly delayMs: number };
+export type ResponseMode = "silent" | { readonly silent: TypeUrl } | { readonly delayMs: number };
 
-export interface SeenRequest {
+export interface DiscoveryRequest {
   readonly type: string;
   /** The version of this resource type that Envoy has accepted. Empty on a new stream. */
   readonly version: string;
   readonly names: readonly string[];
   /** The error message if this request is a NACK of the previous response. */
-  readonly refused: string | undefined;
+  readonly errorDetail: string | undefined;
 }
 
 export interface XdsServer extends AsyncDisposable {
@@ -29,9 +29,9 @@ export interface XdsServer extends AsyncDisposable {
   /** Number of open ADS streams. */
   readonly streams: number;
   /** All discovery requests received on any stream, in order of arrival. */
-  readonly requests: readonly SeenRequest[];
+  readonly requests: readonly DiscoveryRequest[];
   /** Sets how the server responds from now on. Leaving `silent` sends the responses that were withheld. */
-  pace(pace: Pace): void;
+  setResponseMode(setResponseMode: ResponseMode): void;
   /** Replaces the resources and pushes them to all connected Envoys. */
   serve(snapshot: Snapshot): void;
   /** Closes all streams and stops listening, so that new connections are refused. */
@@ -47,8 +47,8 @@ export async function startXdsServer(port: number, snapshot: Snapshot): Promise<
 }
 
 class Server implements XdsServer {
-  readonly requests: SeenRequest[] = [];
-  #pace: Pace = { delayMs: 0 };
+  readonly requests: DiscoveryRequest[] = [];
+  #responseMode: ResponseMode = { delayMs: 0 };
   #version = 1;
   #server: http2.Http2Server | undefined;
   readonly #sessions = new Set<http2.ServerHttp2Session>();
@@ -60,8 +60,8 @@ class Server implements XdsServer {
     return this.#open.size;
   }
 
-  pace(pace: Pace): void {
-    this.#pace = pace;
+  setResponseMode(pace: ResponseMode): void {
+    this.#responseMode = pace;
     if (pace !== "silent") { for (const stream of this.#open) stream.pushAll(); }
   }
 
@@ -83,9 +83,12 @@ class Server implements XdsServer {
     });
     server.on("stream", (stream) => {
       const ads = new AdsStream(stream, {
-        seen: (request) => void this.requests.push(request),
-        answer: (type) => ({ version: String(this.#version), resources: resourcesOf(type, this.snapshot) }),
-        pace: () => this.#pace,
+        onRequest: (request) => void this.requests.push(request),
+        currentResources: (type) => ({
+          version: String(this.#version),
+          resources: encodeResources(type, this.snapshot),
+        }),
+        responseMode: () => this.#responseMode,
       });
       this.#open.add(ads);
       stream.on("close", () => {
@@ -115,26 +118,26 @@ class Server implements XdsServer {
   }
 }
 
-interface Behind {
-  readonly seen: (request: SeenRequest) => void;
-  readonly answer: (
+interface StreamBackend {
+  readonly onRequest: (request: DiscoveryRequest) => void;
+  readonly currentResources: (
     type: TypeUrl,
   ) => { readonly version: string; readonly resources: ReadonlyMap<string, Uint8Array> };
-  readonly pace: () => Pace;
+  readonly responseMode: () => ResponseMode;
 }
 
 /** The ADS stream of one Envoy, with its subscriptions. */
 class AdsStream {
-  readonly #frames = new Frames();
+  readonly #frames = new FrameDecoder();
   /** For each resource type, the requested names (empty means all) and the last version sent. */
   readonly #subscriptions = new Map<TypeUrl, { names: readonly string[]; sent: string }>();
   readonly #timers = new Set<ReturnType<typeof setTimeout>>();
   #nonce = 0;
 
-  constructor(private readonly stream: http2.ServerHttp2Stream, private readonly behind: Behind) {
+  constructor(private readonly stream: http2.ServerHttp2Stream, private readonly backend: StreamBackend) {
     stream.respond({ ":status": 200, "content-type": "application/grpc" });
     stream.on("data", (bytes: Uint8Array) => {
-      for (const request of this.#frames.take(bytes)) this.#asked(request);
+      for (const request of this.#frames.take(bytes)) this.#onRequest(request);
     });
     // Envoy resets its streams when it exits, so ignore stream errors.
     stream.on("error", () => {});
@@ -151,14 +154,14 @@ class AdsStream {
   }
 
   /** Handles an encoded envoy.service.discovery.v3.DiscoveryRequest. */
-  #asked(request: Uint8Array): void {
-    const fields = textFields(request);
-    const type = text(fields.get(4)?.[0]);
-    const version = text(fields.get(1)?.[0]);
-    const names = (fields.get(3) ?? []).map(text);
+  #onRequest(request: Uint8Array): void {
+    const fields = decodeBytesFields(request);
+    const type = decodeText(fields.get(4)?.[0]);
+    const version = decodeText(fields.get(1)?.[0]);
+    const names = (fields.get(3) ?? []).map(decodeText);
     const error = fields.get(6)?.[0];
-    const refused = error === undefined ? undefined : text(textFields(error).get(2)?.[0]);
-    this.behind.seen({ type, version, names, refused });
+    const refused = error === undefined ? undefined : decodeText(decodeBytesFields(error).get(2)?.[0]);
+    this.backend.onRequest({ type, version, names, errorDetail: refused });
     if (!isTypeUrl(type) || refused !== undefined) return;
     const before = this.#subscriptions.get(type);
     if (before !== undefined && before.names.join() === names.join()) return;
@@ -167,7 +170,7 @@ class AdsStream {
   }
 
   #push(type: TypeUrl): void {
-    const pace = this.behind.pace();
+    const pace = this.backend.responseMode();
     if (pace === "silent" || ("silent" in pace && pace.silent === type)) return;
     if ("silent" in pace) return this.#send(type);
     if (pace.delayMs === 0) return this.#send(type);
@@ -181,13 +184,13 @@ class AdsStream {
   /** Sends an envoy.service.discovery.v3.DiscoveryResponse, unless Envoy already has the current version. */
   #send(type: TypeUrl): void {
     const subscription = this.#subscriptions.get(type);
-    const { version, resources } = this.behind.answer(type);
+    const { version, resources } = this.backend.currentResources(type);
     if (subscription === undefined || subscription.sent === version) return;
     subscription.sent = version;
     const { names } = subscription;
     const chosen = names.length === 0 || names.includes("*")
       ? [...resources.values()]
       : names.flatMap((name) => resources.get(name) ?? []);
-    this.stream.write(frame(message({ 1: version, 2: chosen, 4: type, 5: String(++this.#nonce) })));
+    this.stream.write(encodeFrame(encodeMessage({ 1: version, 2: chosen, 4: type, 5: String(++this.#nonce) })));
   }
 }

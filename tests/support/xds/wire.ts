@@ -13,19 +13,19 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
 /** Encodes a protobuf message from values keyed by field number. Numbers and booleans become unsigned varints. */
-export function message(fields: Readonly<Record<number, Value>>): Uint8Array<ArrayBuffer> {
-  const parts = Object.entries(fields).flatMap(([number, value]) => field(Number(number), value));
-  return joined(parts);
+export function encodeMessage(fields: Readonly<Record<number, Value>>): Uint8Array<ArrayBuffer> {
+  const parts = Object.entries(fields).flatMap(([number, value]) => encodeField(Number(number), value));
+  return concatBytes(parts);
 }
 
-function field(number: number, value: Value): Uint8Array[] {
+function encodeField(number: number, value: Value): Uint8Array[] {
   if (value === undefined) return [];
   if (typeof value === "number" || typeof value === "boolean") {
     return [varint(number * 8 + VARINT), varint(Number(value))];
   }
-  if (typeof value === "string") return field(number, encoder.encode(value));
+  if (typeof value === "string") return encodeField(number, encoder.encode(value));
   if (value instanceof Uint8Array) return [varint(number * 8 + BYTES), varint(value.length), value];
-  return value.flatMap((one) => field(number, one));
+  return value.flatMap((one) => encodeField(number, one));
 }
 
 function varint(value: number): Uint8Array {
@@ -35,7 +35,7 @@ function varint(value: number): Uint8Array {
 }
 
 /** Decodes the length-delimited fields (strings and submessages) of a protobuf message. Numeric fields are skipped. */
-export function textFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint8Array[]> {
+export function decodeBytesFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint8Array[]> {
   const found = new Map<number, Uint8Array[]>();
   let at = 0;
   const next = () => {
@@ -63,23 +63,23 @@ export function textFields(bytes: Uint8Array): ReadonlyMap<number, readonly Uint
   return found;
 }
 
-export function text(bytes: Uint8Array | undefined): string {
+export function decodeText(bytes: Uint8Array | undefined): string {
   return bytes === undefined ? "" : decoder.decode(bytes);
 }
 
 /** Wraps a message in a gRPC frame: one byte for "not compressed", then four bytes of length. */
-export function frame(payload: Uint8Array): Uint8Array<ArrayBuffer> {
+export function encodeFrame(payload: Uint8Array): Uint8Array<ArrayBuffer> {
   const head = new Uint8Array(5);
   new DataView(head.buffer).setUint32(1, payload.length);
-  return joined([head, payload]);
+  return concatBytes([head, payload]);
 }
 
 /** Reassembles complete gRPC messages from a byte stream. */
-export class Frames {
+export class FrameDecoder {
   #rest = new Uint8Array(0);
 
   take(bytes: Uint8Array): Uint8Array[] {
-    this.#rest = joined([this.#rest, bytes]);
+    this.#rest = concatBytes([this.#rest, bytes]);
     const whole: Uint8Array[] = [];
     while (this.#rest.length >= 5) {
       const length = new DataView(this.#rest.buffer, this.#rest.byteOffset).getUint32(1);
@@ -91,7 +91,7 @@ export class Frames {
   }
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+function concatBytes(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const whole = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {

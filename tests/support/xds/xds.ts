@@ -61,11 +61,11 @@ export interface BlackHole extends AsyncDisposable {
 }
 
 /** Starts a TCP server that accepts connections and never responds, to simulate a hung control plane. */
-export function blackHole(port: number): BlackHole {
+export function startBlackHole(port: number): BlackHole {
   const listener = Deno.listen({ hostname: "127.0.0.1", port });
   const open = new Set<Deno.TcpConn>();
   let connections = 0;
-  const swallow = async (conn: Deno.TcpConn) => {
+  const discardInput = async (conn: Deno.TcpConn) => {
     open.add(conn);
     connections++;
     const bytes = new Uint8Array(4096);
@@ -79,7 +79,7 @@ export function blackHole(port: number): BlackHole {
   };
   const readers: Promise<void>[] = [];
   const accepting = (async () => {
-    for await (const conn of listener) readers.push(swallow(conn));
+    for await (const conn of listener) readers.push(discardInput(conn));
   })();
   return {
     port,

@@ -17,7 +17,7 @@ Deno.test({
     makeAuthority(dir);
     const { certPath } = makeCertificate(dir, "alice", {
       subject: "/O=ops/OU=edge team/CN=älice",
-      alternatives: "DNS:a.example,URI:spiffe://x/ci,email:a@example.org,IP:10.0.0.1",
+      altNames: "DNS:a.example,URI:spiffe://x/ci,email:a@example.org,IP:10.0.0.1",
     });
     assert.deepEqual(certificateNames(derOf(certPath)), {
       subject: ["O=ops", "OU=edge team", "CN=älice"],
@@ -36,7 +36,7 @@ Deno.test({
   fn: async () => {
     await using dir = tempDir();
     makeAuthority(dir);
-    const der = derOf(makeCertificate(dir, "a", { alternatives: "DNS:a" }).certPath);
+    const der = derOf(makeCertificate(dir, "a", { altNames: "DNS:a" }).certPath);
     for (let length = 0; length < der.length; length++) certificateNames(der.subarray(0, length));
     for (let at = 0; at < der.length; at++) {
       const changed = der.slice();

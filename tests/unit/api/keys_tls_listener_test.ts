@@ -11,7 +11,7 @@ import { pause, until } from "../../support/until.ts";
 async function listener(take: (connection: Connection) => void, bounds = computePortLimits(64)) {
   const dir = tempDir();
   const caCerts = [Deno.readTextFileSync(makeAuthority(dir).certPath)];
-  const { certPath, keyPath } = makeCertificate(dir, "server", { alternatives: "IP:127.0.0.1" });
+  const { certPath, keyPath } = makeCertificate(dir, "server", { altNames: "IP:127.0.0.1" });
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const told: string[] = [];
   const to = { bounds, isFull: () => false, take };

@@ -10,7 +10,7 @@ for (const moment of ["before the handshake", "in the middle of the body"] as co
   }, async () => {
     await using dir = tempDir();
     const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
-    const { certPath, keyPath } = makeCertificate(dir, "node", { alternatives: "DNS:node.test" });
+    const { certPath, keyPath } = makeCertificate(dir, "node", { altNames: "DNS:node.test" });
     const at = { hostname: "127.0.0.1", port: 0 };
     const speaks = moment === "in the middle of the body";
     using listener = speaks

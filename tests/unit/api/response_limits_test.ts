@@ -47,7 +47,7 @@ Deno.test("commands stop reading an endless response or event from the API socke
 Deno.test("the operator stops reading an endless status of a pod", { ignore: !hasOpenssl }, async () => {
   await using dir = tempDir();
   const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
-  const { certPath, keyPath } = makeCertificate(dir, "pod", { alternatives: "DNS:pod" });
+  const { certPath, keyPath } = makeCertificate(dir, "pod", { altNames: "DNS:pod" });
   const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
   await using server = Deno.serve({ ...LOCAL, ...tls }, () => endless());
   const address = { host: "127.0.0.1", port: server.addr.port, serverName: "pod", authority };

@@ -126,12 +126,12 @@ Deno.test("keys are read again when their file changes; a broken edit changes no
 testTls("with an authority, only clients with its certificates get in, and their names have roles", async () => {
   await using dir = tempDir();
   const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
+  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
   const ops = makeCertificate(dir, "ops", { subject: "/O=ops/CN=alice" });
-  const ci = makeCertificate(dir, "ci", { alternatives: "URI:spiffe://x/ci" });
+  const ci = makeCertificate(dir, "ci", { altNames: "URI:spiffe://x/ci" });
   const stranger = makeCertificate(dir, "stranger");
   makeAuthority(dir, "rogue");
-  const forged = makeCertificate(dir, "forged", { subject: "/O=ops/CN=alice", by: "rogue" });
+  const forged = makeCertificate(dir, "forged", { subject: "/O=ops/CN=alice", issuer: "rogue" });
   await using api = await serveTcp({
     "api-tls-cert": server.certPath,
     "api-tls-key": server.keyPath,
@@ -156,7 +156,7 @@ testTls("with an authority, only clients with its certificates get in, and their
 testTls("certificates are taken up when they change, and one that does not fit its key is not", async () => {
   await using dir = tempDir();
   const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
+  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
   const { key, entry } = createKey("a", "read", "");
   await using api = await serveTcp({
     "api-tls-cert": server.certPath,
@@ -166,7 +166,7 @@ testTls("certificates are taken up when they change, and one that does not fit i
   const call = { port: api.port, key, tls: { ca: ca.certPath } };
   assert.equal(await statusOf(call), 200);
   const next = makeAuthority(dir, "next");
-  const other = makeCertificate(dir, "other", { alternatives: "DNS:localhost", by: "next" });
+  const other = makeCertificate(dir, "other", { altNames: "DNS:localhost", issuer: "next" });
   Deno.copyFileSync(other.certPath, server.certPath);
   await until("it is told", () => api.told.some((fact) => fact.kind === "api_credentials_failed"));
   assert.equal(await statusOf(call), 200);
@@ -194,7 +194,7 @@ Deno.test("a port that another one holds is waited for, and the socket serves me
 testTls("garbage, half handshakes and clients that say nothing are ended, and do not reach the socket", async () => {
   await using dir = tempDir();
   const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
+  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
   const { key, entry } = createKey("a", "read", "");
   await using api = await serveTcp({
     "api-tls-cert": server.certPath,
@@ -229,7 +229,7 @@ testTls(
     await using dir = tempDir();
     const [operator, admin] = [createKey("operator", "operate", ""), createKey("boss", "admin", "")];
     const authority = makeAuthority(dir);
-    const server = makeCertificate(dir, "server", { alternatives: "DNS:localhost" });
+    const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
     const keys = { "api-keys-file": keysFile(dir, formatEntry(operator.entry), formatEntry(admin.entry)) };
     const content = new Uint8Array(3_000_000).map((_, at) => at % 251);
     for (const secure of [false, true]) {

@@ -1,7 +1,7 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { parsePublicKey, parseSignature, verifySignature } from "../../../lib/base/minisign.ts";
-import { signer } from "../../support/minisign.ts";
+import { createSigner } from "../../support/minisign.ts";
 
 // Made by minisign 0.11 (Debian): `minisign -G -W`, `minisign -S` and `minisign -S -l` over this content.
 const content = new TextEncoder().encode("an executable, so to speak\n");
@@ -90,7 +90,7 @@ Deno.test("minisign: garbage is no key and no signature", () => {
 });
 
 Deno.test("minisign: takes what the tests' own signer makes", async () => {
-  const mine = signer();
+  const mine = createSigner();
   for (const legacy of [false, true]) {
     strictEqual(await problemOf(mine.sign(content, { legacy }), [mine.publicKey]), undefined);
   }

@@ -1,7 +1,7 @@
 /** A fleet's way, step by step: what the operator does, and what it waits for. */
 import assert from "node:assert/strict";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
-import { type Flaw, FleetWorld, SPEC, stepText } from "../../support/fleet_world.ts";
+import { type Flaw, FleetWorld, formatStep, SPEC } from "../../support/fleet_world.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 const NEW_IMAGES = { a: "envoy:2", b: "envoy:2" };
@@ -20,11 +20,11 @@ function play(world: FleetWorld, mostSteps = 500): string[] {
   for (let steps = 0; idleMs < 2 * SPEC.deadlineMs; steps++) {
     assert.ok(steps < mostSteps, `no end after ${mostSteps} steps: ${lines.slice(-5).join("; ")}`);
     const step = nextStep(world.fleet);
-    const text = stepText(step);
+    const text = formatStep(step);
     if (text !== lines.at(-1)) lines.push(text);
     world.apply(step);
     if (step.kind === "wait") {
-      world.pass(10_000);
+      world.advanceTime(10_000);
       idleMs += 10_000;
     } else idleMs = 0;
   }
@@ -102,7 +102,7 @@ Deno.test("a new pod starts with what the fleet had last, whatever is asked for 
   const world = fleetOf(4, { bad: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "bad" };
   play(world);
-  for (const at of [0, 3]) world.renew(at);
+  for (const at of [0, 3]) world.recreatePod(at);
   assert.deepEqual(play(world), [
     "pod-node1 admit one",
     "pod-node4 admit one",
@@ -110,7 +110,7 @@ Deno.test("a new pod starts with what the fleet had last, whatever is asked for 
   ]);
   assert.deepEqual([...world.exposed.get("bad")!], ["node1"]);
   world.goal = { ...OLD, bootstrap: "two" };
-  world.renew(3);
+  world.recreatePod(3);
   assert.equal(world.nodes[3]!.bootstrap, "one");
   assert.equal(play(world).at(-2), "proven");
   assert.equal(world.forNewPods, "two");
@@ -173,7 +173,7 @@ Deno.test("recreate: pods are deleted in waves, and one that is not there yet co
       ...(pods[pod.name] === "ends" ? { terminating: true, deletionDeadlineMs: fleet.nowMs + 30_000 } : {}),
       differences: ["old", "ends"].includes(pods[pod.name]!) ? ["containers[ready].image"] : [],
     }));
-    return stepText(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
+    return formatStep(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
   };
   const old = { "pod-node2": "old", "pod-node3": "old", "pod-node4": "old" } as const;
   assert.equal(look({ "pod-node1": "old", ...old }), "pod-node1 delete");
@@ -226,7 +226,7 @@ Deno.test("abort: a node under way gets its old image back, one that has arrived
   while (world.nodes[1]!.serving === "a") {
     const step = nextStep(world.fleet);
     world.apply(step);
-    if (step.kind === "wait") world.pass(10_000);
+    if (step.kind === "wait") world.advanceTime(10_000);
   }
   world.spec = { ...SPEC, abort: true };
   play(world);
@@ -238,19 +238,19 @@ Deno.test("abort: a node under way gets its old image back, one that has arrived
 
 Deno.test("a node that falls silent on its way stops the fleet at the deadline; one that was silent before holds up nothing", () => {
   const world = fleetOf(3);
-  world.nodes[2]!.silent = true;
+  world.nodes[2]!.unresponsive = true;
   world.goal = { ...OLD, bootstrap: "two" };
   assert.ok(play(world).includes("proven"));
-  world.nodes[2]!.silent = false;
+  world.nodes[2]!.unresponsive = false;
   assert.deepEqual(play(world).slice(0, 1), ["wait for epochd to load the bootstrap (pod-node3)"]);
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);
   world.goal = { ...OLD, bootstrap: "three" };
   world.apply(nextStep(world.fleet));
-  world.nodes[0]!.silent = true;
+  world.nodes[0]!.unresponsive = true;
   const lines = play(world);
   assert.match(lines.find((line) => line.includes("failed")) ?? "", /pod-node1 failed: DeadlineExceeded/);
   assert.deepEqual(world.exposed.get("three"), undefined);
-  world.nodes[0]!.silent = false;
+  world.nodes[0]!.unresponsive = false;
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
   assert.ok(play(world).includes("proven"));
 });
@@ -260,7 +260,7 @@ Deno.test("a node that is gone on its way stops the fleet; resumed, the others g
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
   const [gone] = world.nodes as [typeof world.nodes[number]];
-  gone.silent = true;
+  gone.unresponsive = true;
   assert.ok(
     play(world).includes("pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd"),
   );
@@ -269,7 +269,7 @@ Deno.test("a node that is gone on its way stops the fleet; resumed, the others g
   assert.equal(lines[0], "pod-node1 forget bootstrap");
   assert.ok(lines.includes("proven"));
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["one", "two", "two"]);
-  gone.silent = false;
+  gone.unresponsive = false;
   assert.ok(!play(world).some((line) => line.includes("failed")));
   assert.equal(gone.bootstrap, "two");
 });
@@ -306,7 +306,7 @@ Deno.test("the nodes of a wave begin on one look, and never more than the wave",
       if (step.kind === "change" && step.mark?.arrived === false) begun.push(step.pod);
       fleet = predictFleetAfter(fleet, step);
     }
-    world.pass(60_000);
+    world.advanceTime(60_000);
     return begun;
   };
   assert.deepEqual([look(), look(), look()], [["pod-node1"], [], ["pod-node2", "pod-node3"]]);
@@ -321,7 +321,7 @@ Deno.test("a standby that can't take over, in a pod that no change has touched, 
     ...fleet,
     pods: fleet.pods.map((pod) => ({ ...pod, slotStatuses: { ...pod.slotStatuses, b } })),
   });
-  assert.equal(stepText(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
+  assert.equal(formatStep(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
   world.apply(step);
   assert.deepEqual(play(world), ["wait for a change"]);
 });

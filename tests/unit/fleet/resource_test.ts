@@ -34,13 +34,13 @@ Deno.test("the status keeps what the operator has to remember, and an unchanged 
   for (let turn = 0; world.memory.failures.length === 0; turn++) {
     assert.ok(turn < 50);
     world.apply(nextStep(world.fleet));
-    world.pass(1_000);
+    world.advanceTime(1_000);
   }
   const status = buildFleetStatus(world.fleet, nextStep(world.fleet), 7, undefined);
   assert.deepEqual(statusSchema.parse(status), status);
   assert.deepEqual(readPersistedState(status), world.memory);
   assert.deepEqual([status.phase, status.nodes, status.updated, status.failed], ["Stopped", 3, 0, 1]);
-  world.pass(3_000);
+  world.advanceTime(3_000);
   assert.deepEqual(buildFleetStatus(world.fleet, nextStep(world.fleet), 7, status), status);
 
   const lines = formatFleets([{ name: "edge", status }], world.nowMs, (colour, text) => `<${colour}>${text}</>`).split(
@@ -83,7 +83,7 @@ Deno.test("what epochd says of a container: serves, stands by, is busy; a verdic
 Deno.test("a node that is silent while nothing changes is shown as silent, and not counted", () => {
   const world = new FleetWorld(3, GOAL, new Map());
   for (let turn = 0; turn < 10; turn++) world.apply(nextStep(world.fleet));
-  world.nodes[1]!.silent = true;
+  world.nodes[1]!.unresponsive = true;
   const { phase, updated, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);
   assert.deepEqual([phase, updated], ["Current", 2]);
   assert.deepEqual(members?.map(({ state }) => state), ["current", "silent", "current"]);

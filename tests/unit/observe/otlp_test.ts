@@ -85,14 +85,14 @@ Deno.test("OTLP + a refused handoff is an error with its reason, in the phase th
 
 Deno.test("OTLP + a collector that is away is told once, and gets everything when it is back", async () => {
   await using collector = startCollector();
-  collector.answer = () => new Response("busy", { status: 503 });
+  collector.respond = () => new Response("busy", { status: 503 });
   const { otlp, problems } = exporter(collector.endpoint);
   otlp.send(entry);
   await until("it is tried again", () => collector.posts.length >= 3);
   otlp.send({ ...entry, handoff: 4 });
   assert.equal(problems.length, 1);
   assert.match(problems[0]!, /^send traces to http:\/\/127\.0\.0\.1:\d+\/v1\/traces: status 503$/);
-  collector.answer = () => new Response("{}");
+  collector.respond = () => new Response("{}");
   const handoffs = () =>
     collector.spans().filter(({ name }) => name === "handoff").map(({ attributes }) => attributes["epochd.handoff"]);
   await until("the one that came later is sent too", () => handoffs().includes("4"));
@@ -102,7 +102,7 @@ Deno.test("OTLP + a collector that is away is told once, and gets everything whe
 
 Deno.test("OTLP + what a collector refuses for good is not sent again, and no collector or no answer ends within the bound", async () => {
   await using collector = startCollector();
-  collector.answer = () => new Response("", { status: 401 });
+  collector.respond = () => new Response("", { status: 401 });
   const refused = exporter(collector.endpoint);
   refused.otlp.send(entry);
   await refused.otlp.close();
@@ -113,7 +113,7 @@ Deno.test("OTLP + what a collector refuses for good is not sent again, and no co
   await absent.otlp.close();
   assert.equal(absent.problems.length, 1);
   const { promise: answer, resolve } = Promise.withResolvers<Response>();
-  collector.answer = () => answer;
+  collector.respond = () => answer;
   const hangs = exporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
   hangs.otlp.send(entry);
   try {

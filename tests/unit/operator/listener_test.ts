@@ -9,7 +9,7 @@ Deno.test("metrics and health are for all, fleets for those who come from the po
   const listener = new OperatorServer({ host: "0.0.0.0", port: 0 });
   try {
     const ask = async (path: string, method = "GET", host = "localhost") => {
-      const connection = HttpConnection.over(await Deno.connect({ port: listener.port }), host);
+      const connection = HttpConnection.wrap(await Deno.connect({ port: listener.port }), host);
       try {
         return await connection.request({ path, method });
       } finally {

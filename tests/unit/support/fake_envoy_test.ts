@@ -57,7 +57,7 @@ Deno.test("fake Envoy: version, hot restart version, validate, usage errors", as
   assert.equal((await run(path, "--hot-restart-version")).stdout, "11.104\n");
   const refused = await run(path, "--mode", "validate", "-c", here.bootstrapPath);
   assert.deepEqual([refused.code, refused.stderr], [1, "no such field: 'foo'\n"]);
-  here.fake.behave({});
+  here.fake.setBehaviour({});
   const passed = await run(path, "--mode", "validate", "-c", here.bootstrapPath);
   assert.deepEqual([passed.code, passed.stdout], [0, `configuration '${here.bootstrapPath}' OK\n`]);
   assert.equal((await run(path, "--mode", "validate", "-c", "/none")).code, 1);
@@ -110,7 +110,7 @@ Deno.test("fake Envoy: a child that dies before it is initialised poisons the fl
   await here.start(0).untilLive(here.admin);
   assert.equal((await here.start(1).exit).code, 1);
   assert.equal(segmentFlags(here.baseId), 1n);
-  here.fake.behave({});
+  here.fake.setBehaviour({});
   const next = here.start(1);
   assert.equal((await next.exit).code, 1);
   await until("its reason", () => next.log().includes("previous envoy process is still initializing"));
@@ -134,7 +134,7 @@ Deno.test("fake Envoy: after LIVE killed, the same epoch starts again against th
   const parent = here.start(0);
   await parent.untilLive(here.admin);
   assert.equal((await here.start(1, 30).exit).signal, "SIGKILL");
-  here.fake.behave({});
+  here.fake.setBehaviour({});
   await here.start(1, 1).untilLive(here.admin);
   assert.equal((await parent.exit).code, 0);
 });
@@ -182,9 +182,9 @@ Deno.test("fake Envoy: admin that hangs, fails health checks, quits; stats; stuc
   assert.equal((await serverInfo(here.admin)).state, "INITIALIZING");
   assert.equal((await adminRequest(here.admin, "/ready")).status, 503);
   assert.equal((await stats(here.admin, "connected_state")).get("control_plane.connected_state"), 0);
-  here.fake.behave({ admin: "hang" });
+  here.fake.setBehaviour({ admin: "hang" });
   await assert.rejects(adminRequest(here.admin, "/ready", "GET", 100), /timeout/);
-  here.fake.behave({ ignoreTerm: true });
+  here.fake.setBehaviour({ ignoreTerm: true });
   envoy.kill("SIGTERM");
   await here.fake.untilRecord("signal");
   assert.equal((await adminRequest(here.admin, "/drain_listeners?graceful")).status, 405);

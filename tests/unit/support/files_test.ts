@@ -37,7 +37,7 @@ Deno.test("/proc facts of a child: state, argv, environment, memory, zombie", as
   assert.ok(procfs.rssAnonBytes(child.pid) > 0 && procfs.openFileCount(child.pid) >= 3);
   assert.equal(procfs.threadCount(child.pid), 1);
   child.kill("SIGSTOP");
-  await until("it is stopped", () => procfs.processFacts(child.pid)?.state === "T");
+  await until("it is stopped", () => procfs.readProcessInfo(child.pid)?.state === "T");
   child.kill("SIGKILL");
   await child.status;
   assert.equal(procfs.isAlive(child.pid), false);

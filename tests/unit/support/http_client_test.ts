@@ -1,5 +1,10 @@
 import assert from "node:assert/strict";
-import { fetchOnce, hearSockets, HttpConnection, HttpFailure } from "../../support/traffic/http_client.ts";
+import {
+  fetchOnce,
+  HttpConnection,
+  HttpFailure,
+  processPendingSocketEvents,
+} from "../../support/traffic/http_client.ts";
 import { freePort } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
@@ -148,7 +153,7 @@ Deno.test("keep-alive: what the server closed while this process stood still is 
     worker.postMessage(closed);
     Atomics.wait(closed, 0, 0);
     assert.equal(connection.reusable, true, "nothing was heard yet");
-    await hearSockets();
+    await processPendingSocketEvents();
     assert.equal(connection.reusable, false);
   } finally {
     worker.terminate();

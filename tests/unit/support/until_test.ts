@@ -27,7 +27,10 @@ Deno.test("until takes an exception for not yet", async () => {
 });
 
 Deno.test("until ends although a look never comes back", async () => {
-  await assert.rejects(until("an answer", () => new Promise(() => {}), { timeoutMs: 20 }), /ms waiting until an answer/);
+  await assert.rejects(
+    until("an answer", () => new Promise(() => {}), { timeoutMs: 20 }),
+    /ms waiting until an answer/,
+  );
 });
 
 Deno.test("within bounds a promise", async () => {

@@ -11,7 +11,7 @@ import { freePort } from "../../../support/ports.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { mountSmallFileSystem } from "../support/small_file_system.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
@@ -138,7 +138,7 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "a handoff completes even if epochd is paused until the predecessor has exited",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing();
     const since = fixture.markLog();
     const parent = fixture.getEpochPid(0);
@@ -237,10 +237,10 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = context.startEpochd({ envoyPath: envoy.path, extraArguments: SHORT_WATCHDOG });
     await fixture.waitForEvent("epoch_live", undefined, 0);
     const since = fixture.markLog();
-    envoy.behave({ admin: "hang" });
+    envoy.setBehaviour({ admin: "hang" });
     await waitForHangDetection(fixture, since, 1_000);
     const again = fixture.markLog();
-    envoy.behave({ admin: "answer" });
+    envoy.setBehaviour({ admin: "answer" });
     await fixture.waitForEvent("admin_back", undefined, again);
     await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, again);
     return "not ready while the admin was unresponsive";

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { setInitializingFlag } from "../../../support/envoy/base_ids.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 
@@ -146,7 +146,7 @@ function createKillBeforeFlagClearScenario(pauseAt: "epoch_spawned" | "epoch_pro
     name: `a successor killed after the drain began but with INITIALIZING still set is reported as a gap (${pauseAt})`,
     mayFail: ["refused", "reset", "closed_early"],
     async run(context) {
-      const unresponsiveXds = context.use(blackHole(freePort()));
+      const unresponsiveXds = context.use(startBlackHole(freePort()));
       const fixture = await context.startServing({ extraArguments: NO_RETRY });
       const { epochd } = fixture;
       const since = fixture.markLog();
@@ -181,7 +181,7 @@ const flagStillSet = [
 export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
   name: "a successor killed while waiting for xDS is replaced by an epoch with the last good bootstrap",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
     const since = fixture.markLog();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });

@@ -12,7 +12,7 @@ import { epochdCommand } from "../../../support/epochd.ts";
 import { freePorts } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { ScenarioContext } from "../support/context.ts";
 import { rootSkipReason } from "../../../support/system/privileges.ts";
@@ -124,7 +124,7 @@ export const scenarios: readonly Scenario[] = [
       const parent = context.use(spawnEnvoy({ baseId, bootstrapPath }));
       await parent.untilLive({ port: adminPort });
       // This child waits for xDS forever, so INITIALIZING stays set.
-      const { port } = context.use(blackHole(holePort));
+      const { port } = context.use(startBlackHole(holePort));
       const waiting = writeBootstrap(`${path}/waiting.yaml`, {
         listenPort,
         adminPort,

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import type { LogEvent } from "../../../support/log_lines.ts";
 import { freePort } from "../../../support/ports.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 
@@ -24,7 +24,7 @@ async function forceLiveTimeout(fixture: ScenarioFixture, since: number): Promis
 export const scenarios: readonly Scenario[] = [{
   name: "a successor stuck on an unresponsive control plane is killed at live_timeout",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
     const since = fixture.markLog();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
@@ -42,7 +42,7 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "on_lost_admin keep: epoch 0 serves without its admin after a stuck successor times out",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
     const since = fixture.markLog();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
@@ -55,7 +55,7 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "a slow successor succeeds if initial_fetch_timeout is shorter than live_timeout",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: ["--live-timeout", "20s"] });
     const since = fixture.markLog();
     fixture.writeBootstrap({
@@ -84,7 +84,7 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "a successor paused by SIGSTOP before LIVE is killed at live_timeout",
   async run(context) {
-    const unresponsiveXds = context.use(blackHole(freePort()));
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
     const since = fixture.markLog();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });

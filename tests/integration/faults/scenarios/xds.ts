@@ -53,7 +53,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const { fixture, xds } = await startServingWithXds(context, { routesTimeoutS: 12 });
     const since = fixture.markLog();
-    xds.pace({ silent: RDS });
+    xds.setResponseMode({ silent: RDS });
     const failed = await fixture.sighupAndWait("handoff_failed");
     assert.equal(failed.refusal, "control_plane_silent");
     assert.match(
@@ -61,7 +61,7 @@ export const scenarios: readonly Scenario[] = [{
       /^epoch 1 got no response from its control plane for http\.dynamic_\d+\.rds\.routes, /,
     );
     // The failed successor took the admin address, so epochd starts a recovery handoff by itself.
-    xds.pace({ delayMs: 0 });
+    xds.setResponseMode({ delayMs: 0 });
     await fixture.waitForEvent("handoff_live", undefined, since);
     await fixture.assertHealthy(1);
     assert.equal(fixture.countEvents("successor_has_fewer"), 0);

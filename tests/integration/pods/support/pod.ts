@@ -70,7 +70,7 @@ export class Pod extends LoggedProcess {
 
   /** The supervisor's pid in the test's PID namespace, or undefined if it is not running. */
   get pid(): number | undefined {
-    if (this.ended !== undefined) return undefined;
+    if (this.exitStatus !== undefined) return undefined;
     if (!this.#isIsolated) return this.startedPid;
     return childrenOf(this.startedPid)[0]?.pid;
   }
@@ -95,11 +95,11 @@ export class Pod extends LoggedProcess {
   }
 
   waitForLive(epoch: number, since = 0): Promise<LogEvent> {
-    return this.event("epoch_live", (event) => event.epoch === epoch, undefined, since);
+    return this.waitForEvent("epoch_live", (event) => event.epoch === epoch, undefined, since);
   }
 
   waitForReady(since = 0): Promise<LogEvent> {
-    return this.event("ready_changed", ({ ready }) => ready === true, undefined, since);
+    return this.waitForEvent("ready_changed", ({ ready }) => ready === true, undefined, since);
   }
 
   async status(): Promise<PodStatus> {
@@ -124,14 +124,14 @@ export class Pod extends LoggedProcess {
    */
   async kill(): Promise<void> {
     // Wait until unshare has forked the supervisor, or there is no process to signal.
-    await until(`${this.options.name} is running or has exited`, () => this.ended ?? this.pid);
+    await until(`${this.options.name} is running or has exited`, () => this.exitStatus ?? this.pid);
     this.signal("SIGKILL");
     await within(`the exit of ${this.options.name}`, this.exit);
   }
 
   async killAndSaveLog(): Promise<void> {
     await this.kill();
-    await this.read;
+    await this.outputClosed;
     // Save the log if requested, for debugging failed tests.
     const logs = Deno.env.get("EPOCHD_TEST_LOGS");
     if (logs === undefined) return;

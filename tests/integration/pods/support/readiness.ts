@@ -34,7 +34,7 @@ export function watchReadiness(pods: readonly Pod[], port: number): Readiness {
     for (let dueMs = performance.now(); !isOver; dueMs += SAMPLE_INTERVAL_MS) {
       const waitMs = dueMs - performance.now();
       if (waitMs > 0) await pause(waitMs);
-      const ready = pods.filter((pod) => pod.ended === undefined && isMarkerFresh(pod.marker)).map(getPodName);
+      const ready = pods.filter((pod) => pod.exitStatus === undefined && isMarkerFresh(pod.marker)).map(getPodName);
       const atMs = Date.now();
       const problem = await fetchOnce({ port }, { path: "/direct" }).then(
         ({ status }) => status === 200 ? undefined : `status ${status}`,

@@ -41,7 +41,7 @@ export const scenarios: readonly Scenario[] = [
       await fixture.waitForEvent("trigger_deferred", (event) => event.reason === "handoff", since);
       fixture.epochd.signal("SIGHUP");
       await fixture.waitForEvent("trigger_coalesced", undefined, since);
-      xds.pace({ delayMs: 0 });
+      xds.setResponseMode({ delayMs: 0 });
       await waitForHandoffsDone(fixture, 2);
       await fixture.assertHealthy(2);
       const { generations } = fixture.traffic.snapshot();
@@ -103,7 +103,7 @@ export const scenarios: readonly Scenario[] = [
       await until("all three requests are queued", () => fixture.countEvents("trigger_coalesced") >= 2);
       fixture.epochd.signal("SIGHUP");
       await until("the SIGHUP is queued", () => fixture.countEvents("trigger_coalesced") >= 3);
-      xds.pace({ delayMs: 0 });
+      xds.setResponseMode({ delayMs: 0 });
       const responses = await Promise.all(commands);
       assert.deepEqual(responses.map(({ code }) => code), [0, 0, 0], JSON.stringify(responses));
       assert.deepEqual(responses.map(({ stdout }) => JSON.parse(stdout).to), [2, 2, 2]);

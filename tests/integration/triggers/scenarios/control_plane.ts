@@ -114,7 +114,7 @@ export const scenarios: readonly Scenario[] = [
     name: "the old epoch keeps serving while a slow control plane delays its successor",
     async run(context) {
       const { fixture, xds } = await startServingWithXds(context);
-      xds.pace({ delayMs: 1_500 });
+      xds.setResponseMode({ delayMs: 1_500 });
       const live = await fixture.sighupAndWait();
       assert.ok(Number(live.tookMs) > 3_000, "listeners and routes must each have taken 1.5 s");
       await assertServesAllResources(fixture, 1);
@@ -125,12 +125,12 @@ export const scenarios: readonly Scenario[] = [
     name: "without initial_fetch_timeout, a successor stuck on xDS times out and the next one gets all resources",
     async run(context) {
       const { fixture, xds } = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
-      xds.pace("silent");
+      xds.setResponseMode("silent");
       await fixture.patchSettings({ live_timeout: "2s" });
       const failed = await fixture.sighupAndWait("handoff_failed");
       assert.equal(failed.refusal, "live_timeout");
       await fixture.patchSettings({ live_timeout: "60s" });
-      xds.pace({ delayMs: 0 });
+      xds.setResponseMode({ delayMs: 0 });
       await fixture.waitForEvent("handoff_live", undefined, 0);
       await until("all handoffs are done", async () => {
         const { phase, epochs } = await fixture.fetchStatus();
@@ -149,13 +149,13 @@ export const scenarios: readonly Scenario[] = [
       const { fixture, xds, dynamicTraffic, snapshot } = await startServingWithXds(context, {
         initialFetchTimeoutMs: 500,
       });
-      xds.pace("silent");
+      xds.setResponseMode("silent");
       const since = fixture.markLog();
       await fixture.sighupAndWait();
       const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
       assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
       await dynamicTraffic.stop();
-      xds.pace({ delayMs: 0 });
+      xds.setResponseMode({ delayMs: 0 });
       await until("the dynamic listener serves again", async () => {
         return (await fetchOnce({ port: snapshot.listenPorts[0]! }, { path: "/" })).status === 200;
       });

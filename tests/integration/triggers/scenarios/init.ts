@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { childrenOf, isAlive, processFacts, zombiesOf } from "../../../support/system/procfs.ts";
+import { childrenOf, isAlive, readProcessInfo, zombiesOf } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
@@ -99,7 +99,7 @@ const asInit: readonly Scenario[] = [
         "there are no zombies",
         () => zombiesOf(shell.pid).length === 0 && zombiesOf(epochd.pid).length === 0,
       );
-      assert.equal(processFacts(epochd.pid)?.parentPid, shell.pid);
+      assert.equal(readProcessInfo(epochd.pid)?.parentPid, shell.pid);
       await fixture.traffic.stop();
       Deno.kill(epochd.pid, "SIGTERM");
       assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);

@@ -13,7 +13,7 @@ import { freePort } from "../../../support/ports.ts";
 import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
@@ -92,7 +92,7 @@ export const scenarios: readonly Scenario[] = [
   {
     name: "SIGTERM while the first epoch initialises exits with 0",
     async run(context) {
-      const silent = context.use(blackHole(freePort()));
+      const silent = context.use(startBlackHole(freePort()));
       const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
       const fixture = context.startEpochd({ bootstrap: { xds } });
       await fixture.waitForEvent("epoch_progress", undefined, 0);

@@ -54,7 +54,7 @@ export async function startServingWithXds(
 /** Starts a handoff whose successor waits for xDS until `xds.pace` is changed. Resolves once it is initialising. */
 export async function startBlockedHandoff({ fixture, xds }: XdsFixture): Promise<void> {
   const since = fixture.markLog();
-  xds.pace("silent");
+  xds.setResponseMode("silent");
   fixture.epochd.signal("SIGHUP");
   await fixture.waitForEvent("epoch_progress", undefined, since);
 }

@@ -2,7 +2,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { BinarySlots } from "../../../../lib/adapters/binary_store/slots.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
-import { signer } from "../../../support/minisign.ts";
+import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { bytes, names, prepared, put, sha256, upload } from "./slots_scene.ts";
 
@@ -58,7 +58,7 @@ Deno.test("slots: what another tool put in place meanwhile is left alone by goin
 
 Deno.test("slots: a wrong size, digest, signature, one too large or a broken stream leaves nothing behind", async () => {
   await using directory = tempDir();
-  const [mine, other] = [signer(), signer()];
+  const [mine, other] = [createSigner(), createSigner()];
   const unsigned = await prepared(directory);
   const signed = await prepared(directory, { publicKeys: [mine.publicKey] });
   const content = bytes("content");

@@ -2,13 +2,13 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { SlotFiles } from "../../../../lib/adapters/binary_store/slot_files.ts";
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
-import { signer } from "../../../support/minisign.ts";
+import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { bytes, names, prepared, put, slotsIn, upload } from "./slots_scene.ts";
 
 Deno.test("slots: with a public key nothing unsigned, and nothing whose signature was swapped, is named to be run", async () => {
   await using directory = tempDir();
-  const mine = signer();
+  const mine = createSigner();
   const slots = await prepared(directory, { publicKeys: [mine.publicKey] });
   const good = await put(slots, "good", { signature: mine.sign(bytes("good")) });
   await slots.switchTo(good);
@@ -30,7 +30,7 @@ Deno.test("slots: with a public key nothing unsigned, and nothing whose signatur
 
 Deno.test("slots: a signature that is larger than one that is read again is refused, and leaves no slot", async () => {
   await using directory = tempDir();
-  const mine = signer();
+  const mine = createSigner();
   for (const publicKeys of [[mine.publicKey], []]) {
     const slots = await prepared(directory, { publicKeys });
     const content = bytes("binary");

@@ -38,12 +38,12 @@ Deno.test("SocketNames: a later epoch starts although another process has taken 
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
-  await using _squatter = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 1}`, "x").bound();
+  await using _squatter = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 1}`, "x").untilBound();
   const next = own.start(1, getSocketPathPrefix(dir.path), sleeper);
   ok("started" in next);
   await end(next.started);
   await using _older = await new DatagramSocket(`${getSocketPathPrefix(dir.path)}_child_${baseId * 10 + 1}`, "/x")
-    .bound();
+    .untilBound();
   const refused = own.start(4, getSocketPathPrefix(dir.path), sleeper);
   ok("refusal" in refused);
   strictEqual(refused.refusal.name, "spawn_failed");
@@ -59,7 +59,7 @@ Deno.test("SocketNames: a chain that is joined keeps its names, whatever is aske
     undefined,
   ]]);
   {
-    await using _parent = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10}`, "x").bound();
+    await using _parent = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10}`, "x").untilBound();
     deepStrictEqual([files.getSocketPath(1), files.getSocketPath(0), files.getKindIfNotConfigured(undefined)], [
       undefined,
       path,
@@ -68,7 +68,7 @@ Deno.test("SocketNames: a chain that is joined keeps its names, whatever is aske
     // In place no other supervisor can have begun it: the name is of any process.
     strictEqual(names(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
-  await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").bound();
+  await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").untilBound();
   deepStrictEqual([abstract.getSocketPath(1), abstract.getSocketPath(0), abstract.getKindIfNotConfigured(path)], [
     path,
     undefined,
@@ -83,9 +83,9 @@ Deno.test("readHotRestartSockets: files count while a process has them, and in p
   const read = async () =>
     (await readHotRestartSockets(baseId, { path })).map(({ role, slot, inode }) => [role, slot, inode > 0]);
   {
-    await using _sign = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x").bound();
-    await using _child = await new DatagramSocket(`${path}_child_${baseId * 10 + 2}`, "/x").bound();
-    await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10 + 2}`, "/x").bound();
+    await using _sign = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x").untilBound();
+    await using _child = await new DatagramSocket(`${path}_child_${baseId * 10 + 2}`, "/x").untilBound();
+    await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10 + 2}`, "/x").untilBound();
     deepStrictEqual(await read(), [["child", 2, true], ["parent", 2, true]]);
   }
   await until("they are closed", async () => (await read()).length === 0);
@@ -102,7 +102,7 @@ Deno.test("SocketNames: says what its names had to do with an end", async () => 
   dir.write(`envoy_parent_${baseId * 10 + 2}`, "");
   strictEqual(await own.explainExit(3, path), undefined);
   strictEqual(await own.explainExit(1, undefined), undefined);
-  await using _other = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10 + 1}`, "x").bound();
+  await using _other = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10 + 1}`, "x").untilBound();
   match(
     await own.explainExit(1, undefined) ?? "",
     /^process \d+ has bound its hot restart socket envoy_domain_socket_parent_\d+1$/,

@@ -13,13 +13,13 @@ Deno.test("a place + taken, taken again by the same node, given back to another"
   assert.deepEqual(await other!.ask(), { kind: "closed", why });
   assert.equal(await one!.leave(), undefined);
   assert.deepEqual(await other!.ask(), { kind: "open" });
-  assert.deepEqual(server.asked[0], { operation: "pre-reboot", id: "a", group: "edge" });
+  assert.deepEqual(server.requests[0], { operation: "pre-reboot", id: "a", group: "edge" });
 });
 
 for (const trouble of ["no_server", "no_etcd"] as const) {
   Deno.test(`${trouble} + away, and no word of the fleet`, async () => {
     await using server = new FleetLockServer(1);
-    server.trouble = trouble;
+    server.fault = trouble;
     assert.equal((await new FleetLock({ url: server.url, group: "edge", id: "a" }).ask()).kind, "away");
   });
 }
