@@ -1,4 +1,4 @@
-// Owns: the epochd that most figures are about: compiled, with short drains, and a watch on the executable. Must not: measure.
+/** Starts the epochd that most benchmarks measure: compiled, with short drain times, and watching the Envoy binary. */
 import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import type { TempDir } from "../tests/support/tempdir.ts";

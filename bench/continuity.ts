@@ -1,5 +1,9 @@
-// Owns: whether a graph shows a handoff: rates, counters and gauges across ten of them, by each version of Envoy. Must not: hide what
-// Envoy itself loses; it is shown as such.
+/**
+ * Measures whether handoffs are visible in Envoy's metrics. Compares rates, counters and gauges with what the clients
+ * did across ten handoffs, for each Envoy version. Losses caused by Envoy itself are reported separately.
+ *
+ * @module
+ */
 import { ENVOY_VERSIONS } from "../tests/support/envoy/envoys.ts";
 import type { Point } from "./continuity/promql.ts";
 import { resets, total } from "./continuity/promql.ts";
@@ -19,7 +23,10 @@ import { type Deviation, differing, lostAtResetsMs, rateDeviation } from "./cont
 import { atMost, type Figure } from "./support/report.ts";
 import { round, spread } from "./support/sample.ts";
 
-/** A tenth of what is usual in seconds: scrapes every 15 s, `rate()` over 1 m and 5 m; a flush every second instead of Envoy's 5. */
+/**
+ * Times are a tenth of typical production values (15 s scrapes, `rate()` over 1 m and 5 m). The stats flush interval
+ * corresponds to 1 s rather than Envoy's default of 5 s.
+ */
 const OPTIONS = {
   program: "dist",
   handoffs: 10,
@@ -36,7 +43,7 @@ const SINK_PERCENT = 5;
 
 export async function continuityFigures(tell: (text: string) => void): Promise<Figure[]> {
   const seconds = Math.round((OPTIONS.handoffs + 1) * OPTIONS.everyMs / 1000);
-  tell(`stats across ${OPTIONS.handoffs} handoffs, three versions at once: ${seconds} s`);
+  tell(`stats across ${OPTIONS.handoffs} handoffs, three Envoy versions in parallel: ${seconds} s`);
   const runs = await Promise.all(ENVOY_VERSIONS.map((version) => runContinuity({ ...OPTIONS, version })));
   return [lost(runs), sinkRate(runs), scrapedRate(runs), continuedRate(runs), gauges(runs), own(runs)];
 }
@@ -44,12 +51,12 @@ export async function continuityFigures(tell: (text: string) => void): Promise<F
 function lost(runs: readonly ContinuityRun[]): Figure {
   const off = runs.map(({ sent, counted }) => Math.abs(sent - counted));
   return atMost({
-    name: `requests that Envoy's sink counts wrongly in ${OPTIONS.handoffs} handoffs`,
+    name: `requests miscounted by Envoy's statsd sink in ${OPTIONS.handoffs} handoffs`,
     how:
-      "what clients had answered beside the sum of the deltas that Envoy's statsd sink sent, all told; the worst version",
+      "responses received by clients compared with the sum of the deltas sent by Envoy's statsd sink; worst Envoy version",
     unit: "requests",
     value: Math.max(...off),
-    bound: "0: counters go on as deltas",
+    bound: "0: counter deltas continue across handoffs",
     table: [
       [
         "Envoy",
@@ -57,8 +64,8 @@ function lost(runs: readonly ContinuityRun[]): Figure {
         "sink: counted",
         ...RANGES_MS.map((ms) => `sink: rate[${seconds(ms)}]`),
         ...RANGES_MS.map((ms) => `scraped: rate[${seconds(ms)}]`),
-        "scrape misses at a handoff",
-        "gauge differs: scraped, sink",
+        "load missed by scrapes per handoff",
+        "wrong gauge samples: scraped, sink",
       ],
       ...runs.map((run) => [
         run.options.version,
@@ -77,33 +84,32 @@ function sinkRate(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs] = RANGES_MS;
   const worst = runs.map((run) => far(deviationOf(run, SINK_REQUESTS, rangeMs)));
   return atMost({
-    name: "rate() of the sink's counter across handoffs, farthest from the clients'",
-    how:
-      `rate(requests[${seconds(rangeMs)}]) as Prometheus computes it, on samples every ${
-        seconds(OPTIONS.scrapeEveryMs)
-      } of a receiver of Envoy's statsd sink (flushed every ${
-        seconds(OPTIONS.flushEveryMs)
-      }), beside the same of what clients ` +
-      "had answered; a window at each quarter of a scrape interval; the worst version",
+    name: "largest deviation of rate() of the statsd counter from the clients' rate",
+    how: `rate(requests[${seconds(rangeMs)}]) computed as in Prometheus from a statsd receiver ` +
+      `(sampled every ${seconds(OPTIONS.scrapeEveryMs)}, flushed every ${seconds(OPTIONS.flushEveryMs)}), ` +
+      "compared with the clients' rate at every quarter of a scrape interval; worst Envoy version",
     unit: "%",
     value: Math.max(...worst),
-    bound: `<= ${SINK_PERCENT} % in every window: a flush lies before or after a sample`,
+    bound: `<= ${SINK_PERCENT} % in every window, to allow for flush timing`,
   }, SINK_PERCENT);
 }
 
-/** What a scrape of one epoch has not seen, and that epoch has flushed, no other epoch knows: at most one scrape interval. */
+/**
+ * Measures the requests that scraping Envoy directly misses at a handoff. Counts that the parent flushed after its last
+ * scrape are not passed to the child, so up to one scrape interval is lost.
+ */
 function scrapedRate(runs: readonly ContinuityRun[]): Figure {
   const all = runs.flatMap(lostOf);
   const limit = OPTIONS.scrapeEveryMs + OPTIONS.flushEveryMs;
   return atMost({
-    name: "what a scrape of /stats/prometheus misses of the load at a handoff",
+    name: "load missed by scrapes of /stats/prometheus at a handoff",
     how:
-      "Envoy's own: each epoch counts from 0 and takes over what its parent has not flushed yet, so that what was flushed since " +
-      "the last scrape is in neither; in time of the load, the most of all handoffs and versions",
+      "an Envoy limitation: each epoch counts from 0 and inherits only what its parent has not flushed, so counts flushed " +
+      "since the last scrape are lost; expressed as milliseconds of load, maximum over all handoffs and versions",
     unit: "ms",
     value: Math.max(...all.map(Math.abs)),
     samples: spread(all),
-    bound: `<= a scrape interval and a flush, ${limit} ms here; a sink misses nothing`,
+    bound: `<= one scrape interval plus one flush interval (${limit} ms); a stats sink misses nothing`,
   }, limit);
 }
 
@@ -121,15 +127,14 @@ function continuedRate(runs: readonly ContinuityRun[]): Figure {
     total(series.get(REQUESTS) ?? []) - total(series.get(SENT) ?? [])
   );
   return atMost({
-    name: "rate() of Envoy's counter as epochd passes it on, farthest from the clients'",
-    how: `rate(requests[${seconds(rangeMs)}]) of GET /v1/services/envoy/envoy/metrics, as above; the worst version`,
+    name: "largest deviation of rate() of Envoy's counter, scraped through epochd, from the clients' rate",
+    how: `rate(requests[${seconds(rangeMs)}]) of GET /v1/services/envoy/envoy/metrics, as above; worst Envoy version`,
     unit: "%",
     value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(far)),
-    bound: `<= ${SINK_PERCENT} % in every window, and no counter falls`,
+    bound: `<= ${SINK_PERCENT} % in every window, and no counter decreases`,
     notes: [
-      `counted more or less than answered, in ${OPTIONS.handoffs} handoffs: ${
-        off.join(", ")
-      }; series that fell: ${fallen.length}`,
+      `counted minus actual requests in ${OPTIONS.handoffs} handoffs: ${off.join(", ")}; ` +
+      `series that decreased: ${fallen.length}`,
       `rate[${seconds(longMs)}]: ${deviationsOver(longMs).map(rangeText).join(", ")}`,
     ],
   }, SINK_PERCENT);
@@ -138,13 +143,13 @@ function continuedRate(runs: readonly ContinuityRun[]): Figure {
 function gauges(runs: readonly ContinuityRun[]): Figure {
   const value = Math.max(...runs.flatMap((run) => [offOf(run, CONNECTIONS), offOf(run, SINK_CONNECTIONS)]));
   return atMost({
-    name: "samples of a connection gauge that differ from what clients hold",
+    name: "connection gauge samples that differ from the clients' open connections",
     how:
-      `${OPTIONS.held} idle connections, opened again when a parent ends; listener.downstream_cx_active in every scrape and at the ` +
-      "sink, beside the clients' count in that moment; the worst version",
+      `${OPTIONS.held} idle connections, reopened when a parent exits; listener.downstream_cx_active in every scrape ` +
+      "and at the statsd sink, compared with the clients' count at that time; worst Envoy version",
     unit: "samples",
     value,
-    bound: `<= 1 for each handoff: while a parent ends`,
+    bound: "<= 1 per handoff, while the parent exits",
   }, OPTIONS.handoffs);
 }
 
@@ -154,8 +159,8 @@ function own(runs: readonly ContinuityRun[]): Figure {
   const wrong = counts.filter((count) => count !== OPTIONS.handoffs).length;
   const missed = runs.reduce((sum, run) => sum + run.epochd.missed.length, 0);
   return atMost({
-    name: "epochd's own counters that fall, miss a handoff or a scrape",
-    how: "every counter of its /metrics in the same scrapes; it lives on through handoffs",
+    name: "decreasing counters, uncounted handoffs and failed scrapes in epochd's own metrics",
+    how: "every counter in epochd's /metrics, scraped at the same times; epochd keeps running across handoffs",
     unit: "",
     value: fallen.length + wrong + missed,
     bound: "0",
@@ -183,7 +188,9 @@ function deviationOf(run: ContinuityRun, name: string, rangeMs: number) {
   return rateDeviation(of(run, name), of(run, SENT), { rangeMs, scrapeEveryMs: OPTIONS.scrapeEveryMs });
 }
 
-/** Without samples a figure misses its bound. */
+/**
+ * Returns the larger of the dip and the spike, in percent. Returns Infinity without samples, so that the check fails.
+ */
 function far({ dip, spike, windows }: Deviation): number {
   return windows === 0 ? Infinity : Math.max(-dip, spike);
 }

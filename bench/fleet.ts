@@ -1,6 +1,9 @@
 /**
- * What the operator costs in a fleet of simulated nodes on a real API server: `fleet.ts [NODES]`, default 200. Prints JSON.
- * Owns the measurement. Must not: judge it.
+ * Measures the operator's CPU and memory use with simulated nodes and a real API server, and prints the result as JSON.
+ *
+ *     fleet.ts [NODES]   default: 200 nodes
+ *
+ * @module
  */
 import { digestOf, OperatorFixture } from "../tests/operator/fixture.ts";
 import { pause } from "../tests/support/until.ts";
@@ -8,7 +11,7 @@ import { pause } from "../tests/support/until.ts";
 const count = Number(Deno.args[0] ?? 200);
 const IDLE_MS = 30_000;
 
-/** Of a process, since its start. */
+/** Returns the CPU time that a process has used since it started. */
 function cpuMs(pid: number): number {
   const fields = Deno.readTextFileSync(`/proc/${pid}/stat`).replace(/^.*\) /, "").split(" ");
   return (Number(fields[11]) + Number(fields[12])) * 10;

@@ -1,9 +1,11 @@
 /**
- * What the compiled supervisor costs while it supervises a real Envoy: on disk, until Envoy's exec, and when idle.
+ * Measures the compiled epochd with a real Envoy: its file size, the time until it execs Envoy, and its idle resource
+ * use.
  *
  *     deno run --allow-all bench/footprint.ts [--starts N] [--idle SECONDS] [--json] [EXECUTABLE]...
+ *
+ * @module
  */
-// Owns: the figures of the supervisor's footprint. Must not: judge them, or measure a handoff (bench/main.ts does).
 import { parseArgs } from "node:util";
 import { join, resolve } from "node:path";
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
@@ -18,18 +20,20 @@ import { envoyPath } from "../tools/toolchain.ts";
 export interface FootprintFigure {
   readonly executable: string;
   readonly bytes: number;
-  /** From the start of epochd until its child runs Envoy; medians. */
+  /** Median time from starting epochd until its child process has exec'd Envoy. */
   readonly execMs: number;
-  /** Of the fastest start: what is left on a busy machine of what the start itself costs. */
+  /** The fastest start, which is the best estimate of the true startup cost on a busy machine. */
   readonly execLeastMs: number;
   readonly startCpuMs: number;
   readonly starts: number;
-  /** After the idle time, of the last start; the greatest that was seen in it. */
+  /**
+   * RssAnon at the end of the idle period, which follows the last start. `rssAnonMostBytes` is the peak in that period.
+   */
   readonly rssAnonBytes: number;
   readonly rssAnonMostBytes: number;
   readonly rssBytes: number;
   readonly threads: number;
-  /** Of one CPU, while idle. */
+  /** CPU use while idle, as a percentage of one core. */
   readonly idleCpuPercent: number;
 }
 
@@ -38,7 +42,10 @@ export interface FootprintOptions {
   readonly idleMs?: number;
 }
 
-/** Starts of all executables in turn, so that what else the machine does falls on all alike. */
+/**
+ * Measures each executable's footprint. Starts are interleaved, so that background load affects all executables
+ * equally.
+ */
 export async function measureFootprint(
   executables: readonly string[] = [join(distDir, "epochd")],
   { starts = 10, idleMs = 20_000 }: FootprintOptions = {},
@@ -82,10 +89,10 @@ export function formatFootprint(figures: readonly FootprintFigure[]): string {
     "executable",
     "size",
     "start to Envoy's exec",
-    "least",
+    "fastest",
     "CPU until LIVE",
     "RssAnon idle",
-    "most",
+    "peak",
     "RSS idle",
   ];
   const all = [...head, "threads", "CPU idle"];
@@ -125,10 +132,10 @@ async function watchIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
   const startMs = performance.now();
   const startCpuMs = cpuTimeMs(pid);
   const seen = [rssAnonBytes(pid)];
-  // Nothing to wait for: what it uses while nothing happens is the question.
+  // Sample for a fixed time, since the goal is to measure idle resource use.
   while (performance.now() - startMs < idleMs) {
     await pause(500);
-    if (!isAlive(pid)) throw new Error(`epochd ${pid} ended while it was watched`);
+    if (!isAlive(pid)) throw new Error(`epochd ${pid} exited during the idle measurement`);
     seen.push(rssAnonBytes(pid));
   }
   return {
@@ -140,7 +147,10 @@ async function watchIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
   };
 }
 
-/** Before its exec, the child still runs the executable of its parent. */
+/**
+ * Returns whether a child of `pid` has exec'd Envoy. Between fork and exec, a child still shows its parent's
+ * executable.
+ */
 function runsEnvoy(pid: number): boolean {
   const children = Deno.readTextFileSync(`/proc/${pid}/task/${pid}/children`).trim().split(" ");
   return children.some((child) => child !== "" && Deno.readLinkSync(`/proc/${child}/exe`) === envoyPath());
@@ -161,8 +171,8 @@ if (import.meta.main) {
   const figures = await measureFootprint(
     positionals.length === 0 ? undefined : positionals.map((path) => resolve(path)),
     {
-      ...(values.starts === undefined ? {} : { starts: Number(values.starts) }),
-      ...(values.idle === undefined ? {} : { idleMs: 1000 * Number(values.idle) }),
+      starts: values.starts === undefined ? undefined : Number(values.starts),
+      idleMs: values.idle === undefined ? undefined : 1000 * Number(values.idle),
     },
   );
   const text = values.json ? `${JSON.stringify(figures, null, 2)}\n` : formatFootprint(figures);

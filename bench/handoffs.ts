@@ -1,4 +1,9 @@
-// Owns: how long a handoff takes: by a bare Envoy, by epochd on SIGHUP, by epochd on an edit, in turns on one machine.
+/**
+ * Measures handoff duration for an unsupervised ("bare") Envoy, for epochd on SIGHUP and for epochd on a bootstrap
+ * edit. The measurements are interleaved on one machine.
+ *
+ * @module
+ */
 import { type BootstrapOptions, writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 import { freeBaseId, removeSegment } from "../tests/support/envoy/base_ids.ts";
 import { type BareEnvoy, envoyPath, spawnEnvoy } from "../tests/support/envoy/envoys.ts";
@@ -14,15 +19,15 @@ const RATIO = 1.15;
 const DEBOUNCE_MS = 500;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** One who can be asked for the next epoch, again and again. */
+/** An Envoy, with or without epochd, that can be hot restarted repeatedly. */
 interface Runner extends AsyncDisposable {
-  /** Milliseconds from the trigger until the next epoch is LIVE, seen from outside. */
+  /** Triggers a hot restart and returns the milliseconds until the admin interface reports the new epoch as LIVE. */
   next(): Promise<number>;
 }
 
 export interface BareRunner extends Runner {
   readonly coldStartMs: number;
-  /** Of the newest epoch. */
+  /** Returns the stderr of the latest epoch. */
   log(): string;
 }
 
@@ -49,11 +54,11 @@ export async function handoffFigures(tell: (text: string) => void): Promise<Figu
     tell(`handoffs, round ${round} of ${ROUNDS}`);
   }
   const bareMs = median(took.bare);
-  const beside = `a bare Envoy's next epoch against a running parent, in turns with it: ${round(bareMs)} ms`;
+  const beside = `a hot restart of a bare Envoy in interleaved runs: ${round(bareMs)} ms`;
   const by = (name: "hup" | "hupCompiled") =>
     atMost({
       name: `SIGHUP to LIVE${name === "hup" ? "" : ", compiled"}`,
-      how: `from the signal until the admin answers LIVE at N+1, beside ${beside}`,
+      how: `from the signal until the admin reports epoch N+1 as LIVE, compared with ${beside}`,
       unit: "x",
       value: median(took[name]) / bareMs,
       bound: `<= ${RATIO} x a bare epoch`,
@@ -67,8 +72,8 @@ export async function handoffFigures(tell: (text: string) => void): Promise<Figu
   const byEdit = (name: "edit" | "editCompiled") =>
     atMost({
       name: `bootstrap edit to LIVE${name === "edit" ? "" : ", compiled"}`,
-      how:
-        `from the rename until the admin answers LIVE at N+1, --debounce ${DEBOUNCE_MS}ms, each edit of new content; beside ${beside}`,
+      how: `from renaming a changed bootstrap into place until the admin reports epoch N+1 as LIVE, ` +
+        `with --debounce ${DEBOUNCE_MS}ms; compared with ${beside}`,
       unit: "ms",
       value: median(took[name]),
       samples: spread(took[name]),
@@ -78,7 +83,7 @@ export async function handoffFigures(tell: (text: string) => void): Promise<Figu
   return [by("hup"), by("hupCompiled"), byEdit("edit"), byEdit("editCompiled")];
 }
 
-/** Epoch after epoch of an Envoy without a supervisor, each against a running parent. */
+/** Starts an Envoy without a supervisor. Each call of `next` hot restarts it by spawning the next epoch directly. */
 export async function bareEnvoy(
   options: Partial<BootstrapOptions> = {},
   times: typeof TIMES = TIMES,
@@ -95,7 +100,7 @@ export async function bareEnvoy(
       epoch,
       drainTimeS: times.drainTimeMs / 1000,
       parentShutdownTimeS: times.parentShutdownTimeMs / 1000,
-      // As epochd gives them.
+      // Pass the same flags as epochd does.
       extraArguments: [
         "--log-format",
         `[%Y-%m-%d %T.%e][epoch ${epoch}][%t][%l][%n] [%g:%#] %v`,
@@ -151,14 +156,14 @@ async function supervised(program: Program, by: "SIGHUP" | "edit"): Promise<Runn
   };
 }
 
-/** Where the time goes, by epochd's own log. */
+/** Breaks the handoff time down into its phases, using the durations in epochd's log. */
 function partsOf(epochd: Epochd): string[] {
   const medianOf = (event: string) =>
     round(
       median(epochd.log.events.filter((line) => line.event === event).slice(1).map(({ tookMs }) => Number(tookMs))),
     );
   return [
-    `by epochd's log: preflight ${medianOf("preflight_passed")} ms, ` +
-    `from the fork to LIVE ${medianOf("epoch_live")} ms, the whole handoff ${medianOf("handoff_live")} ms`,
+    `from epochd's log: preflight ${medianOf("preflight_passed")} ms, ` +
+    `fork to LIVE ${medianOf("epoch_live")} ms, whole handoff ${medianOf("handoff_live")} ms`,
   ];
 }

@@ -1,4 +1,8 @@
-// Owns: twenty restarts under load: what fails, and what the supervisor's memory does meanwhile.
+/**
+ * Measures failed requests and epochd's memory use across twenty hot restarts under load.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { rssAnonBytes } from "../tests/support/system/procfs.ts";
@@ -13,7 +17,7 @@ import { median, round, spread } from "./support/sample.ts";
 const RESTARTS = 20;
 const REQUESTS = 20_000;
 const MB = 1_000_000;
-/** What a garbage collector does between two looks is no growth. */
+/** Allowed memory growth factor. It leaves room for garbage collection noise between samples. */
 const GROWTH = 1.1;
 
 export async function loadFigures(tell: (text: string) => void): Promise<Figure[]> {
@@ -38,7 +42,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
     rss.push(rssAnonBytes(epochd.pid) / MB);
     tell(`restart under load, ${restart} of ${RESTARTS}: RssAnon ${round(rss.at(-1) ?? 0)} MB`);
   }
-  await until("enough requests", () => traffic.snapshot().requests >= REQUESTS, { timeoutMs: 120_000 });
+  await until("enough requests have been sent", () => traffic.snapshot().requests >= REQUESTS, { timeoutMs: 120_000 });
   const report = await traffic.stop();
   const handoffsMs = epochd.log.events.filter(({ event }) => event === "handoff_live").map(({ tookMs }) =>
     Number(tookMs)
@@ -52,15 +56,15 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
         `keep-alive and new connections and held streams, ${report.requests} requests, ${report.streamsComplete} streams`,
       unit: "requests and streams",
       value: report.failed + report.streamsBroken,
-      bound: `0 of ${REQUESTS} requests and more`,
+      bound: `0 of at least ${REQUESTS} requests`,
       notes: [
-        `latency p50 ${report.latency.p50Ms} ms, p99 ${report.latency.p99Ms} ms, longest ${report.latency.maxMs} ms; ` +
-        `longest time without an answer ${report.longestGapMs} ms; handoff median ${round(median(handoffsMs))} ms`,
+        `latency p50 ${report.latency.p50Ms} ms, p99 ${report.latency.p99Ms} ms, max ${report.latency.maxMs} ms; ` +
+        `longest gap between responses ${report.longestGapMs} ms; median handoff ${round(median(handoffsMs))} ms`,
       ],
     }, 0),
     atMost({
       name: `RssAnon after ${RESTARTS} restarts, compiled`,
-      how: "of epochd, by /proc/PID/status, in the same run",
+      how: "epochd's RssAnon from /proc/PID/status, in the same run",
       unit: "MB",
       value: rss.at(-1) ?? NaN,
       samples: spread(rss),
@@ -69,7 +73,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
     }, 32),
     atMost({
       name: "growth of RssAnon after the fifth restart, compiled",
-      how: "median of the last six restarts beside the median of the fifth to the tenth",
+      how: "median of the last six restarts divided by the median of restarts five to ten",
       unit: "x",
       value: late / early,
       bound: `not growing: <= ${GROWTH} x`,

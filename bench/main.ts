@@ -1,7 +1,13 @@
 // deno-lint-ignore-file no-console
-// Owns: `make bench`: measures every figure of the README in one run and writes bench/report.md and bench/report.json.
-// Must not: fail because a figure misses its bound; the report says so, and nothing else depends on it.
-// On a machine that others use as well, `chrt --fifo 10 make bench` (root) keeps them out of the figures; the report tells.
+/**
+ * `make bench`: measures all the figures in the README and writes bench/report.md and bench/report.json. A figure that
+ * exceeds its limit is marked in the report but does not fail the command.
+ *
+ * On a shared machine, run `chrt --fifo 10 make bench` as root to keep other processes from affecting the results. The
+ * report records the scheduling policy.
+ *
+ * @module
+ */
 import { parseArgs } from "node:util";
 import { compile } from "../tools/compile.ts";
 import { environment, loadAverage } from "./support/environment.ts";
@@ -28,7 +34,7 @@ const PARTS = {
 };
 const isTerminal = Deno.stderr.isTerminal();
 
-/** Progress is for people who wait; the figures go to stdout. */
+/** Prints progress to stderr, since stdout is reserved for the results. */
 function tell(text: string): void {
   if (isTerminal) Deno.stderr.writeSync(new TextEncoder().encode(`\r\x1b[K${text}`));
   else console.error(text);
@@ -53,10 +59,13 @@ for (const part of wanted) {
 if (isTerminal) tell("");
 const report = { environment: await environment(loadBefore), figures, sections };
 console.log(toMarkdown(report));
-// A part alone is for looking into something; the report is of one run.
+// Write the report only if all parts ran, so that its figures always come from a single run.
 if (wanted.length === Object.keys(PARTS).length) await writeReport(import.meta.dirname!, report);
 
-/** Names of parts, and the other supervisor that the drop meter is to measure beside this one. */
+/**
+ * Parses the names of the benchmarks to run, and `--peer`: another supervisor for the drop meter to compare with
+ * epochd.
+ */
 function commandLine() {
   try {
     const asked = parseArgs({ args: Deno.args, options: { peer: { type: "string" } }, allowPositionals: true });

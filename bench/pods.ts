@@ -1,4 +1,8 @@
-// Owns: what a roll across pods costs: from the start of the new supervisor to LIVE, to Ready, and to the end of the old one.
+/**
+ * Measures a cross-pod handoff: how long the new pod takes to become LIVE and Ready, and the old one to exit.
+ *
+ * @module
+ */
 import { fetchOnce } from "../tests/support/traffic/http_client.ts";
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 import { freeBaseId, removeSegment } from "../tests/support/envoy/base_ids.ts";
@@ -18,7 +22,7 @@ interface Took {
   readonly envoy: number;
   readonly first: number;
   readonly join: number;
-  /** Of another Envoy, with all its checks. */
+  /** Time to LIVE when the new pod uses a different Envoy version, which requires the full preflight. */
   readonly other: number;
   readonly ready: number;
   readonly gone: number;
@@ -45,27 +49,27 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
     atMost({
       name: "cross-pod start to LIVE, compiled",
       how:
-        "from before the fork of epochd until it tells that its epoch is LIVE, joining another supervisor's epoch, beside the " +
-        "same start without a predecessor, in turns; by the log, since asking the old Envoy every few milliseconds slows it down",
+        "from forking epochd until it logs that its epoch is LIVE, when taking over from another supervisor, compared with " +
+        "an interleaved start without a predecessor; taken from the log, because polling would slow the old Envoy down",
       unit: "x",
       value: join / first,
       bound: `<= ${RATIO} x a start without a predecessor`,
       notes: [
         `joining ${round(join)} ms, alone ${round(first)} ms, a bare Envoy ${round(envoy)} ms (medians)`,
         `joining takes from ${round(Math.min(...of("join")))} to ${round(Math.max(...of("join")))} ms`,
-        `joining with another Envoy than the one that serves: ${round(other)} ms, the whole preflight is in it`,
+        `joining with a different Envoy version: ${round(other)} ms, including the full preflight`,
       ],
     }, RATIO),
     atMost({
-      name: "end of the predecessor to Ready of the new pod",
-      how: "from the exit of the old pod's Envoy, by its supervisor's log, until the new pod's marker is there",
+      name: "predecessor exit to Ready of the new pod",
+      how: "from the exit of the old pod's Envoy, as logged by its supervisor, until the new pod's ready marker exists",
       unit: "ms",
       value: median(of("ready")),
       samples: spread(of("ready")),
       bound: "< 1000 ms",
     }, 1_000),
     atMost({
-      name: "SIGTERM to the end of a superseded supervisor",
+      name: "SIGTERM to exit of a superseded supervisor",
       how: "from the signal until the process is reaped",
       unit: "ms",
       value: median(of("gone")),
@@ -75,7 +79,10 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
   ];
 }
 
-/** A bare Envoy, a first pod, a second one that joins, and the end of the first. */
+/**
+ * Runs one round: starts a bare Envoy, then a first pod, a second pod that takes over, and a third with another
+ * version.
+ */
 async function roll(): Promise<Took> {
   await using shared = tempDir();
   await using one = tempDir();
@@ -115,7 +122,7 @@ async function roll(): Promise<Took> {
   const c = start(directories.c, "1.39.3");
   const other = await live(c, otherMs);
   await b.waitForEvent("superseded");
-  // One that is left would take the traffic back.
+  // Stop the superseded supervisor first, or it would start a new Envoy when its successor exits.
   b.signal("SIGTERM");
   await b.exit;
   await c[Symbol.asyncDispose]();
@@ -139,7 +146,8 @@ export async function bareStart(): Promise<number> {
 
 async function untilMarker(epochd: Epochd): Promise<void> {
   await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
-  // Written right after it was told; the next refresh comes two seconds later.
+  // The marker is written right after the log event. Poll quickly, because a refresh changes its mtime two seconds
+  // later.
   for (;;) {
     try {
       Deno.statSync(epochd.readyMarker);

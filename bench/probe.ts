@@ -1,9 +1,11 @@
 /**
- * What one run of the probe costs, beside /bin/true in the same minute: both forms, ready and not ready.
+ * Measures the cost of one run of the readiness probe relative to /bin/true. Covers the native and the portable probe,
+ * each when ready and not ready.
  *
  *     deno run --allow-all bench/probe.ts [--rounds N] [--json]
+ *
+ * @module
  */
-// Owns: the figures of the probe. Must not: judge them (tests do), or measure anything that supervises.
 import { join } from "node:path";
 import { compile, distDir } from "../tools/compile.ts";
 import { compileC, zig } from "../tools/native/probe.ts";
@@ -12,11 +14,11 @@ export interface ProbeFigure {
   readonly name: string;
   readonly runs: number;
   readonly bytes: number;
-  /** Medians over all runs. */
+  /** Wall time of one run. This and the next two fields are medians over all runs. */
   readonly wallUs: number;
   readonly cpuUs: number;
   readonly rssBytes: number;
-  /** Medians over the rounds of this figure by that of /bin/true in the same round. */
+  /** Wall time divided by that of /bin/true in the same round, as the median over all rounds. */
   readonly wallByTrue: number;
   readonly cpuByTrue: number;
 }
@@ -29,7 +31,7 @@ interface Run {
 
 const runsARound = 25;
 
-/** Round by round, all in turn: what else the machine does falls on all alike. */
+/** Measures all probe variants in interleaved rounds, so that background load affects them equally. */
 export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
   await compile();
   const dir = await Deno.makeTempDir({ prefix: "epochd-bench-" });
@@ -53,7 +55,7 @@ export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
     const taken = subjects.map((): Run[][] => []);
     for (let round = 0; round < rounds; round++) {
       for (const [at, subject] of subjects.entries()) {
-        // A tenth of the runs is enough for what takes twenty times as long.
+        // The portable probe takes twenty times as long, so a tenth of the runs is enough.
         const runs = subject.command[0] === portable ? Math.ceil(runsARound / 10) : runsARound;
         taken[at]!.push(await spawnRuns(spawner, subject, runs));
       }
@@ -72,11 +74,11 @@ export function formatProbe(figures: readonly ProbeFigure[]): string {
     `${figure.wallByTrue.toFixed(2)}x`,
     `${figure.cpuUs.toFixed(0)} us`,
     `${figure.cpuByTrue.toFixed(2)}x`,
-    // Of a process this small the kernel's counter shows nothing; its smaps say 52 kB.
+    // The kernel reports a peak RSS of 0 for a process this small. Its smaps show 52 kB.
     figure.rssBytes === 0 ? "< 0.1 MB" : `${(figure.rssBytes / 1e6).toFixed(1)} MB`,
     String(figure.runs),
   ]);
-  const head = ["command", "size", "wall", "by true", "CPU", "by true", "RSS", "runs"];
+  const head = ["command", "size", "wall", "vs /bin/true", "CPU", "vs /bin/true", "RSS", "runs"];
   return [head, head.map((_, at) => at === 0 ? "---" : "--:"), ...rows].map((row) => `| ${row.join(" | ")} |\n`).join(
     "",
   );
@@ -95,7 +97,9 @@ async function spawnRuns(spawner: string, { name, command, exitCode }: Subject, 
     .output();
   const lines = new TextDecoder().decode(stdout).trimEnd().split("\n").map((line) => line.split(" ").map(Number));
   const odd = lines.find((line) => line[3] !== exitCode);
-  if (!success || lines.length !== runs || odd) throw new Error(`${name} ended with ${odd?.[3]}, expected ${exitCode}`);
+  if (!success || lines.length !== runs || odd) {
+    throw new Error(`${name} exited with ${odd?.[3]}, expected ${exitCode}`);
+  }
   return lines.map(([wallNs, cpuUs, rssKib]) => ({ wallUs: wallNs! / 1000, cpuUs: cpuUs!, rssBytes: rssKib! * 1024 }));
 }
 

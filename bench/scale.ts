@@ -1,4 +1,6 @@
-// Owns: the figures of what a handoff costs, and of how that grows. Must not: measure; each of bench/scale/ measures one thing.
+/**
+ * Runs the benchmarks in bench/scale/, which measure how the cost of a handoff grows with the size of the deployment.
+ */
 import type { Figure } from "./support/report.ts";
 import { connectionFigures } from "./scale/connections.ts";
 import { listenerFigures } from "./scale/listeners.ts";

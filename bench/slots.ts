@@ -1,4 +1,8 @@
-// Owns: how long no Envoy serves when that of the serving slot is killed and the other slot of the pod starts one.
+/**
+ * Measures the outage between killing the Envoy in a pod's serving slot and the standby slot starting a new one.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 import { freeBaseId } from "../tests/support/envoy/base_ids.ts";
 import { envoyPath } from "../tests/support/envoy/envoys.ts";
@@ -10,7 +14,10 @@ import { atMost, type Figure } from "./support/report.ts";
 import { median, round } from "./support/sample.ts";
 
 const ROUNDS = 10;
-/** A look of the slot that stands by comes every 100 ms; its checks and epochd's part of a start are the rest. */
+/**
+ * Allowed failover time as a multiple of a cold start. It covers the standby's 100 ms poll interval, preflight and
+ * spawn.
+ */
 const RATIO = 3;
 
 export async function slotFigures(tell: (text: string) => void): Promise<Figure[]> {
@@ -48,7 +55,7 @@ export async function slotFigures(tell: (text: string) => void): Promise<Figure[
     [serves, standsBy, pid] = [standsBy, serves, Number(live.pid)];
     tell(`slots, round ${number} of ${ROUNDS}`);
   }
-  // One that is left would take over from the one that is told to stop.
+  // Stop the standby slot first, or it would take over when the serving slot stops.
   for (const slot of [standsBy, serves]) {
     slot.signal("SIGTERM");
     await slot.exit;
@@ -57,7 +64,7 @@ export async function slotFigures(tell: (text: string) => void): Promise<Figure[
     atMost({
       name: "failover between two slots, compiled",
       how:
-        "from kill -9 of the serving Envoy until the other slot's epochd tells that its epoch 0 is LIVE, beside a bare Envoy's cold start",
+        "from kill -9 of the serving Envoy until the other slot logs that epoch 0 is LIVE, compared with a bare Envoy's cold start",
       unit: "x",
       value: median(took) / median(bare),
       bound: `<= ${RATIO} x a bare cold start`,

@@ -1,5 +1,9 @@
-// Owns: `make soak`: a thousand handoffs under load, and what is left of them. Must not: need a terminal, or anything of the tree once
-// it runs.
+/**
+ * `make soak`: runs a thousand handoffs under load and checks for failures and resource leaks. Once started, it needs
+ * neither a terminal nor the source tree.
+ *
+ * @module
+ */
 import { ENVOY_VERSIONS } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, runEpochd } from "../tests/support/epochd.ts";
 import { until, within } from "../tests/support/until.ts";
@@ -14,7 +18,7 @@ import type { HandoffRecord, Sample } from "./soak/tally.ts";
 import { nextHandoff } from "./soak/triggers.ts";
 
 const SAMPLE_EVERY_MS = 1_000;
-/** What is lost when the bench itself is killed. */
+/** Interval between intermediate reports, which limits the data lost if the soak test is killed. */
 const WRITE_EVERY_MS = 60_000;
 const TELL_EVERY = 20;
 
@@ -69,10 +73,10 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
   const isEnough = () => handoffs.length >= options.handoffs && load.report().traffic.requests >= options.requests;
   while (partial === undefined && !isEnough()) {
     const next = await Promise.race([nextHandoff(stage, handoffs.length + 1, startedMs), interrupted]);
-    if (typeof next === "string") partial = `ended by ${next}`;
+    if (typeof next === "string") partial = `interrupted by ${next}`;
     else {
       handoffs.push(next);
-      if (next.outcome === "lost") partial = `handoff ${next.number} was lost`;
+      if (next.outcome === "lost") partial = `handoff ${next.number} never finished`;
       if (next.outcome !== "done" || handoffs.length % TELL_EVERY === 0) tell(next, load.report(), options);
     }
     if (performance.now() - writtenMs > WRITE_EVERY_MS) {
@@ -83,27 +87,27 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
   clearInterval(sampler);
   const report = await load.stop();
   epochd.signal("SIGTERM");
-  const { code, signal } = await within("the end of epochd", epochd.exit, 60_000);
+  const { code, signal } = await within("epochd to exit", epochd.exit, 60_000);
   const exit = { code, signal, envoysLeft: await envoysLeft(epochd) };
-  const soak = soakNow({ load: report, exit, ...(partial === undefined ? {} : { partial }) });
+  const soak = soakNow({ load: report, exit, partial });
   await writeSoak(output, soak);
   const found = faults(soak);
   print(
     `${handoffs.length} handoffs, ${report.traffic.requests} requests: ${found.join("; ") || "nothing failed"}` +
-      (report.excused === 0 ? "" : `, ${report.excused} not by Envoy or epochd`) +
+      (report.excused === 0 ? "" : `, ${report.excused} failures not caused by Envoy or epochd`) +
       (partial === undefined ? "" : ` (partial: ${partial})`) + `; ${output}/soak.md`,
   );
   if (found.length > 0) return 1;
   return partial === undefined ? 0 : 130;
 }
 
-/** Envoy needs a moment to follow the SIGTERM that the end of its parent is. */
+/** Counts the Envoys still running after epochd has exited, allowing them 10 s to act on their parent-death SIGTERM. */
 async function envoysLeft(epochd: Epochd): Promise<number> {
-  await until("no Envoy is left", () => epochd.envoyPids().length === 0, { timeoutMs: 10_000 }).catch(() => {});
+  await until("all Envoys have exited", () => epochd.envoyPids().length === 0, { timeoutMs: 10_000 }).catch(() => {});
   return epochd.envoyPids().length;
 }
 
-/** The first signal asks for a report of what there is; by a second one the bench ends at once. */
+/** Resolves on the first SIGINT or SIGTERM, so that a partial report is written. A second signal exits immediately. */
 function onInterrupt(): Promise<string> {
   return new Promise((resolve) => {
     let asked = false;
@@ -111,7 +115,7 @@ function onInterrupt(): Promise<string> {
       Deno.addSignalListener(signal, () => {
         if (asked) Deno.exit(130);
         asked = true;
-        print(`${signal}: writing what there is`);
+        print(`${signal}: writing a partial report`);
         resolve(signal);
       });
     }
@@ -124,18 +128,18 @@ function tell(
   options: SoakOptions,
 ): void {
   const bad = outcome === "done" ? "" : `, ${outcome}: ${detail}`;
-  const excused = load.excused === 0 ? "" : `, ${load.excused} excused`;
+  const excused = load.excused === 0 ? "" : `, ${load.excused} not caused by Envoy or epochd`;
   print(
     `handoff ${number} of ${options.handoffs}${bad}; ${traffic.requests} requests, ${load.requestsFailed} failed, ` +
       `${load.streamsBroken} streams broken${excused}, p99 ${traffic.latency.p99Ms} ms`,
   );
 }
 
-/** The reader may have gone. */
+/** Prints a line to stdout, ignoring errors such as a closed pipe. */
 function print(text: string): void {
   try {
     Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));
   } catch {
-    // The report is in the files.
+    // Nothing is lost, because the report is also written to files.
   }
 }

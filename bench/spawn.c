@@ -1,7 +1,8 @@
-// Owns: starting one command again and again and measuring each run, in a process so small that its own size and speed
-// don't show in the figures (Deno's start of a child costs more than the probe). Must not: judge the figures.
+// Runs a command repeatedly and measures each run. This is a small C program because spawning a child from Deno costs
+// more than the readiness probe that is being measured.
 //
-// spawn RUNS COMMAND [ARGUMENT]...: one line a run: wall ns, CPU us, largest resident size in KiB, exit code.
+// Usage: spawn RUNS COMMAND [ARGUMENT]...
+// Prints one line per run: wall time in ns, CPU time in us, peak RSS in KiB, exit code.
 
 #define _DEFAULT_SOURCE
 #define _POSIX_C_SOURCE 200809L

@@ -1,4 +1,8 @@
-// Owns: what the supervisor itself costs: its start, its idling, its end by a dead Envoy.
+/**
+ * Measures epochd's startup time, its idle CPU use, and how quickly it exits after Envoy is killed.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, type Program, startEpochd } from "../tests/support/epochd.ts";
@@ -24,7 +28,7 @@ async function start(tell: (text: string) => void): Promise<Figure> {
   for (let sample = 0; sample <= SAMPLES; sample++) {
     await withEpochd("dist", async (epochd, beganMs) => {
       const ms = await execAtMs(epochd.pid, envoyPath()) - beganMs;
-      // The first one reads executables from disk.
+      // Discard the first sample, which has to read the executables from disk.
       if (sample > 0) took.push(ms);
       await epochd.waitForEvent("epoch_live");
     });
@@ -32,7 +36,7 @@ async function start(tell: (text: string) => void): Promise<Figure> {
   }
   return atMost({
     name: "start of epochd run to Envoy's exec, compiled",
-    how: "from before the fork of epochd until a child of it executes Envoy, by /proc (looked at every millisecond)",
+    how: "from forking epochd until one of its children has exec'd Envoy, polling /proc every millisecond",
     unit: "ms",
     value: median(took),
     samples: spread(took),
@@ -57,7 +61,7 @@ async function death(program: Program, tell: (text: string) => void): Promise<Fi
   }
   return atMost({
     name: `kill -9 of Envoy to exit 1${program === "dist" ? ", compiled" : ""}`,
-    how: "from before the signal until epochd is reaped",
+    how: "from sending the signal until epochd is reaped",
     unit: "ms",
     value: median(took),
     samples: spread(took),
@@ -70,7 +74,7 @@ async function idling(tell: (text: string) => void): Promise<Figure> {
   await withEpochd("dist", async (epochd) => {
     await epochd.waitForEvent("ready_changed");
     await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
-    // Past what the start still does (reading the binary for its digest, the API).
+    // Let epochd finish its startup work, such as hashing the Envoy binary and starting the API.
     await pause(IDLE_WINDOW_MS);
     for (let sample = 0; sample < SAMPLES; sample++) {
       const [beganMs, beganCpuMs] = [performance.now(), cpuMs(epochd.pid)];
@@ -81,9 +85,8 @@ async function idling(tell: (text: string) => void): Promise<Figure> {
   });
   return atMost({
     name: "CPU of an idle epochd, compiled",
-    how: `all threads by /proc/PID/task/*/schedstat over windows of ${
-      IDLE_WINDOW_MS / 1000
-    } s; both watches, marker and API on`,
+    how: `all threads, from /proc/PID/task/*/schedstat, over windows of ${IDLE_WINDOW_MS / 1000} s; ` +
+      "with the bootstrap and binary watches, the ready marker and the API enabled",
     unit: "% of a core",
     value: median(shares),
     samples: spread(shares),

@@ -1,4 +1,4 @@
-// Owns: reading Prometheus' text format. Must not: interpret labels; a series is known by all that stands before its value.
+/** Parses the Prometheus text format into values keyed by series, which is the metric name with its unparsed labels. */
 
 export function parseExposition(text: string): Map<string, number> {
   const found = new Map<string, number>();

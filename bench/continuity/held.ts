@@ -1,9 +1,13 @@
-// Owns: idle connections that are always held: one that the server ends is opened again at once. Must not: send anything on them.
+/**
+ * Keeps a fixed number of idle TCP connections open, and immediately reopens any that the server closes.
+ *
+ * @module
+ */
 
 export interface Held extends AsyncDisposable {
-  /** Held in this moment. */
+  /** Number of connections that are currently open. */
   readonly open: number;
-  /** Ended by the server so far. */
+  /** Number of connections that the server has closed so far. */
   readonly ended: number;
 }
 

@@ -1,5 +1,9 @@
-// Owns: what Prometheus makes of the samples of a counter: `increase()` and `rate()`, with its extrapolation and its counter resets.
-// Must not: know where samples come from. tests/peers/prometheus_test.ts compares it with a real Prometheus.
+/**
+ * Reimplements PromQL's `increase()` and `rate()`, including extrapolation and counter resets.
+ * tests/peers/prometheus_test.ts checks the results against a real Prometheus.
+ *
+ * @module
+ */
 
 export interface Point {
   readonly atMs: number;
@@ -7,8 +11,8 @@ export interface Point {
 }
 
 /**
- * `increase(counter[rangeMs])` at `atMs`, of the samples after `atMs - rangeMs` and until `atMs`; undefined where fewer than two
- * lie there, as Prometheus then has no result either.
+ * Evaluates `increase(counter[rangeMs])` at `atMs` over the samples in `(atMs - rangeMs, atMs]`. Like Prometheus,
+ * returns no result (undefined) for fewer than two samples.
  */
 export function increase(samples: readonly Point[], atMs: number, rangeMs: number): number | undefined {
   const within = samples.filter((sample) => sample.atMs > atMs - rangeMs && sample.atMs <= atMs);
@@ -17,16 +21,16 @@ export function increase(samples: readonly Point[], atMs: number, rangeMs: numbe
   const increased = last.value - first.value + resets(within).reduce((sum, { before }) => sum + before, 0);
   const sampledMs = last.atMs - first.atMs;
   const apartMs = sampledMs / (within.length - 1);
-  // As far as a sample may be missing from the edge, the counter is thought to have gone on; further, for half a step.
+  // Extrapolate to the edge of the range if it is within 1.1 sample intervals, and otherwise by half an interval.
   const toEdge = (ms: number) => ms < 1.1 * apartMs ? ms : apartMs / 2;
   let beforeMs = toEdge(first.atMs - (atMs - rangeMs));
-  // But not below zero: there the counter must have begun.
+  // Do not extrapolate back past the point where the counter would have been zero.
   if (increased > 0 && first.value >= 0) beforeMs = Math.min(beforeMs, sampledMs * first.value / increased);
   const afterMs = toEdge(atMs - last.atMs);
   return increased * (sampledMs + beforeMs + afterMs) / sampledMs;
 }
 
-/** A second. */
+/** Evaluates `rate(counter[rangeMs])` at `atMs`: the increase per second. */
 export function rate(samples: readonly Point[], atMs: number, rangeMs: number): number | undefined {
   const increased = increase(samples, atMs, rangeMs);
   return increased === undefined ? undefined : 1000 * increased / rangeMs;
@@ -34,7 +38,7 @@ export function rate(samples: readonly Point[], atMs: number, rangeMs: number): 
 
 export interface Reset {
   readonly atMs: number;
-  /** The last value before the counter fell. */
+  /** The last value before the counter was reset. */
   readonly before: number;
   readonly after: number;
 }
@@ -48,7 +52,7 @@ export function resets(samples: readonly Point[]): Reset[] {
   return found;
 }
 
-/** From the first sample to the last, counter resets added and nothing extrapolated. */
+/** Returns a counter's increase from the first sample to the last, corrected for resets and without extrapolation. */
 export function total(samples: readonly Point[]): number {
   const [first, last] = [samples[0], samples.at(-1)];
   if (first === undefined || last === undefined) return 0;

@@ -1,4 +1,8 @@
-// Owns: one run: an Envoy of one version, a steady load, held connections, handoffs, and what is scraped meanwhile. Must not: judge.
+/**
+ * Runs one Envoy version through several handoffs under steady load, and collects the scraped metrics.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { envoyPath, type EnvoyVersion } from "../../tests/support/envoy/envoys.ts";
 import { type Program, startEpochd } from "../../tests/support/epochd.ts";
@@ -13,14 +17,16 @@ import { type Scraped, startScraper } from "./scraper.ts";
 
 export interface RunOptions {
   readonly version: EnvoyVersion;
-  /** Of Envoy, to its statsd sink. */
+  /** Interval at which Envoy flushes stats to its statsd sink. */
   readonly flushEveryMs: number;
   readonly program: Program;
   readonly handoffs: number;
-  /** From one handoff to the next; no multiple of `scrapeEveryMs`, so that they meet the scrapes at ever other times. */
+  /**
+   * Interval between handoffs. Avoid multiples of `scrapeEveryMs`, so that handoffs hit different phases of the scrape.
+   */
   readonly everyMs: number;
   readonly scrapeEveryMs: number;
-  /** Default: `scrapeEveryMs`, as in Prometheus. */
+  /** Timeout of one scrape. Default: `scrapeEveryMs`. */
   readonly scrapeTimeoutMs?: number;
   readonly requestsPerSecond: number;
   readonly held: number;
@@ -30,14 +36,14 @@ export interface RunOptions {
 
 export interface ContinuityRun {
   readonly options: RunOptions;
-  /** Envoy's, with `SENT` and `HELD` of the clients and `SINK_*` of the sink's receiver beside it. */
+  /** Metrics scraped from Envoy's admin, plus the clients' series (`SENT`, `HELD`) and the statsd series (`SINK_*`). */
   readonly envoy: Scraped;
   readonly epochd: Scraped;
-  /** Envoy's as epochd passes them on, with `SENT` beside it. */
+  /** Envoy's metrics scraped through epochd's API, plus the clients' `SENT` series. */
   readonly continued: Scraped;
   readonly handoffs: readonly { readonly liveAtMs: number; readonly endedAtMs: number }[];
   readonly failed: number;
-  /** In the end, all told. */
+  /** Total number of requests that the clients sent. `counted` is the total that the statsd sink reported. */
   readonly sent: number;
   readonly counted: number;
 }
@@ -49,7 +55,7 @@ export const SINK_CONNECTIONS = "sink: connections held";
 export const REQUESTS = 'envoy_http_downstream_rq_total{envoy_http_conn_manager_prefix="main"}';
 export const ANSWERS =
   'envoy_http_downstream_rq_xx{envoy_response_code_class="2",envoy_http_conn_manager_prefix="main"}';
-/** Counters and histograms by their names. */
+/** Matches the series names of counters and histograms. */
 const COUNTED = /_(?:total|xx|count|sum|bucket)\{/;
 export const HANDOFFS = 'epochd_handoffs_total{service="envoy",source="signal",result="live"}';
 const ACTIVE = /^envoy_listener_downstream_cx_active\{envoy_listener_address="127\.0\.0\.1_(\d+)"\}$/;
@@ -81,11 +87,14 @@ export async function runContinuity(options: RunOptions): Promise<ContinuityRun>
     if (event === "handoff_done") handoffs.push({ ...handoffs.pop()!, endedAtMs: performance.now() });
   });
   await using held = await holdConnections(heldPort, options.held);
-  // One path alone: what each request is counted by is then the same.
+  // Use a single request path, so that every request increments the same counters.
   await using traffic = startTraffic({ port: listenPort, requestsPerSecond: options.requestsPerSecond });
   const sinkRequests = () => sink.value("envoy.http.main.downstream_rq_total") ?? 0;
   const sinkConnections = () => sink.value(`envoy.listener.127.0.0.1_${heldPort}.downstream_cx_active`) ?? 0;
-  await until("the sink has all", () => sinkRequests() > 0 && sinkConnections() === options.held);
+  await until(
+    "the statsd sink has reported requests and all held connections",
+    () => sinkRequests() > 0 && sinkConnections() === options.held,
+  );
   const { scrapeEveryMs: everyMs, scrapeTimeoutMs: timeoutMs = everyMs } = options;
   const envoy = startScraper({
     target: { port: adminPort },
@@ -126,10 +135,11 @@ export async function runContinuity(options: RunOptions): Promise<ContinuityRun>
   const series = new Map([...scraped.series].map(([name, points]) => [ACTIVE.test(name) ? CONNECTIONS : name, points]));
   const [ownScraped, continuedScraped] = [await own.stop(), await continued.stop()];
   const { failed, requests } = await traffic.stop();
-  // What was counted before the end is flushed a little later; what is lost never comes.
-  await until("all is flushed", () => sinkRequests() >= requests, { timeoutMs: 10_000 }).catch(
-    () => {},
-  );
+  // Wait for the final flush. If counts were lost they never arrive, so ignore the timeout.
+  await until("the statsd sink has reported all requests", () => sinkRequests() >= requests, { timeoutMs: 10_000 })
+    .catch(
+      () => {},
+    );
   return {
     options,
     envoy: { ...scraped, series },

@@ -1,14 +1,18 @@
-// Owns: scraping at fixed times, as Prometheus does: the time of a sample is that of the question, one that fails is missing.
-// Must not: know Envoy.
+/**
+ * Scrapes a metrics endpoint at fixed intervals. As in Prometheus, a sample gets the time of the request, and a failed
+ * scrape leaves a gap.
+ *
+ * @module
+ */
 import { fetchOnce, type Target } from "../../tests/support/traffic/http_client.ts";
 import { pause } from "../../tests/support/until.ts";
 import { parseExposition } from "./exposition.ts";
 import type { Point } from "./promql.ts";
 
 export interface Scraped {
-  /** By series, e.g. `up{job="x"}`. */
+  /** Samples keyed by series, such as `up{job="x"}`. */
   readonly series: ReadonlyMap<string, readonly Point[]>;
-  /** Of scrapes that failed. */
+  /** The time and error of each failed scrape. */
   readonly missed: readonly { readonly atMs: number; readonly why: string }[];
   readonly scrapes: number;
 }
@@ -18,7 +22,7 @@ export interface ScrapeOptions {
   readonly path: string;
   readonly everyMs: number;
   readonly timeoutMs: number;
-  /** Read in the moment of each scrape, whatever becomes of it: what the scraped one ought to know. */
+  /** Returns reference values to record at the time of each scrape, even if the scrape fails. */
   readonly beside?: () => Readonly<Record<string, number>>;
   readonly wanted: (series: string) => boolean;
 }

@@ -1,8 +1,12 @@
-// Owns: a receiver of Envoy's statsd sink over TCP: counters come as deltas and are added up, gauges as they are. Must not: know Envoy's names.
+/**
+ * Receives Envoy's statsd output over TCP. Counter deltas are summed, and gauges keep their latest value.
+ *
+ * @module
+ */
 
 export interface StatsdReceiver extends AsyncDisposable {
   readonly port: number;
-  /** Sum of all deltas, or what the gauge was last. */
+  /** Returns the sum of a counter's deltas, or the latest value of a gauge. */
   value(name: string): number | undefined;
 }
 
@@ -20,7 +24,7 @@ export function receiveStatsd(port: number): StatsdReceiver {
         for (const line of lines) take(values, line);
       }
     } catch {
-      // An Envoy that ends may reset its connection; what it had flushed has come.
+      // An exiting Envoy may reset the connection. The data that it flushed has already arrived.
     }
     connections.delete(connection);
   };
@@ -41,7 +45,7 @@ export function receiveStatsd(port: number): StatsdReceiver {
   };
 }
 
-/** `name:value|c` or `name:value|g`; timings and the like are passed over. */
+/** Applies a statsd line, `name:value|c` or `name:value|g`, to `values`. Timers and other types are ignored. */
 export function take(values: Map<string, number>, line: string): void {
   const match = /^(.+):(-?\d+(?:\.\d+)?)\|([cg])$/.exec(line);
   if (match === null) return;
@@ -53,6 +57,6 @@ function close(connection: Deno.Conn): void {
   try {
     connection.close();
   } catch {
-    // Its stream has closed it.
+    // The readable stream has already closed the connection.
   }
 }

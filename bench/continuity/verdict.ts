@@ -1,14 +1,20 @@
-// Owns: how far what was measured lies from what clients did. Must not: measure.
+/**
+ * Compares scraped metrics with reference series recorded by the clients.
+ *
+ * @module
+ */
 import { type Point, rate, resets, total } from "./promql.ts";
 
 export interface Deviation {
-  /** Percent of what clients did: the deepest dip (negative or 0) and the highest spike. */
+  /** The largest shortfall as a percentage of the clients' rate (zero or negative). `spike` is the largest excess. */
   readonly dip: number;
   readonly spike: number;
   readonly windows: number;
 }
 
-/** `rate(of[rangeMs])` beside the same of `truth`, at every quarter of a scrape interval for which both have the whole range. */
+/**
+ * Compares the `rate()` of `scraped` and `truth` at every quarter of a scrape interval, wherever both cover the range.
+ */
 export function rateDeviation(
   of: readonly Point[],
   truth: readonly Point[],
@@ -25,8 +31,9 @@ export function rateDeviation(
 }
 
 /**
- * What the scrapes lost at each counter reset, in milliseconds of the load: positive lost, negative counted twice. At a reset a
- * scraper counts what the new epoch says; the truth is what was done since the last scrape of the old one.
+ * Returns the requests lost at each counter reset, expressed as milliseconds of load. A negative value means double
+ * counting. After a reset the scraper adds the new epoch's value, whereas the true increase is the number of requests
+ * since the last scrape of the old epoch.
  */
 export function lostAtResetsMs(of: readonly Point[], truth: readonly Point[]): number[] {
   const perMs = total(truth) / ((truth.at(-1)?.atMs ?? 0) - (truth[0]?.atMs ?? 0));
@@ -37,7 +44,7 @@ export function lostAtResetsMs(of: readonly Point[], truth: readonly Point[]): n
   });
 }
 
-/** Samples of a gauge that differ from what was so in the moment of the question. */
+/** Counts the samples of a gauge that differ from the reference value at the time of the scrape. */
 export function differing(of: readonly Point[], truth: readonly Point[]): number {
   const known = new Map(truth.map(({ atMs, value }) => [atMs, value]));
   return of.filter(({ atMs, value }) => known.get(atMs) !== value).length;

@@ -1,7 +1,11 @@
-// Owns: `deno task faults`: every fault scenario on a real Envoy, and their matrix. Must not: know a fault;
-// tests/integration/*/scenarios have those, and the tests assert on the same.
-//
-//     main.ts [TEXT]...   only the scenarios whose name holds one of the texts
+/**
+ * `deno task faults`: runs every fault scenario against a real Envoy and writes a table of the results. The scenarios
+ * are in the `scenarios` folders under tests/integration and are shared with the tests.
+ *
+ *     main.ts [TEXT]...   run only the scenarios whose name contains one of the texts
+ *
+ * @module
+ */
 
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -9,11 +13,11 @@ import { runScenario, type Scenario, type ScenarioResult } from "../../tests/int
 import { projectDir } from "../../tools/toolchain.ts";
 
 const REPORT = "bench/faults/report.md";
-/** A scenario mostly waits for drains. */
+/** Number of scenarios to run in parallel. They spend most of their time waiting for drains. */
 const SIDE_BY_SIDE = 3;
 
 interface Case {
-  /** The name of the file that holds the scenario. */
+  /** Name of the file that defines the scenario. */
   readonly subject: string;
   readonly scenario: Scenario;
 }
@@ -47,7 +51,7 @@ async function main(texts: readonly string[]): Promise<number> {
   const failed = rows.filter(({ error }) => error !== undefined).length;
   const requests = rows.reduce((sum, row) => sum + row.requests, 0);
   const summary = `${rows.length} cases, ${failed} failed, ${requests} requests, ${minutes} minutes`;
-  // A part is no report.
+  // Write the report only after a full run.
   if (texts.length === 0) await Deno.writeTextFile(join(projectDir, REPORT), report(rows, summary));
   print(`\n${summary}`);
   return failed > 0 || rows.length === 0 ? 1 : 0;
@@ -79,7 +83,7 @@ function report(rows: readonly Result[], summary: string): string {
   return [
     "# Faults",
     "",
-    `Written by \`deno task faults\`: ${summary}. Where requests failed, the fault left no epoch to serve them.`,
+    `Written by \`deno task faults\`: ${summary}. Requests failed only when the fault left no Envoy to serve them.`,
     "",
     "| subject | case | requests | failed | streams broken | outcome |",
     "|---|---|---|---|---|---|",

@@ -1,4 +1,8 @@
-// Owns: the bootstrap that every supervisor under the meter gets: one listener for each way to be dropped. Must not: start anything.
+/**
+ * Builds the Envoy bootstrap for the drop meter, with listeners for every protocol that it measures.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import type { Json } from "../../tests/support/envoy/listeners.ts";
 
@@ -49,11 +53,11 @@ export function writeMeterBootstrap(path: string, ports: MeterPorts, certificate
 
 function find(listeners: readonly Json[], name: string): Json {
   const found = listeners.find((listener) => listener.name === name);
-  if (found === undefined) throw new Error(`no listener ${name} in the bootstrap of the tests`);
+  if (found === undefined) throw new Error(`the test bootstrap has no listener named ${name}`);
   return found;
 }
 
-/** The same filter as without QUIC, told apart by its codec only. */
+/** Builds a QUIC listener that reuses the given HTTP connection manager with the HTTP/3 codec. */
 function quic(port: number, { certPath, keyPath }: Certificate, http: Json): Json {
   const certificate = { certificate_chain: { filename: certPath }, private_key: { filename: keyPath } };
   const transport = {

@@ -1,4 +1,8 @@
-// Owns: all held clients together: some of each protocol, started, told to leave, stopped and counted. Must not: speak a protocol.
+/**
+ * Starts and stops the drop meter's long-lived clients, several for each protocol, and collects their counts.
+ *
+ * @module
+ */
 import { tcp, tcpForEver, udp, webSocket } from "./clients/echo.ts";
 import { keepAlive, newEachTime, overTls } from "./clients/http1.ts";
 import { requests, serverStreaming } from "./clients/http2.ts";
@@ -11,19 +15,19 @@ import { type Counts, Tally } from "./results/tally.ts";
 export interface CrowdOptions {
   readonly site: Site;
   readonly sessionMs: number;
-  /** Of each protocol. Default 3. */
+  /** Number of clients for each protocol. Default: 3. */
   readonly clients?: number;
   readonly everyMs?: number;
-  /** Default: all that can be spoken here. */
+  /** Protocols to measure. Default: all that are available on this machine. */
   readonly protocols?: readonly Protocol[];
 }
 
 export interface Crowd extends AsyncDisposable {
-  /** Every protocol has had an answer. */
+  /** Waits until every protocol has received a response. */
   untilServed(): Promise<void>;
-  /** Finish what is held, and open nothing new: the server is to stop. */
+  /** Makes the clients finish their open connections and open no new ones, because the server is about to stop. */
   leave(): void;
-  /** Each client has left, or the time is over. */
+  /** Waits until all clients have finished, or until the timeout expires. */
   untilLeft(limitMs: number): Promise<void>;
   stop(): Promise<ReadonlyMap<Protocol, Counts>>;
 }
@@ -43,7 +47,7 @@ const CLIENTS: Readonly<Record<Protocol, (desk: Desk) => Promise<void>>> = {
   "tcp-for-ever": tcpForEver,
 };
 
-/** Protocols that can't be spoken on this machine, and why. */
+/** Returns the protocols that cannot be measured on this machine, each with the reason. */
 export function obstacles(): ReadonlyMap<Protocol, string> {
   const obstacle = http3Obstacle();
   return new Map<Protocol, string>(obstacle === undefined ? [] : [["h3", obstacle]]);
@@ -59,10 +63,10 @@ export function startCrowd(options: CrowdOptions): Crowd {
   const running = [...tallies].map(([protocol, tally]) => {
     const desk = { site, sessionMs, everyMs, phase, tally };
     const all = protocol === "h3"
-      // One program holds all of its connections.
+      // One Python process holds all HTTP/3 connections.
       ? [http3(desk, clients)]
       : Array.from({ length: clients }, () => CLIENTS[protocol](desk));
-    // The gaps of a protocol end with its last client.
+    // Stop measuring gaps for a protocol when its last client finishes.
     return Promise.all(all).finally(() => tally.finish(now()));
   });
   const ended = Promise.all(running);
@@ -78,13 +82,13 @@ export function startCrowd(options: CrowdOptions): Crowd {
   return {
     async untilServed() {
       const deadlineMs = now() + 60_000;
-      // An upload is answered at its end only, and no client waits for that.
+      // Skip uploads, which only get a response when they are complete.
       const silent = () =>
         [...tallies].filter(([name, tally]) => name !== "upload" && tally.counts().latency.maxMs === 0).map(([name]) =>
           name
         );
       while (silent().length > 0) {
-        if (now() > deadlineMs) throw new Error(`no answer at all in 60 s: ${silent().join(", ")}`);
+        if (now() > deadlineMs) throw new Error(`no response within 60 s for: ${silent().join(", ")}`);
         await new Promise((resolve) => setTimeout(resolve, 50));
       }
     },

@@ -1,9 +1,13 @@
-// Owns: the life of a held client: when it asks, when it opens a new connection, and what becomes of a failure.
-// Must not: know a protocol, retry what was lost, or decide whose fault a loss is.
+/**
+ * The protocol-independent request loop of the drop meter's long-lived clients: pacing, reconnecting and recording
+ * losses. Lost requests are never retried.
+ *
+ * @module
+ */
 import { type FailureKind, HttpFailure, processPendingSocketEvents } from "../../tests/support/traffic/http_client.ts";
 import type { Loss, LossKind, Tally } from "./results/tally.ts";
 
-/** Where everything is. */
+/** The address and ports of the Envoy listeners that the clients connect to. */
 export interface Site {
   readonly hostname: string;
   readonly http: number;
@@ -11,16 +15,16 @@ export interface Site {
   readonly quic: number;
   readonly tcp: number;
   readonly udp: number;
-  /** PEM of the authority behind `tls` and `quic`. */
+  /** PEM certificate of the CA that signed the certificate of the `tls` and `quic` listeners. */
   readonly authority: string;
   readonly authorityPath: string;
 }
 
-/** What is being done to the clients; the scenario changes it, each client reads it. */
+/** State of the run, which the scenario sets and the clients read. */
 export interface Phase {
-  /** The server is to stop for good: finish what is held, open nothing new. */
+  /** The server is stopping, so clients finish their open connections and open no new ones. */
   leaving: boolean;
-  /** The measurement is over: give up. */
+  /** Aborted when the measurement is over and clients must stop immediately. */
   readonly over: AbortSignal;
 }
 
@@ -29,30 +33,35 @@ export interface Desk {
   readonly tally: Tally;
   readonly phase: Phase;
   readonly everyMs: number;
-  /** How long streams and sessions are: less than a drained Envoy lives. */
+  /** Duration of each stream or session. It is shorter than the lifetime of a draining Envoy. */
   readonly sessionMs: number;
 }
 
-/** One connection, asked one thing after the other. */
+/** A client connection that sends one request at a time. */
 export interface Line {
-  /** Resolves when the whole and right answer is there. */
+  /** Sends a request and resolves once the complete, correct response has arrived. */
   ask(): Promise<void>;
-  /** Why the next question needs a new connection. */
-  readonly gone: "told" | "idle" | undefined;
+  /**
+   * Why the connection cannot be reused: the server announced the close ("announced") or closed it silently ("idle").
+   */
+  readonly gone: "announced" | "idle" | undefined;
   close(): void;
 }
 
-/** The question was sent to one who had said that he takes no more: to be asked elsewhere, and no loss. */
+/**
+ * The server refused a request without processing it, as after GOAWAY. It is resent on a new connection and is not a
+ * loss.
+ */
 export class ToldToGo extends Error {}
 
 export const TIMEOUT_MS = 5_000;
-/** A server that is down must not be asked in a tight loop. */
+/** Backoff after a lost request, so that clients do not spin while the server is down. */
 const AFTER_LOSS_MS = 20;
 
 export interface Asking {
-  /** The client's own end of a connection. Default: never. */
+  /** How long the client keeps a connection before closing it. Default: indefinitely. */
   readonly sessionMs?: number;
-  /** Goes on with new connections while the server leaves, until the first one is refused. */
+  /** Keep opening new connections while the server stops, until one is refused. */
   readonly staysOn?: boolean;
 }
 
@@ -73,9 +82,9 @@ export async function keepAsking(desk: Desk, open: () => Promise<Line>, asking: 
     await sleep(dueAtMs - now(), phase.over);
     if (line !== undefined) await processPendingSocketEvents();
     if (phase.over.aborted) break;
-    // What was missed is not made up for: an outage must not end in a flood.
+    // Do not catch up on missed requests, so that an outage is not followed by a burst.
     dueAtMs = Math.max(dueAtMs + desk.everyMs, now());
-    if (line?.gone === "told") tally.toldToGo();
+    if (line?.gone === "announced") tally.toldToGo();
     if (line?.gone === "idle") tally.idleClosed();
     if (line?.gone !== undefined || now() - openedAtMs > sessionMs) drop();
     if (line === undefined && phase.leaving && !staysOn) break;
@@ -122,7 +131,9 @@ export function lossOf(error: unknown, sentAtMs: number): Loss {
   return { kind: KINDS[failure.kind], sentAtMs, atMs: now(), detail: failure.message };
 }
 
-/** Unix ms, monotonic within the process and finer than a millisecond: comparable with what other processes write. */
+/**
+ * Returns the Unix time in fractional milliseconds. It is monotonic in this process and comparable across processes.
+ */
 export function now(): number {
   return performance.timeOrigin + performance.now();
 }
@@ -140,11 +151,11 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
   });
 }
 
-/** Ends a wait that nothing else would end. */
+/** Awaits `promise` with a timeout. Calls `giveUp` and throws if it rejects or does not settle within `ms`. */
 export async function inTime<T>(what: string, promise: Promise<T>, ms: number, giveUp: () => void): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new HttpFailure("timeout", `${what}: nothing in ${ms} ms`)), ms);
+    timer = setTimeout(() => reject(new HttpFailure("timeout", `${what}: timed out after ${ms} ms`)), ms);
   });
   promise.catch(() => {});
   try {

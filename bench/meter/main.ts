@@ -1,18 +1,19 @@
 // deno-lint-ignore-file no-console
 /**
- * The drop meter: holds clients of every protocol across hot restarts and counts what is dropped.
+ * `epochd-bench`, the drop meter: keeps clients of every protocol connected across hot restarts and counts dropped
+ * requests. Drops are shown in the report and do not fail the command.
  *
- *     deno run -A bench/meter/main.ts [SCENARIO]... [--envoy 1.40.0] [--peer 'COMMAND'] [--handoffs 20] [--json FILE] ...
+ * deno run -A bench/meter/main.ts [SCENARIO]... [--envoy 1.40.0] [--peer 'COMMAND'] [--handoffs 20] [--json FILE] ...
+ *
+ * @module
  */
-// Owns: the command `epochd-bench`: its arguments, its files, and its end by Ctrl-C. Must not: fail because something was dropped; the
-// report says so.
 import { dirname } from "node:path";
 import { meterMarkdown, plotName, plotOf } from "./results/markdown.ts";
 import type { MeterReport } from "./results/meter_report.ts";
 import { type CommandLine, parseCommandLine, SCENARIOS, USAGE } from "./options.ts";
 import { meterFigures } from "./run.ts";
 
-/** Into a folder that is there; what another run has left in it is replaced. */
+/** Writes report.md, report.json and the plots into an existing directory, replacing those of an earlier run. */
 export async function writeMeterReport(directory: string, report: MeterReport): Promise<void> {
   for (const { name } of Deno.readDirSync(directory)) {
     if (/^report-.*\.svg$/.test(name)) await Deno.remove(`${directory}/${name}`);
@@ -25,25 +26,25 @@ export async function writeMeterReport(directory: string, report: MeterReport): 
 }
 
 function jsonOf(report: MeterReport): string {
-  // A window of the timeline a line: there are hundreds.
+  // Put each timeline window on one line, because there are hundreds of them.
   const text = JSON.stringify(report, null, 2);
   return text.replaceAll(/\{\s+"fromMs"[^}]*\}/g, (window) => window.replaceAll(/\s+/g, " ")) + "\n";
 }
 
-/** Before the minutes of measuring, not after them. */
+/** Returns an error message if `--out` or `--json` is unusable. Called first, because measuring takes minutes. */
 async function problemOf({ out, json }: CommandLine): Promise<string | undefined> {
   try {
     if (out !== undefined) await Deno.mkdir(out, { recursive: true });
   } catch (error) {
-    return `--out ${out}: expected a directory, or a place for one: ${(error as Error).message}`;
+    return `--out ${out}: cannot create the directory: ${(error as Error).message}`;
   }
   try {
     const isDirectory = json !== undefined && (await Deno.lstat(json).catch(() => undefined))?.isDirectory;
     if (json !== undefined && (isDirectory || !(await Deno.stat(dirname(json))).isDirectory)) {
-      throw new Error("it is none");
+      throw new Error("not a valid file path");
     }
   } catch (error) {
-    return `--json ${json}: expected a file in a directory that is there: ${(error as Error).message}`;
+    return `--json ${json}: expected a file in a directory that exists: ${(error as Error).message}`;
   }
 }
 
@@ -63,7 +64,7 @@ async function main(): Promise<number> {
     return 2;
   }
   const { json } = asked;
-  // A scenario alone is for looking into something; the report that is kept is of all.
+  // By default, write the report only if all scenarios ran.
   const out = asked.out ?? (asked.scenarios.length === SCENARIOS.length ? import.meta.dirname : undefined);
   const interrupted = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
@@ -83,7 +84,7 @@ async function main(): Promise<number> {
     if (isTerminal) tell("");
     if (interrupted.signal.aborted) {
       console.error(
-        `epochd-bench: ended by ${interrupted.signal.reason}; all that it had started is ended, nothing is written`,
+        `epochd-bench: interrupted by ${interrupted.signal.reason}; stopped all child processes and wrote no report`,
       );
       return 130;
     }

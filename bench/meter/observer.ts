@@ -1,4 +1,8 @@
-// Owns: seeing one Envoy take over from another from outside, the same way under every supervisor. Must not: trust a supervisor's word.
+/**
+ * Observes hot restarts through /proc and Envoy's admin interface, so that all supervisors are measured the same way.
+ *
+ * @module
+ */
 import { serverInfo } from "../../tests/support/envoy/admin.ts";
 import { argvOf, isAlive, processesWithArgument } from "../../tests/support/system/procfs.ts";
 import type { Mark } from "./results/blame.ts";
@@ -6,11 +10,13 @@ import { now } from "./held.ts";
 
 const LOOK_MS = 25;
 const LIVE_LIMIT_MS = 30_000;
-/** After parent-shutdown: what the end of a process may take. */
+/** How long after parent-shutdown-time to keep waiting for the parent Envoy to exit. */
 const GONE_LIMIT_MS = 15_000;
 const ADMIN_LIMIT_MS = 1_000;
 
-/** Living Envoys of a base id; neither validators nor a supervisor that has the same flag. */
+/**
+ * Returns the pids of running Envoys with this base id, excluding config validators and supervisors with the same flag.
+ */
 export function envoysOf(baseId: number): number[] {
   return processesWithArgument("--base-id", String(baseId)).filter((pid) => {
     const argv = argvOf(pid);
@@ -23,23 +29,25 @@ export interface Place {
   readonly adminPort: number;
 }
 
-/** The version that serves, once an Envoy is LIVE. */
+/** Waits until an Envoy is LIVE and returns its version. */
 export async function untilLive(place: Place, over: AbortSignal, ended: () => string | undefined): Promise<string> {
   const deadlineMs = now() + LIVE_LIMIT_MS;
   while (now() < deadlineMs) {
     over.throwIfAborted();
     const why = ended();
-    if (why !== undefined) throw new Error(`the supervisor ended before its Envoy was LIVE: ${why}`);
+    if (why !== undefined) throw new Error(`the supervisor exited before its Envoy was LIVE: ${why}`);
     const live = await liveAmong(place, envoysOf(place.baseId));
     if (live.kind === "live") return live.version;
     await pause();
   }
   throw new Error(
-    `no Envoy of base id ${place.baseId} was LIVE within ${LIVE_LIMIT_MS} ms: ${ended() ?? "the supervisor runs"}`,
+    `no Envoy with base id ${place.baseId} became LIVE within ${LIVE_LIMIT_MS} ms: ${
+      ended() ?? "the supervisor is still running"
+    }`,
   );
 }
 
-/** From the trigger until the successor is LIVE and every predecessor is gone. */
+/** Calls `trigger`, then records when the new Envoy becomes LIVE and when all previous Envoys have exited. */
 export async function changeOver(
   place: Place & { readonly parentShutdownTimeMs: number },
   number: number,
@@ -62,7 +70,7 @@ export async function changeOver(
     over.throwIfAborted();
     const isVain = ended() !== undefined && envoysOf(place.baseId).length === 0;
     if (isVain || now() - triggeredAtMs > LIVE_LIMIT_MS) {
-      return { ...seen, kind: "failed", ...(goneAtMs && { goneAtMs }) };
+      return { ...seen, kind: "failed", goneAtMs };
     }
     look();
     const polledAtMs = now();
@@ -78,7 +86,7 @@ export async function changeOver(
     look();
   }
   const kind = wasGone ? "replaced" : "handoff";
-  return { ...seen, kind, liveAtMs, notLiveAtMs, to: live.version, ...(goneAtMs !== undefined && { goneAtMs }) };
+  return { ...seen, kind, liveAtMs, notLiveAtMs, to: live.version, goneAtMs };
 }
 
 type Liveness = { readonly kind: "live"; readonly version: string } | { readonly kind: "not_live" | "unknown" };
@@ -94,7 +102,7 @@ async function liveAmong({ adminPort }: Place, pids: readonly number[]): Promise
     const { state, epoch, version } = await serverInfo({ port: adminPort }, ADMIN_LIMIT_MS);
     return state === "LIVE" && epochs.includes(epoch) ? { kind: "live", version } : { kind: "not_live" };
   } catch {
-    // Between two epochs no admin answers.
+    // The admin interface is briefly down during a handoff.
     return { kind: "unknown" };
   }
 }

@@ -1,4 +1,8 @@
-// Owns: the command line of the drop meter. Must not: run anything.
+/**
+ * Parses the command line of the drop meter.
+ *
+ * @module
+ */
 import { parseArgs } from "node:util";
 import { ENVOY_VERSIONS, type EnvoyVersion, NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import type { Scenario } from "./results/meter_report.ts";
@@ -10,7 +14,7 @@ export interface MeterOptions {
   readonly scenarios: readonly Scenario[];
   readonly envoy: EnvoyVersion;
   readonly peer?: string;
-  /** Without epochd beside it. */
+  /** Measure only the supervisor given by `--peer`, and not epochd. */
   readonly peerOnly: boolean;
   readonly handoffs: number;
   readonly rolls: number;
@@ -39,27 +43,27 @@ export const DEFAULTS: MeterOptions = {
 
 export const USAGE = `epochd-bench [SCENARIO]... [FLAG]...
 
-Holds clients of twelve kinds across every change of a supervised Envoy, and counts what is dropped.
+Keeps twelve kinds of client connected while a supervisor restarts Envoy, and counts dropped requests.
 
-scenarios (default: all): ${SCENARIOS.join(", ")}; a peer has no roll
-  --envoy VERSION          ${ENVOY_VERSIONS.join(", ")} (default ${DEFAULTS.envoy}; upgrade takes all of them)
-  --handoffs NUMBER        restarts in place (default ${DEFAULTS.handoffs})
-  --rolls NUMBER           rolls from supervisor to supervisor (default ${DEFAULTS.rolls})
-  --rate NUMBER            requests a second of the load beside the held clients (default ${DEFAULTS.requestsPerSecond})
+scenarios (default: all): ${SCENARIOS.join(", ")}; roll is not run for --peer
+  --envoy VERSION          ${ENVOY_VERSIONS.join(", ")} (default ${DEFAULTS.envoy}; upgrade uses all versions)
+  --handoffs NUMBER        number of hot restarts in the restart scenario (default ${DEFAULTS.handoffs})
+  --rolls NUMBER           number of cross-pod handoffs in the roll scenario (default ${DEFAULTS.rolls})
+  --rate NUMBER            background load in requests per second (default ${DEFAULTS.requestsPerSecond})
   --drain SECONDS          Envoy's drain time (default ${DEFAULTS.drainTimeMs / 1000})
-  --parent-shutdown SECONDS  when a predecessor ends, more than the drain time (default ${
+  --parent-shutdown SECONDS  Envoy's parent shutdown time; must exceed the drain time (default ${
   DEFAULTS.parentShutdownTimeMs / 1000
 })
-  --peer COMMAND           measure another supervisor in the same run, one that restarts on SIGHUP: a simple command of the
-                           shell with {${PLACEHOLDERS.join("}, {")}}; the same values are in its environment as
+  --peer COMMAND           also measure another supervisor that hot restarts on SIGHUP. COMMAND is a simple shell
+                           command and may use {${PLACEHOLDERS.join("}, {")}}, also exported as
                            METER_ENVOY, METER_BOOTSTRAP, ...
-  --peer-only              the peer alone, without epochd beside it
-  --program dist|source    which epochd (default dist, compiled first)
-  --out DIRECTORY          where report.md, report.json and the plots go (default: bench/meter, if all scenarios are asked for)
-  --json FILE              the report as JSON, there too
+  --peer-only              measure only the --peer supervisor
+  --program dist|source    run epochd compiled or from source (default dist, which is built first)
+  --out DIRECTORY          directory for report.md, report.json and the plots (default: bench/meter if all scenarios run)
+  --json FILE              also write the JSON report to FILE
 `;
 
-/** An error is one line: flag, value, what is expected. */
+/** Parses the arguments. An error is one line that names the flag, its value and the expected values. */
 export function parseCommandLine(args: readonly string[]): CommandLine | { readonly error: string } | "help" {
   const text = { type: "string" } as const;
   const flags = {
@@ -82,7 +86,9 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
   } catch (error) {
     const name = /'(-[^' ]*)/.exec((error as Error).message)?.[1] ?? args.join(" ");
     const isKnown = Object.hasOwn(flags, name.replace(/^--/, "").split("=")[0]!);
-    return { error: isKnown ? `${name}: a value is missing or too much` : `${name}: unknown flag (--help lists them)` };
+    return {
+      error: isKnown ? `${name}: a value is missing or unexpected` : `${name}: unknown flag (--help lists them)`,
+    };
   }
   const { values, positionals } = parsed;
   if (values.help) return "help";
@@ -94,7 +100,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
   const problem = peer === undefined ? undefined : peerProblem(peer);
   if (problem !== undefined) return { error: `--peer '${peer}': ${problem}, known are {${PLACEHOLDERS.join("}, {")}}` };
   const peerOnly = values["peer-only"] ?? false;
-  if (peerOnly && peer === undefined) return { error: "--peer-only: expected a --peer beside it" };
+  if (peerOnly && peer === undefined) return { error: "--peer-only: requires --peer" };
   const numbers = {
     handoffs: numberOf("handoffs", values.handoffs, DEFAULTS.handoffs, 1, 10_000),
     rolls: numberOf("rolls", values.rolls, DEFAULTS.rolls, 1, 1_000),
@@ -127,9 +133,9 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
     requestsPerSecond,
     drainTimeMs: 1000 * drainS,
     parentShutdownTimeMs: 1000 * parentShutdownS,
-    ...(peer !== undefined && { peer }),
-    ...(out !== undefined && { out }),
-    ...(json !== undefined && { json }),
+    peer,
+    out,
+    json,
   };
 }
 

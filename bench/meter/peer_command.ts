@@ -1,4 +1,8 @@
-// Owns: a peer's command line: its placeholders, filled in. Must not: run it.
+/**
+ * Expands the placeholders in `--peer`, the command line of another supervisor to compare with epochd.
+ *
+ * @module
+ */
 
 export interface PeerPlace {
   readonly envoyPath: string;
@@ -12,7 +16,10 @@ export const PLACEHOLDERS = ["envoy", "bootstrap", "base_id", "drain_s", "parent
 
 type Placeholder = typeof PLACEHOLDERS[number];
 
-/** Undefined: fine. */
+/**
+ * Returns an error message if the `--peer` command is empty or has an unknown placeholder, and undefined if it is
+ * valid.
+ */
 export function peerProblem(command: string): string | undefined {
   if (command.trim() === "") return "an empty command";
   const known: readonly string[] = PLACEHOLDERS;
@@ -21,8 +28,9 @@ export function peerProblem(command: string): string | undefined {
 }
 
 /**
- * One simple command of the shell, without `exec`. A supervisor that starts a script of the user's finds the same values in its
- * environment: METER_ENVOY, METER_BOOTSTRAP, METER_BASE_ID, METER_DRAIN_S, METER_PARENT_SHUTDOWN_S.
+ * Substitutes the placeholders in a simple shell command. The same values are returned as environment variables, for
+ * supervisors that run a start script: METER_ENVOY, METER_BOOTSTRAP, METER_BASE_ID, METER_DRAIN_S and
+ * METER_PARENT_SHUTDOWN_S.
  */
 export function peerCommand(
   command: string,

@@ -1,7 +1,8 @@
 #!/bin/bash
-# The least that hot restarts an Envoy, as an example of what --peer takes: on SIGHUP the next epoch, whatever becomes of it.
+# A minimal supervisor to demonstrate --peer. On SIGHUP it starts the next Envoy epoch, without checking the result.
 #
-#     deno task epochd-bench restart --peer 'bash bench/meter/peer_example.sh {envoy} {bootstrap} {base_id} {drain_s} {parent_shutdown_s}'
+#     deno task epochd-bench restart --peer \
+#       'bash bench/meter/peer_example.sh {envoy} {bootstrap} {base_id} {drain_s} {parent_shutdown_s}'
 set -u
 epoch=0
 
@@ -18,7 +19,7 @@ next() {
 trap 'next "$@"' HUP
 trap 'kill $newest; exit 0' TERM INT
 start "$@"
-# A signal ends a wait; the end of an Envoy must not end the supervisor's.
+# Loop, because `wait` returns on every signal and when Envoy exits, and the supervisor must keep running.
 while :; do
   wait "$newest"
   sleep 0.05

@@ -1,8 +1,12 @@
-// Owns: the protocols that the meter holds across a handoff: their names and what is counted of each. Must not: speak any of them.
+/**
+ * The protocols that the drop meter measures, with their titles and counting units.
+ *
+ * @module
+ */
 
 export const PROTOCOLS = {
   "h1-keep-alive": { title: "HTTP/1.1 keep-alive", unit: "requests" },
-  "h1-new": { title: "HTTP/1.1, a connection each", unit: "requests" },
+  "h1-new": { title: "HTTP/1.1, one connection per request", unit: "requests" },
   "h2": { title: "HTTP/2", unit: "requests" },
   "grpc": { title: "gRPC server streaming", unit: "streams" },
   "websocket": { title: "WebSocket", unit: "messages" },
@@ -12,7 +16,9 @@ export const PROTOCOLS = {
   "tls": { title: "TLS, HTTP/1.1 keep-alive", unit: "requests" },
   "h3": { title: "HTTP/3", unit: "requests" },
   "udp": { title: "UDP (udp_proxy)", unit: "datagrams" },
-  /** Held for ever, and so cut at every parent-shutdown: what Envoy's design can't carry over. */
+  /**
+   * The client never closes this connection, so Envoy cuts it at every parent shutdown. Hot restart cannot transfer it.
+   */
   "tcp-for-ever": { title: "raw TCP, never closed", unit: "messages" },
 } as const satisfies Record<string, { readonly title: string; readonly unit: string }>;
 

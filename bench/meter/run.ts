@@ -1,4 +1,3 @@
-// Owns: a run of the drop meter: every scenario, for epochd and for its peer, one after the other. Must not: write files.
 import { compile } from "../../tools/compile.ts";
 import { obstacles } from "./crowd.ts";
 import type { MeterReport, ScenarioReport } from "./results/meter_report.ts";
@@ -7,7 +6,10 @@ import { PROTOCOLS } from "./protocols.ts";
 import { restart, roll, type ScenarioOptions, sessionMsOf, stop, upgrade } from "./scenarios.ts";
 import { epochdSubject, peerSubject } from "./subject.ts";
 
-/** `over` ends the run and all that it has started; the promise then rejects with its reason. */
+/**
+ * Runs the selected scenarios in sequence, for epochd and for the `--peer` supervisor if there is one. Aborting `over`
+ * stops all processes and rejects the promise with the abort reason.
+ */
 export async function meterFigures(
   options: Partial<MeterOptions>,
   tell: (text: string) => void,
@@ -34,7 +36,7 @@ export async function meterFigures(
           reports.push(await upgrade(subject, each));
           break;
         case "roll":
-          // A command line says nothing of how two of a peer would find each other.
+          // Only epochd can roll, because a `--peer` command line does not describe how two instances would coordinate.
           if (subject.key === "epochd") reports.push(await roll(subject, each));
           break;
         case "stop":
@@ -46,7 +48,7 @@ export async function meterFigures(
   return {
     date: new Date().toISOString().slice(0, 16).replace("T", " ") + " UTC",
     bounds,
-    ...(peer !== undefined && { peer }),
+    peer,
     requestsPerSecond,
     sessionMs: sessionMsOf(bounds),
     missing: [...obstacles()].map(([protocol, why]) => ({ title: PROTOCOLS[protocol].title, why })),

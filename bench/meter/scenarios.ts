@@ -1,4 +1,8 @@
-// Owns: what is done to a supervisor while clients are held: twenty restarts, upgrades, rolls, a stop. Must not: count or judge.
+/**
+ * The drop meter's scenarios: repeated hot restarts, binary upgrades, cross-pod rolls and a graceful stop.
+ *
+ * @module
+ */
 import { ENVOY_VERSIONS, type EnvoyVersion } from "../../tests/support/envoy/envoys.ts";
 import type { Program } from "../../tests/support/epochd.ts";
 import type { Bounds, Mark } from "./results/blame.ts";
@@ -23,7 +27,10 @@ export interface ScenarioOptions {
   readonly tell: (text: string) => void;
 }
 
-/** Of the time that a parent has, and of the drain time of a stop: what is begun in the last moment still ends before it, on a busy machine too. */
+/**
+ * Session length as a fraction of the parent shutdown time (or, for STOP_SHARE, of the drain time). A session that
+ * starts just before a handoff then still finishes in time, even on a busy machine.
+ */
 const SESSION_SHARE = 0.6;
 const STOP_SHARE = 0.7;
 const BEFORE_MS = 1_000;
@@ -34,14 +41,14 @@ export function sessionMsOf({ parentShutdownTimeMs }: Pick<Bounds, "parentShutdo
   return Math.round(SESSION_SHARE * parentShutdownTimeMs);
 }
 
-/** Hot restarts in place, by SIGHUP. */
+/** Hot restarts Envoy repeatedly by sending SIGHUP to the supervisor. */
 export function restart(subject: Subject, options: ScenarioOptions): Promise<ScenarioReport> {
   return ofOne("restart", subject, options, options.envoy, async (act) => {
     for (let number = 1; number <= options.handoffs; number++) await act.handoff(number, act.hup);
   });
 }
 
-/** From the oldest Envoy to the newest and back, by SIGHUP. */
+/** Upgrades from the oldest Envoy version to the newest and back, with a SIGHUP after each change of binary. */
 export function upgrade(subject: Subject, options: ScenarioOptions): Promise<ScenarioReport> {
   const there: readonly EnvoyVersion[] = ENVOY_VERSIONS;
   const path = [...there, ...there.toReversed().slice(1)];
@@ -54,7 +61,7 @@ export function upgrade(subject: Subject, options: ScenarioOptions): Promise<Sce
   });
 }
 
-/** A new supervisor joins, takes over, and the old one is told to go: twice as many supervisors, one service. */
+/** Simulates rolling pod updates: a new supervisor starts and takes over, and then the old one gets SIGTERM. */
 export function roll(subject: Subject, options: ScenarioOptions): Promise<ScenarioReport> {
   const { bounds, program, rolls } = options;
   return measure("roll", subject, options, options.envoy, sessionMsOf(bounds), async (act) => {
@@ -67,7 +74,7 @@ export function roll(subject: Subject, options: ScenarioOptions): Promise<Scenar
       await act.handoff(number, () => act.watch(next.pod = join()));
       const { pod } = next;
       if (pod === undefined) return;
-      // As a DaemonSet with surge: the old pod is told to go when the new one is Ready.
+      // Like a DaemonSet with maxSurge, terminate the old pod once the new one is Ready.
       await pod.log.waitFor("ready_changed", { where: ({ ready }) => ready === true, timeoutMs: 30_000 });
       serving.signal("SIGTERM");
       await serving.exit;
@@ -76,10 +83,10 @@ export function roll(subject: Subject, options: ScenarioOptions): Promise<Scenar
   });
 }
 
-/** SIGTERM, and each client may finish what it holds. */
+/** Sends SIGTERM to the supervisor and lets each client finish its open connections during the drain. */
 export function stop(subject: Subject, options: ScenarioOptions): Promise<ScenarioReport> {
   const { bounds } = options;
-  // The clients end within the drain time here; there is no parent-shutdown.
+  // A stop has no parent shutdown, so sessions must fit in the drain time.
   const sessionMs = Math.round(STOP_SHARE * bounds.drainTimeMs);
   return measure("stop", subject, options, options.envoy, sessionMs, async (act) => {
     const supervised = act.ends.use(subject.start(act.stage, bounds));
@@ -101,10 +108,10 @@ interface Act {
   readonly ends: AsyncDisposableStack;
   readonly marks: Mark[];
   readonly crowd: () => Crowd;
-  /** The one whose end would be the reason of a failure. */
+  /** Sets the current supervisor, which receives SIGHUP and whose exit is reported as the cause of a failure. */
   watch(supervised: Supervised): void;
   hup(): void;
-  /** Waits for the first Envoy, and starts clients and load. */
+  /** Waits for the first Envoy to be LIVE, starts the clients and the load, and returns the Envoy version. */
   begin(): Promise<string>;
   handoff(number: number, trigger: () => unknown): Promise<void>;
 }
@@ -123,7 +130,7 @@ function ofOne(
   });
 }
 
-/** The supervisor did not do what was asked of it: the scenario ends, and what was counted so far is reported. */
+/** Thrown if a trigger produces no new Envoy. The scenario is aborted, and the results so far are reported. */
 class Refused extends Error {}
 
 async function measure(
@@ -139,7 +146,7 @@ async function measure(
   tell(`${title}: starting Envoy ${envoy}`);
   await using stage = await openStage(envoy);
   await using ends = new AsyncDisposableStack();
-  // Ended before the supervisor is: clients of a server that was stopped would count losses.
+  // Dispose of the clients before the supervisor, or they would record its shutdown as losses.
   await using traffic = new AsyncDisposableStack();
   const marks: Mark[] = [];
   let supervised: Supervised | undefined;
@@ -158,7 +165,7 @@ async function measure(
       serves = await untilLive(place, over, () => supervised?.ended());
       const { site } = stage;
       const { protocols } = options;
-      crowd = traffic.use(startCrowd({ site, sessionMs, ...(protocols !== undefined && { protocols }) }));
+      crowd = traffic.use(startCrowd({ site, sessionMs, protocols }));
       await crowd.untilServed();
       const url = `http://${site.hostname}:${site.http}/direct`;
       load = traffic.use(startLoad({ url, requestsPerSecond, leave: scenario === "stop" }));
@@ -174,10 +181,12 @@ async function measure(
         : `LIVE after ${Math.round(mark.liveAtMs - mark.triggeredAtMs)} ms`;
       tell(`${title}: ${mark.kind} ${number}, ${took}`);
       if (mark.kind === "failed") {
-        throw new Refused(`no new Envoy after trigger ${number}: ${supervised?.ended() ?? "the supervisor runs"}`);
+        throw new Refused(
+          `no new Envoy after trigger ${number}: ${supervised?.ended() ?? "the supervisor is still running"}`,
+        );
       }
       serves = mark.to ?? serves;
-      // Of all supervisors the same number of changes in the same time, also of one that does not wait for its parent's end.
+      // Space the restarts equally for all supervisors, including those that do not wait for the parent to exit.
       await sleep(mark.triggeredAtMs + bounds.parentShutdownTimeMs - now(), over);
     },
   };
@@ -195,7 +204,7 @@ async function measure(
   const counts = await crowd!.stop();
   const { name, key } = subject;
   const measured = { scenario, subject: name, key, envoy, marks, bounds, counts, load: seen };
-  return scenarioReport({ ...measured, ...(problem !== undefined && { problem }) });
+  return scenarioReport({ ...measured, problem });
 }
 
 async function untilGone(baseId: number): Promise<void> {

@@ -1,5 +1,8 @@
-// Owns: all that one scenario stands on: ports, upstreams, certificates, the bootstrap, and the path by which the Envoy is named.
-// Must not: start an Envoy or a supervisor.
+/**
+ * The fixture for one drop meter scenario: ports, upstreams, certificates, the bootstrap and a symlink to Envoy.
+ *
+ * @module
+ */
 import { freeBaseId, removeSegment } from "../../tests/support/envoy/base_ids.ts";
 import { makeAuthority, makeCertificate } from "../../tests/support/certificates.ts";
 import { envoyPath, type EnvoyVersion } from "../../tests/support/envoy/envoys.ts";
@@ -16,7 +19,7 @@ export interface Stage extends AsyncDisposable {
   readonly adminPort: number;
   readonly baseId: number;
   readonly bootstrapPath: string;
-  /** A link to the Envoy that is to run; `install` lets it name another. */
+  /** Symlink to the Envoy binary to run. `install` points it at another version. */
   readonly envoyPath: string;
   install(version: EnvoyVersion): void;
 }

@@ -1,4 +1,8 @@
-// Owns: what is measured: epochd, or any other supervisor by its command line. Must not: know what is measured, or how.
+/**
+ * Starts the supervisor under test: epochd, or another supervisor given by its command line.
+ *
+ * @module
+ */
 import { type Epochd, type Program, runEpochd, startEpochd } from "../../tests/support/epochd.ts";
 import { isAlive } from "../../tests/support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
@@ -7,17 +11,17 @@ import { envoysOf } from "./observer.ts";
 import { peerCommand } from "./peer_command.ts";
 import type { Stage } from "./stage.ts";
 
-/** A supervisor that runs. Disposing of it ends it and every Envoy of its base id. */
+/** A running supervisor. Disposing of it terminates the supervisor and every Envoy with its base id. */
 export interface Supervised extends AsyncDisposable {
   signal(signal: Deno.Signal): void;
   readonly exit: Promise<unknown>;
-  /** Why it has ended; undefined while it runs. */
+  /** Returns the supervisor's exit status and last log lines, or undefined while it is running. */
   readonly ended: () => string | undefined;
 }
 
 export interface Subject {
   readonly name: string;
-  /** What its reports are filed under. */
+  /** Short identifier of the supervisor in reports and file names. */
   readonly key: string;
   start(stage: Stage, bounds: Bounds): Supervised;
 }
@@ -31,7 +35,9 @@ export async function epochdSubject(program: Program): Promise<Subject> {
   };
 }
 
-/** One of several supervisors that share what pods of a node share. */
+/**
+ * Starts an epochd in cross-pod mode. All such instances share a state directory and base id, like pods on one node.
+ */
 export function startPod(stage: Stage, bounds: Bounds, program: Program): Supervised & { readonly log: Epochd["log"] } {
   const directory = tempDir();
   const state = stage.directory.at("state");
@@ -55,7 +61,7 @@ function startOne(stage: Stage, bounds: Bounds, program: Program, directory: Tem
     baseId: stage.baseId,
     directory,
     program,
-    // As a peer has it, whose command line knows nothing of it.
+    // Use the default concurrency, as the `--peer` supervisor does, so that the results are comparable.
     concurrency: "default",
     ...bounds,
     extraArguments: flags,
@@ -73,7 +79,7 @@ function asSupervised(epochd: Epochd): Supervised {
   };
 }
 
-/** `command` has placeholders; see peer_command.ts. */
+/** Describes the supervisor that `command` starts. See peer_command.ts for the placeholders that it may contain. */
 export function peerSubject(command: string): Subject {
   return {
     name: "peer",
@@ -82,7 +88,8 @@ export function peerSubject(command: string): Subject {
       const { baseId, envoyPath, bootstrapPath } = stage;
       const { line, environment } = peerCommand(command, { baseId, envoyPath, bootstrapPath, ...bounds });
       const log = stage.directory.at("peer.log");
-      // `exec`: the signals are for the supervisor, not for the shell in front of it. A file: a pipe could block.
+      // Use `exec` so that signals reach the supervisor rather than the shell. Log to a file, because a pipe could
+      // block.
       const child = new Deno.Command("/bin/sh", {
         args: ["-c", `exec ${line} >>"$METER_LOG" 2>&1`],
         env: { ...environment, METER_LOG: log },
@@ -115,12 +122,12 @@ export function peerSubject(command: string): Subject {
   };
 }
 
-/** A peer may leave its Envoys behind. */
+/** Waits for Envoys that another supervisor left behind to exit, and kills them after 2 s. */
 async function endEnvoys(baseId: number): Promise<void> {
   for (let looks = 0; looks < 200; looks++) {
     const left = envoysOf(baseId).filter(isAlive);
     if (left.length === 0) return;
-    // They may be ending by the supervisor's own signal.
+    // Wait first, because they may already be exiting on a signal from the supervisor.
     if (looks > 40) { for (const pid of left) Deno.kill(pid, "SIGKILL"); }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }

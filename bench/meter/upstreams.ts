@@ -1,4 +1,8 @@
-// Owns: what is behind Envoy and is no HTTP/1.1 server: streaming gRPC calls, and echoes of TCP and UDP. Must not: know about Envoy.
+/**
+ * The drop meter's upstream servers for gRPC streaming, TCP echo and UDP echo.
+ *
+ * @module
+ */
 import dgram from "node:dgram";
 import http2 from "node:http2";
 import {
@@ -9,7 +13,7 @@ import {
   FrameDecoder,
 } from "../../tests/support/xds/wire.ts";
 
-/** A call names how many messages it wants (field 1), and how many milliseconds apart (field 2). */
+/** Starts a server-streaming gRPC server. A request gives the message count (field 1) and interval in ms (field 2). */
 export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> {
   const server = http2.createServer();
   const sessions = new Set<http2.ServerHttp2Session>();
@@ -71,7 +75,7 @@ export function startTcpEcho(port: number): AsyncDisposable {
         for (let sent = 0; sent < count;) sent += await conn.write(bytes.subarray(sent, count));
       }
     } catch {
-      /* a client that resets its connection is no business of an echo */
+      /* ignore connection resets */
     } finally {
       if (open.delete(conn)) conn.close();
     }

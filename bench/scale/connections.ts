@@ -1,4 +1,8 @@
-// Owns: ten thousand open connections across a handoff, all of one client. Must not: claim more than this process may open.
+/**
+ * Measures a handoff with 10,000 open client connections, or as many as the open file limit allows.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { envoyPath } from "../../tests/support/envoy/envoys.ts";
 import { startEpochd } from "../../tests/support/epochd.ts";
@@ -11,10 +15,10 @@ import { round } from "../support/sample.ts";
 import { heldBy } from "./seen.ts";
 
 const CONNECTIONS = 10_000;
-/** For the rest of what a process has open. */
+/** File descriptors reserved for everything other than the connections. */
 const SPARE_FILES = 500;
 const AT_ONCE = 100;
-/** Long enough for one more request on each before the predecessor ends. */
+/** The drain is long enough to send one more request on every connection before the predecessor exits. */
 const TIMES = { drainTimeMs: 10_000, parentShutdownTimeMs: 15_000 };
 
 export async function connectionFigures(tell: (text: string) => void): Promise<Figure[]> {
@@ -60,20 +64,20 @@ export async function connectionFigures(tell: (text: string) => void): Promise<F
     return [
       atMost({
         name: `failed of ${count} connections held open across a handoff, compiled`,
-        how:
-          "opened by one client, one request on each before the handoff and one more after LIVE, while the predecessor drains; and 200 " +
-          "requests a second beside them",
+        how: "one request on each connection before the handoff and one more while the predecessor drains, " +
+          "plus a background load of 200 requests/s",
         unit: "requests",
         value: asked.failed + report.failed,
         bound: "0",
         notes: [
-          `${asked.answered} answered on held connections, ${report.requests} beside them; closed without a word before LIVE: ${closedEarly}`,
-          `LIVE after ${Number(tookMs)} ms, the predecessor ended ${round(Number(drainedMs) / 1000)} s later; it held ${
-            round(drainingMb)
-          } MB; epochd took ${round(cpuMs)} ms of CPU and ${round(heldBy(epochd.pid).rssAnonMb)} MB`,
+          `${asked.answered} responses on the held connections, ${report.requests} background requests; ` +
+          `connections closed silently before LIVE: ${closedEarly}`,
+          `LIVE after ${Number(tookMs)} ms; the predecessor used ${round(drainingMb)} MB ` +
+          `and exited ${round(Number(drainedMs) / 1000)} s later; ` +
+          `epochd used ${round(cpuMs)} ms of CPU and ${round(heldBy(epochd.pid).rssAnonMb)} MB`,
           ...asked.failures,
           ...(count < CONNECTIONS
-            ? [`ulimit -n allows this process ${count}: raise it to ${CONNECTIONS + SPARE_FILES}`]
+            ? [`ulimit -n allows only ${count} connections: raise it to ${CONNECTIONS + SPARE_FILES}`]
             : []),
         ],
       }, 0),

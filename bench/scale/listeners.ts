@@ -1,4 +1,8 @@
-// Owns: what 1, 100 and 1,000 listeners make of a handoff, beside a bare Envoy with as many. Must not: measure fewer than it says.
+/**
+ * Measures handoffs with 1, 100 and 1,000 listeners, compared with an unsupervised Envoy that has as many.
+ *
+ * @module
+ */
 import { type BootstrapOptions, writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { envoyPath } from "../../tests/support/envoy/envoys.ts";
 import { startEpochd } from "../../tests/support/epochd.ts";
@@ -19,7 +23,7 @@ const SCALES = [
   { count: 1_000, form: "json" },
 ] as const;
 type Scale = typeof SCALES[number];
-/** Of each: SIGHUP and, every other time, an edit, which the checks have not seen. */
+/** Number of handoffs for each trigger. SIGHUP alternates with a bootstrap edit, which forces a fresh preflight. */
 const ROUNDS = 3;
 const RATIO = 1.15;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
@@ -45,13 +49,13 @@ export async function listenerFigures(tell: (text: string) => void): Promise<Fig
     atMost({
       name: `SIGHUP to LIVE with ${most.scale.count} listeners, compiled`,
       how:
-        "from the signal to epochd's own LIVE, beside a bare Envoy's next epoch with as many, in turns; a static YAML bootstrap without " +
-        "aliases; medians",
+        "from the signal until epochd logs LIVE, compared with interleaved hot restarts of a bare Envoy with as many listeners; " +
+        "static YAML bootstrap without aliases; medians",
       unit: "x",
       value: most.hupMs / most.bareMs,
       bound: `<= ${RATIO} x a bare epoch`,
       notes: [
-        "YAML is read by a library in epochd's own process, 4 MB a second; JSON costs it a tenth. What that took V8 gives back with later handoffs",
+        "epochd parses YAML in-process at 4 MB/s, and JSON ten times as fast; V8 releases that memory during later handoffs",
       ],
       table: [
         [
@@ -60,7 +64,7 @@ export async function listenerFigures(tell: (text: string) => void): Promise<Fig
           "bare Envoy to LIVE",
           "SIGHUP to LIVE",
           "edit: preflight",
-          "edit: its turn to LIVE",
+          "edit: handoff start to LIVE",
           "RssAnon of epochd",
           "requests",
           "failed",
@@ -130,7 +134,7 @@ async function measure(scale: Scale, tell: (text: string) => void): Promise<Seen
   };
 }
 
-/** Each listener written out, as tools write them. */
+/** Returns bootstrap options with `count` listeners. They are deep-copied so that the YAML contains no aliases. */
 function many(count: number): BootstrapOptions {
   const [listenPort, adminPort, ...extraListenPorts] = freePorts(count + 1) as [number, number, ...number[]];
   const change = (bootstrap: Json) => {

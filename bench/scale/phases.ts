@@ -1,4 +1,8 @@
-// Owns: where the time of a handoff goes, beside a bare Envoy's start in the same run. Must not: know other scales than one listener.
+/**
+ * Breaks the duration of a handoff down into phases, and compares it with an unsupervised Envoy.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
@@ -51,16 +55,16 @@ export async function phaseFigures(tell: (text: string) => void): Promise<Figure
     atMost({
       name: "phases of a handoff, compiled",
       how:
-        "what passes between SIGHUP and the fork: epochd's own part; by the times in its log and in Envoy's, medians of " +
-        `${ROUNDS} each. Without a parent that bare Envoy was LIVE after ${round(bare.coldStartMs)} ms`,
+        "time from SIGHUP to the fork, which is epochd's own overhead; from the timestamps in the epochd and Envoy logs, " +
+        `medians of ${ROUNDS} runs. The bare Envoy's cold start took ${round(bare.coldStartMs)} ms`,
       unit: "ms",
       value: median(own),
       bound: `<= ${OWN_MS} ms`,
       table: [
-        ["trigger, ms", "its turn", "preflight", "fork", "exec", "initialising", "LIVE", "drain", "end"],
+        ["trigger, ms", "queued", "preflight", "fork", "exec", "initialising", "LIVE", "drain", "end"],
         row("SIGHUP"),
         row("edit"),
-        ["a bare Envoy", "", "", "", bareOf("exec"), bareOf("rest"), `${bareOf("ms")} in all`, "", ""],
+        ["a bare Envoy", "", "", "", bareOf("exec"), bareOf("rest"), `${bareOf("ms")} in total`, "", ""],
       ],
     }, OWN_MS),
   ];

@@ -1,4 +1,8 @@
-// Owns: memory and CPU of epochd and of Envoy, idle and during handoffs. Must not: judge what Envoy takes.
+/**
+ * Measures the memory and CPU use of epochd and Envoy, both idle and during handoffs.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
@@ -8,7 +12,7 @@ import { atMost, type Figure } from "../support/report.ts";
 import { round } from "../support/sample.ts";
 import { type Held, heldBy } from "./seen.ts";
 
-/** Past what a start still does: reading the executable for its digest, the API. */
+/** Time to let epochd finish its startup work, such as hashing the Envoy binary and starting the API. */
 const SETTLE_MS = 12_000;
 const IDLE_MS = 10_000;
 const HANDOFFS = 5;
@@ -49,15 +53,14 @@ export async function resourceFigures(tell: (text: string) => void): Promise<Fig
     most.ownCpuMs += heldBy(epochd.pid).cpuMs - ownMs;
   }
   const percent = (at: 0 | 1) => `${round(100 * (idle[at].cpuMs - before[at].cpuMs) / IDLE_MS, 2)} %`;
-  const each = (ms: number) => `${round(ms / HANDOFFS)} ms a handoff`;
+  const each = (ms: number) => `${round(ms / HANDOFFS)} ms per handoff`;
   return [
     atMost({
-      name: "most RssAnon during handoffs, compiled",
-      how: `of epochd, in ${HANDOFFS} handoffs, looked at every ${LOOK_EVERY_MS} ms. In the table: idle ${
-        SETTLE_MS / 1000
-      } s after its start, over ${
-        IDLE_MS / 1000
-      } s; Envoy's during a handoff is both epochs' together, its CPU that of the new one until LIVE`,
+      name: "peak RssAnon during handoffs, compiled",
+      how:
+        `of epochd across ${HANDOFFS} handoffs, sampled every ${LOOK_EVERY_MS} ms. In the table, idle use is measured ` +
+        `for ${IDLE_MS / 1000} s, starting ${SETTLE_MS / 1000} s after startup; Envoy's memory in a handoff is ` +
+        "the sum of both epochs, and its CPU is that of the new epoch until LIVE",
       unit: "MB",
       value: most.own,
       bound: `< ${RSS_MB} MB`,

@@ -1,30 +1,34 @@
-// Owns: what the figures of the scale are read from: epochd's and Envoy's own words, and /proc. Must not: start or judge anything.
+/**
+ * Extracts handoff phase durations from the epochd and Envoy logs, and resource usage from /proc.
+ *
+ * @module
+ */
 import type { Epochd } from "../../tests/support/epochd.ts";
 import type { LogEvent } from "../../tests/support/log_lines.ts";
 import { rssAnonBytes } from "../../tests/support/system/procfs.ts";
 import { cpuMs } from "../support/observe.ts";
 
-/** Milliseconds of one handoff, each from the end of the one before. */
+/** Durations of the consecutive phases of one handoff, in milliseconds. */
 export interface Phases {
-  /** From the trigger until its handoff begins: the debounce is in it. */
+  /** From the trigger until the handoff starts, including the debounce. */
   readonly turn: number;
   readonly preflight: number;
-  /** What is asked of the serving epoch, and the fork. */
+  /** Querying the serving Envoy and forking the new one. */
   readonly fork: number;
-  /** Until Envoy's first word: exec, and what its libraries do. */
+  /** From the fork to Envoy's first log line, which covers exec and library initialisation. */
   readonly exec: number;
-  /** Until Envoy's main loop runs. */
+  /** From Envoy's first log line until its main loop starts. */
   readonly initialising: number;
-  /** Until epochd knows that it is LIVE. */
+  /** From the start of Envoy's main loop until epochd detects that it is LIVE. */
   readonly live: number;
-  /** Until the predecessor has begun to end, and until it is reaped. */
+  /** From LIVE until the predecessor starts to shut down. `end` is from then until it is reaped. */
   readonly drain: number;
   readonly end: number;
 }
 
 export const PHASES = ["turn", "preflight", "fork", "exec", "initialising", "live", "drain", "end"] as const;
 
-/** Undefined where a word of it is missing. */
+/** Returns the phase durations of a handoff, or undefined if a required log line is missing. */
 export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number): Phases | undefined {
   const { events, envoyLines } = epochd.log;
   const began = events.find((event) => event.event === "handoff_began" && event.handoff === handoff);
@@ -56,7 +60,7 @@ export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number)
   ) as unknown as Phases;
 }
 
-/** Unix ms of an Envoy's first line and of its main loop's start. */
+/** Returns the Unix times in milliseconds of Envoy's first log line and of the start of its main loop. */
 export function envoyWords(lines: readonly string[]): { readonly firstAtMs: number; readonly loopAtMs: number } {
   return {
     firstAtMs: timeOf(lines.find((line) => line.includes("initializing epoch")) ?? ""),
@@ -64,7 +68,7 @@ export function envoyWords(lines: readonly string[]): { readonly firstAtMs: numb
   };
 }
 
-/** Envoy writes the machine's own time, without a zone. */
+/** Parses the timestamp of an Envoy log line, which is in local time without a zone. Returns NaN if there is none. */
 function timeOf(line: string): number {
   const match = /^\[(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3})\]/.exec(line);
   return match === null ? NaN : new Date(`${match[1]}T${match[2]}`).getTime();
@@ -72,12 +76,12 @@ function timeOf(line: string): number {
 
 export interface Held {
   readonly rssAnonMb: number;
-  /** Its share of what it shares with others counted in: /proc/PID/smaps_rollup. */
+  /** Proportional set size from /proc/PID/smaps_rollup, which includes the process's share of shared pages. */
   readonly pssMb: number;
   readonly cpuMs: number;
 }
 
-/** Zeros of a process that is gone. */
+/** Reads a process's memory and CPU use. Returns zeros if it has exited. */
 export function heldBy(pid: number): Held {
   try {
     const pss = /^Pss:\s+(\d+) kB/m.exec(Deno.readTextFileSync(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0;

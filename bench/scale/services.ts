@@ -1,4 +1,8 @@
-// Owns: ten services of one supervisor, hot restarted all at once. Must not: know a service's settings beyond what it gives.
+/**
+ * Measures one supervisor that hot restarts ten services at the same time.
+ *
+ * @module
+ */
 import { stringify } from "yaml";
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { freeBaseId } from "../../tests/support/envoy/base_ids.ts";
@@ -18,7 +22,7 @@ const ROUNDS = 3;
 const RATIO = 1.25;
 const SETTLE_MS = 3_000;
 const IDLE_MS = 6_000;
-/** What one service is allowed, and each further one. */
+/** Memory limit: the allowance for one service plus that for each additional service. */
 const RSS_MB = 32 + 3 * (SERVICES - 1);
 
 export async function serviceFigures(tell: (text: string) => void): Promise<Figure[]> {
@@ -65,7 +69,7 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
   );
   const took = { own: [] as number[], bare: [] as number[], least: [] as number[] };
   for (let number = 1; number <= ROUNDS; number++) {
-    tell(`${SERVICES} services at once, ${number} of ${ROUNDS}`);
+    tell(`${SERVICES} services in parallel, round ${number} of ${ROUNDS}`);
     took.bare.push(Math.max(...await Promise.all(bare.map((one) => one.next()))));
     const beganMs = Date.now();
     epochd.signal("SIGHUP");
@@ -92,9 +96,7 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
   return [
     atMost({
       name: `SIGHUP to the last LIVE of ${SERVICES} services in one supervisor, compiled`,
-      how: `beside as many bare Envoys that start their next epochs at once, in turns with them: ${
-        round(median(took.bare))
-      } ms`,
+      how: `compared with interleaved parallel hot restarts of as many bare Envoys: ${round(median(took.bare))} ms`,
       unit: "x",
       value: median(took.own) / median(took.bare),
       bound: `<= ${RATIO} x`,
@@ -105,21 +107,23 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
       ],
     }, RATIO),
     atMost({
-      name: `failed requests in ${ROUNDS} hot restarts of ${SERVICES} services at once`,
-      how: `${requests} requests to all of them`,
+      name: `failed requests in ${ROUNDS} parallel hot restarts of ${SERVICES} services`,
+      how: `${requests} requests across all services`,
       unit: "requests",
       value: failed,
       bound: "0",
     }, 0),
     atMost({
       name: `RssAnon of epochd with ${SERVICES} services, compiled`,
-      how: `idle, and after ${ROUNDS} hot restarts of all`,
+      how: `when idle, and after ${ROUNDS} hot restarts of all services`,
       unit: "MB",
       value: Math.max(idle.rssAnonMb, most.rssAnonMb),
       samples: spread([idle.rssAnonMb, most.rssAnonMb]),
       bound: `< 32 MB and 3 MB for each further service = ${RSS_MB} MB`,
       notes: [
-        `CPU when idle ${round(idlePercent, 2)} % of a core over ${IDLE_MS / 1000} s, with all watches and markers`,
+        `idle CPU ${round(idlePercent, 2)} % of a core over ${
+          IDLE_MS / 1000
+        } s, with file watches and ready markers enabled`,
       ],
     }, RSS_MB),
   ];

@@ -1,4 +1,9 @@
-// Owns: which failures are the bench's own, or promised, and so none of the supervisor. Must not: count.
+/**
+ * Identifies failures in the soak test that are not epochd's fault: those caused by the test itself or by design in
+ * Envoy.
+ *
+ * @module
+ */
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 
 export interface Times {
@@ -6,25 +11,31 @@ export interface Times {
   readonly parentShutdownMs: number;
 }
 
-/** What ran out on this machine, on the client's side. */
+/** Matches errors that mean that the client machine has run out of a resource. */
 const EXHAUSTED = /cannot assign requested address|too many open files|no buffer space|cannot allocate memory/i;
 
 /**
- * Why a failed request does not count; undefined: it does. `standstillMs`: how long this process has just stood still.
- * From the end of the drain on every answer says `connection: close`. A keep-alive client that has asked nothing from then until
- * the parent shutdown time meets the close on the wire: only one that stood still has.
+ * Returns why a failed request does not count against epochd, or undefined if it does count.
+ *
+ * After the drain time, every response carries `connection: close`. A keep-alive client can therefore only be hit by
+ * the parent's shutdown if it sent nothing between the two, which means that this process was stalled.
+ *
+ * @param standstillMs Duration of this process's most recent stall.
  */
 export function requestExcuse(failure: TrafficFailure, standstillMs: number, times: Times): string | undefined {
   const { kind, detail, client } = failure;
-  if (kind === "local" && EXHAUSTED.test(detail)) return "this machine ran out of something";
+  if (kind === "local" && EXHAUSTED.test(detail)) return "the client machine ran out of resources";
   const mayBeIdleClose = client.startsWith("keep-") && (kind === "reset" || kind === "closed_early");
   if (mayBeIdleClose && standstillMs >= times.parentShutdownMs - times.drainMs) {
-    return `the bench stood still for ${Math.round(standstillMs)} ms`;
+    return `the soak test process was stalled for ${Math.round(standstillMs)} ms`;
   }
   return undefined;
 }
 
-/** Envoy ends what is still open at the parent shutdown time: a stream that a slow machine made that long was not promised more. */
+/**
+ * Returns why a broken stream does not count against epochd, or undefined if it does count. Envoy closes all streams at
+ * parent-shutdown-time, and a slow machine can make a stream last that long.
+ */
 export function streamExcuse(detail: string, lastedMs: number, times: Times): string | undefined {
   if (/^timeout/.test(detail) || lastedMs < times.parentShutdownMs) return undefined;
   return `lasted ${Math.round(lastedMs)} ms, longer than the parent shutdown time`;

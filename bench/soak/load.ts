@@ -1,4 +1,8 @@
-// Owns: the soak's requests and held streams, and how many of them failed. Must not: know of handoffs.
+/**
+ * Generates the soak test's requests and streams, and counts their failures.
+ *
+ * @module
+ */
 import { type HeldStream, holdStream } from "../../tests/support/traffic/held_stream.ts";
 import { LatencyHistogram, type LatencySummary } from "../../tests/support/traffic/latency.ts";
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
@@ -8,10 +12,10 @@ import { requestExcuse, streamExcuse } from "./excuse.ts";
 import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./stage.ts";
 import { watchStandstills } from "./standstill.ts";
 
-/** Lies across many a handoff, and has ended by itself well before the parent shutdown time would cut it. */
+/** Stream length. Streams often span a handoff, but finish well before parent-shutdown-time would close them. */
 const STREAM = { chunks: 12, everyMs: 100 };
 const STREAMS = 3;
-/** Ends what would hang for ever; a machine that stands still for seconds is no failure. */
+/** Request timeout. It is long, so that a machine that stalls for several seconds does not cause failures. */
 const PATIENCE_MS = 30_000;
 const TIMES = { drainMs: DRAIN_MS, parentShutdownMs: PARENT_SHUTDOWN_MS };
 const KEPT = 20;
@@ -21,18 +25,18 @@ export interface LoadReport {
   readonly requestsFailed: number;
   readonly streamsComplete: number;
   readonly streamsBroken: number;
-  /** The first ones of both, verbatim. */
+  /** Error messages of the first failed requests and streams. */
   readonly failures: readonly string[];
-  /** Failed, but not by Envoy or epochd: see excuse.ts. */
+  /** Number of failures that were not caused by Envoy or epochd. See exemptions.ts. */
   readonly excused: number;
   readonly excuses: readonly string[];
-  /** The longest time in which the bench itself could not run. */
+  /** The longest time for which the soak test process itself was stalled. */
   readonly longestStandstillMs: number;
 }
 
 export interface Load extends AsyncDisposable {
   report(): LoadReport;
-  /** Latencies since the last call. */
+  /** Returns the latency summary since the previous call. */
   window(): LatencySummary;
   stop(): Promise<LoadReport>;
 }

@@ -1,28 +1,35 @@
-// Owns: the command line of the soak. Must not: start anything.
+/**
+ * Parses the command line of the soak test.
+ *
+ * @module
+ */
 import { parseArgs } from "node:util";
 import { join, resolve } from "node:path";
 
 export interface SoakOptions {
   readonly handoffs: number;
-  /** Handoffs go on until these have been sent as well. */
+  /** Minimum number of requests. Handoffs continue until this many have been sent. */
   readonly requests: number;
   readonly requestsPerSecond: number;
-  /** Each predecessor ends with its last connection, and the next handoff begins then. */
+  /**
+   * Use `drain: until_empty`, so that each predecessor exits, and the next handoff starts, when its last connection
+   * closes.
+   */
   readonly untilEmpty: boolean;
-  /** Where soak.json, soak.md and soak.svg go. */
+  /** Directory for soak.json, soak.md and soak.svg. */
   readonly output: string;
 }
 
 export const USAGE = `soak [--handoffs NUMBER] [--requests NUMBER] [--rate NUMBER] [--until-empty] [--output DIRECTORY]
 
-  --handoffs NUMBER    handoffs to make (1000)
-  --requests NUMBER    requests to send; handoffs go on until then (1000 for each handoff)
-  --rate NUMBER        requests a second (500)
-  --until-empty        with \`drain: until_empty\` and a parent shutdown time of 15 minutes
-  --output DIRECTORY   where soak.json, soak.md and soak.svg go (bench/)
+  --handoffs NUMBER    number of handoffs (default 1000)
+  --requests NUMBER    continue until this many requests have been sent (default 1000 per handoff)
+  --rate NUMBER        requests per second (default 500)
+  --until-empty        use \`drain: until_empty\` and a parent shutdown time of 15 minutes
+  --output DIRECTORY   directory for soak.json, soak.md and soak.svg (default bench/)
 `;
 
-/** The first thing that is wrong, or what was asked for. */
+/** Returns the parsed options, "help", or the first error. */
 export function readOptions(args: readonly string[]): SoakOptions | "help" | { readonly problem: string } {
   const known = {
     handoffs: { type: "string" },

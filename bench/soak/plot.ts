@@ -1,10 +1,14 @@
-// Owns: lines over time as an SVG. Must not: know what they stand for.
+/**
+ * Draws time series as an SVG line chart with several panels.
+ *
+ * @module
+ */
 
 export interface Panel {
   readonly title: string;
   readonly unit: string;
   readonly lines: readonly Line[];
-  /** Where the axis ends at least. */
+  /** The y axis extends to at least this value. */
   readonly least?: number;
 }
 
@@ -73,7 +77,7 @@ function colour(at: number): string {
   return COLOURS[at % COLOURS.length]!;
 }
 
-/** To the next 1, 2 or 5 of its power of ten. */
+/** Rounds up to the next 1, 2 or 5 times a power of ten. */
 export function roundUp(value: number): number {
   const power = 10 ** Math.floor(Math.log10(value));
   return ([1, 2, 5].find((step) => step * power >= value * (1 - 1e-9)) ?? 10) * power;

@@ -1,4 +1,8 @@
-// Owns: the soak as it is written down: soak.json for programs, soak.md for people, soak.svg to look at. Must not: measure.
+/**
+ * Writes the soak test's results as soak.json, soak.md and soak.svg.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import type { Machine } from "../support/environment.ts";
 import { round } from "../support/sample.ts";
@@ -11,29 +15,29 @@ export interface Soak {
   readonly options: Omit<SoakOptions, "output">;
   readonly environment: Machine & { readonly load: readonly [number, number]; readonly compiled: string };
   readonly envoyVersions: readonly string[];
-  /** Why it is not the whole; undefined: it is. */
+  /** Why the run is incomplete. Undefined if it ran to completion. */
   readonly partial?: string;
   readonly durationMs: number;
   readonly load: LoadReport;
   readonly handoffs: readonly HandoffRecord[];
   readonly samples: readonly Sample[];
-  /** epochd's own lines at warn and error, by event. */
+  /** Number of epochd log lines at level warn or error, by event name. */
   readonly warnings: Readonly<Record<string, number>>;
-  /** Of epochd after SIGTERM; undefined: not stopped yet. */
+  /** How epochd exited after SIGTERM. Undefined while it is still running. */
   readonly exit?: { readonly code: number; readonly signal: string | null; readonly envoysLeft: number };
 }
 
-/** So much of a run of an hour as a plot can show. */
+/** Maximum number of samples in the report. The plot cannot resolve more. */
 const KEPT_SAMPLES = 400;
 
-/** What makes the soak fail; empty: nothing. */
+/** Returns the reasons why the soak test failed, or an empty list if it passed. */
 export function faults({ load, handoffs, exit, partial }: Soak): string[] {
   const bad = handoffs.filter(({ outcome }) => outcome !== "done").length;
   return [
     ...(load.requestsFailed > 0 ? [`${load.requestsFailed} requests failed`] : []),
     ...(load.streamsBroken > 0 ? [`${load.streamsBroken} streams broke`] : []),
     ...(bad > 0 ? [`${bad} handoffs failed or were lost`] : []),
-    ...(partial === undefined && exit?.code !== 0 ? [`epochd ended with ${exit?.signal ?? exit?.code}`] : []),
+    ...(partial === undefined && exit?.code !== 0 ? [`epochd exited with ${exit?.signal ?? exit?.code}`] : []),
     ...((exit?.envoysLeft ?? 0) > 0 ? [`${exit?.envoysLeft} Envoys were left behind`] : []),
   ];
 }
@@ -64,7 +68,7 @@ export async function writeSoak(directory: string, soak: Soak): Promise<void> {
   await replace(join(directory, "soak.md"), toMarkdown(soak));
 }
 
-/** Whole or not at all: it is written again and again while the soak runs. */
+/** Writes a file atomically, because the reports are rewritten repeatedly while the soak test runs. */
 async function replace(path: string, text: string): Promise<void> {
   await Deno.writeTextFile(`${path}.new`, text);
   await Deno.rename(`${path}.new`, path);
@@ -74,12 +78,17 @@ const HELD: readonly { key: string; name: string; unit: string; value: (sample: 
   { key: "rssAnonMb", name: "RssAnon of epochd", unit: "MB", value: ({ rssAnonKb }) => rssAnonKb * 1024 / 1e6 },
   { key: "openFiles", name: "open files of epochd", unit: "", value: ({ openFiles }) => openFiles },
   { key: "threads", name: "threads of epochd", unit: "", value: ({ threads }) => threads },
-  { key: "envoys", name: "living Envoys", unit: "", value: ({ envoys }) => envoys },
+  { key: "envoys", name: "running Envoys", unit: "", value: ({ envoys }) => envoys },
   { key: "zombies", name: "zombies under epochd", unit: "", value: ({ zombies }) => zombies },
-  { key: "segmentBytes", name: "/dev/shm, of this base id", unit: "B", value: ({ segmentBytes }) => segmentBytes },
+  { key: "segmentBytes", name: "/dev/shm usage of this base id", unit: "B", value: ({ segmentBytes }) => segmentBytes },
   { key: "stateFiles", name: "files in the state directory", unit: "", value: ({ stateFiles }) => stateFiles },
   { key: "stateKb", name: "state directory", unit: "kB", value: ({ stateBytes }) => stateBytes / 1000 },
-  { key: "ledgerKb", name: "ledger, with its older part", unit: "kB", value: ({ ledgerBytes }) => ledgerBytes / 1000 },
+  {
+    key: "ledgerKb",
+    name: "handoff history, including the rotated file",
+    unit: "kB",
+    value: ({ ledgerBytes }) => ledgerBytes / 1000,
+  },
 ];
 
 export function toMarkdown(soak: Soak): string {
@@ -94,7 +103,7 @@ export function toMarkdown(soak: Soak): string {
   return [
     "# Soak",
     "",
-    ...(partial === undefined ? [] : [`**Partial**: ${partial}. What follows is of the time until then.`, ""]),
+    ...(partial === undefined ? [] : [`**Partial**: ${partial}. The results cover the run up to that point.`, ""]),
     found.length === 0 ? "Nothing failed." : `**Failed**: ${found.join("; ")}.`,
     "",
     `${done} handoffs of ${options.handoffs}, ${traffic.requests} requests of ${options.requests}, in ${minutes} minutes. ` +
@@ -107,55 +116,57 @@ export function toMarkdown(soak: Soak): string {
     "| load | |",
     "|---|--:|",
     `| requests, half on new connections, half on keep-alive | ${traffic.requests} |`,
-    `| requests a second | ${round(1000 * traffic.requests / Math.max(1, traffic.durationMs))} |`,
+    `| requests per second | ${round(1000 * traffic.requests / Math.max(1, traffic.durationMs))} |`,
     `| failed requests | ${load.requestsFailed} |`,
-    `| held streams of 1.2 s, complete | ${load.streamsComplete} |`,
+    `| completed streams of 1.2 s | ${load.streamsComplete} |`,
     `| broken streams | ${load.streamsBroken} |`,
-    `| failed, and not by Envoy or epochd (below) | ${load.excused} |`,
-    `| epochs that answered | ${traffic.epochs.length} |`,
-    `| keep-alive clients asked to reconnect, and did | ${traffic.reconnects} |`,
+    `| failures not caused by Envoy or epochd (see below) | ${load.excused} |`,
+    `| epochs that served requests | ${traffic.epochs.length} |`,
+    `| keep-alive reconnects requested by Envoy | ${traffic.reconnects} |`,
     `| latency p50, p90, p99, p99.9 | ${latency.p50Ms}, ${latency.p90Ms}, ${latency.p99Ms}, ${latency.p999Ms} ms |`,
-    `| longest answer | ${latency.maxMs} ms |`,
-    `| longest time without any answer | ${traffic.longestGapMs} ms |`,
-    `| longest time in which the bench itself did not run | ${load.longestStandstillMs} ms |`,
+    `| maximum latency | ${latency.maxMs} ms |`,
+    `| longest gap between responses | ${traffic.longestGapMs} ms |`,
+    `| longest stall of the soak test process | ${load.longestStandstillMs} ms |`,
     "",
-    "| trigger | asked | done | failed | lost | preflight | fork to LIVE | trigger's turn to LIVE | LIVE to the end |",
+    "| trigger | triggered | done | failed | lost | preflight | fork to LIVE | handoff start to LIVE | LIVE to parent exit |",
     "|---|--:|--:|--:|--:|--:|--:|--:|--:|",
     ...tallyByTrigger(handoffs).map((row) => {
       const cells = [row.preflight, row.start, row.live, row.drained].map(({ p50, p99 }) => `${p50} (${p99}) ms`);
       return `| ${[row.trigger, row.asked, row.done, row.failed, row.lost, ...cells].join(" | ")} |`;
     }),
     "",
-    "Median (99th percentile), by epochd's log. `binary` switches between the versions in turn, `restart` is `epochd restart`.",
+    "Median (99th percentile), from epochd's log. `binary` cycles through the Envoy versions; `restart` is `epochd restart`.",
     "",
-    "| held | first | last | least | most | median early | median late | per 1,000 handoffs |",
+    "| resource | first | last | min | max | median early | median late | per 1,000 handoffs |",
     "|---|--:|--:|--:|--:|--:|--:|--:|",
     ...HELD.map(({ name, unit, value }) => heldRow(unit === "" ? name : `${name}, ${unit}`, trend(samples, value))),
     "",
-    "Looked at every second. Early: the second fifth of the samples, late: the last one; the last column is the line of least squares " +
-    "after the first fifth.",
+    "Sampled every second. Early is the second fifth of the samples and late is the last fifth. " +
+    "The last column is the least-squares slope, excluding the first fifth.",
     "",
     `CPU of epochd: ${round(100 * cpuMs / Math.max(1, sampledMs), 2)} % of a core, ${
       round(cpuMs / Math.max(1, done))
     } ms for each handoff.`,
     soak.exit === undefined
-      ? "epochd was not stopped yet."
-      : `After SIGTERM epochd ended with ${soak.exit.signal ?? soak.exit.code}; Envoys left: ${soak.exit.envoysLeft}.`,
+      ? "epochd has not been stopped yet."
+      : `After SIGTERM, epochd exited with ${
+        soak.exit.signal ?? soak.exit.code
+      }; Envoys still running: ${soak.exit.envoysLeft}.`,
     "",
-    `epochd's lines at warn and error: ${
+    `Warnings and errors in epochd's log: ${
       Object.entries(soak.warnings).map(([event, count]) => `${event} ${count}`).join(", ") || "none"
     }.`,
     "",
     "![anonymous memory, open files and latency over time](soak.svg)",
     ...list("Failures", load.failures),
-    ...list("Handoffs that were not done", handoffs.filter(({ outcome }) => outcome !== "done").map(textOf)),
-    ...list("Failed, and not by Envoy or epochd", load.excuses),
+    ...list("Handoffs that did not complete", handoffs.filter(({ outcome }) => outcome !== "done").map(textOf)),
+    ...list("Failures not caused by Envoy or epochd", load.excuses),
     "",
   ].join("\n");
 }
 
 function heldRow(name: string, { first, last, least, most, early, late, perThousandHandoffs }: Trend): string {
-  const slope = perThousandHandoffs === undefined ? "too few" : round(perThousandHandoffs);
+  const slope = perThousandHandoffs === undefined ? "too few handoffs" : round(perThousandHandoffs);
   const cells = [...[first, last, least, most, early, late].map((value) => round(value)), slope];
   return `| ${name} | ${cells.join(" | ")} |`;
 }
@@ -182,7 +193,7 @@ function picture(samples: readonly Sample[]): string {
       lines: [line("open files", ({ openFiles }) => openFiles), line("threads", ({ threads }) => threads)],
     },
     {
-      title: "latency of each second",
+      title: "latency per second",
       unit: "ms",
       lines: [
         line("p50", ({ p50Ms }) => p50Ms),

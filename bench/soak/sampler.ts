@@ -1,4 +1,8 @@
-// Owns: what epochd holds, looked at again and again from outside. Must not: judge, or cost the load more than a look.
+/**
+ * Samples epochd's resource usage from /proc and the file system during the soak test.
+ *
+ * @module
+ */
 import type { Epochd } from "../../tests/support/epochd.ts";
 import { segmentPath } from "../../tests/support/envoy/base_ids.ts";
 import { openFileCount, readProcessInfo, rssAnonBytes, threadCount } from "../../tests/support/system/procfs.ts";
@@ -8,7 +12,7 @@ import type { Sample } from "./tally.ts";
 
 const LEDGER = ["handoffs.jsonl", "handoffs.1.jsonl"];
 
-/** Undefined once epochd is gone. */
+/** Takes one sample of epochd's resource usage and of the load. Returns undefined if epochd has exited. */
 export function takeSample(
   epochd: Epochd,
   load: Load,
@@ -40,12 +44,12 @@ export function takeSample(
   };
 }
 
-/** All that lies in /dev/shm under this base id: other Envoys of the machine are not looked at. */
+/** Lists the files in /dev/shm that belong to this base id. */
 function segments(baseId: number): string[] {
   return filesUnder("/dev/shm").filter((path) => path.startsWith(segmentPath(baseId)));
 }
 
-/** Files and directories come and go between two looks. */
+/** Lists files recursively. Tolerates directories that are removed during the walk. */
 function filesUnder(directory: string): string[] {
   try {
     return [...Deno.readDirSync(directory)].flatMap(({ name, isDirectory }) =>

@@ -1,4 +1,8 @@
-// Owns: what the soak runs on: copies of the executables, the bootstrap, the upstream, epochd. Must not: judge what happens on it.
+/**
+ * The fixture for the soak test: copies of the executables, the bootstrap, the upstream and epochd.
+ *
+ * @module
+ */
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion, NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import { type Epochd, type Program, startEpochd } from "../../tests/support/epochd.ts";
@@ -9,7 +13,7 @@ import { distDir } from "../../tools/compile.ts";
 
 export const DRAIN_MS = 1_000;
 export const PARENT_SHUTDOWN_MS = 2_000;
-/** With `drain: until_empty`. */
+/** The parent shutdown time with `drain: until_empty`, where it is only an upper limit. */
 const UPPER_BOUND_MS = 900_000;
 
 export interface Stage extends AsyncDisposable {
@@ -18,15 +22,15 @@ export interface Stage extends AsyncDisposable {
   readonly epochd: Epochd;
   readonly program: Program;
   readonly envoyVersion: EnvoyVersion;
-  /** New content of the bootstrap, by a rename. */
+  /** Atomically replaces the bootstrap with one that has a new `x-generation` header. */
   edit(generation: string): void;
-  /** Another executable in the place of Envoy's, by a rename. */
+  /** Atomically replaces the Envoy binary with another version. */
   install(version: EnvoyVersion): void;
 }
 
 /**
- * Everything that runs is a copy of its own: a build, an edit or a setup meanwhile does not reach it. The versions of
- * Envoy are then linked from their copies into Envoy's place, which for epochd is a new file each time.
+ * Starts epochd from private copies of all executables, so that a rebuild during the run cannot affect it. Envoy
+ * versions are hard-linked from their copies to the Envoy path, which epochd sees as a new file each time.
  */
 export async function openStage(untilEmpty: boolean): Promise<Stage> {
   await using opened = new AsyncDisposableStack();
@@ -63,7 +67,7 @@ export async function openStage(untilEmpty: boolean): Promise<Stage> {
     drainTimeMs: DRAIN_MS,
     parentShutdownTimeMs: untilEmpty ? UPPER_BOUND_MS : PARENT_SHUTDOWN_MS,
     extraArguments: ["--watch-binary", "--debounce", "100ms", "--drain", untilEmpty ? "until_empty" : "full_time"],
-    // Ctrl-C is for the soak, which then ends epochd in good order.
+    // Detach epochd from the terminal, so that Ctrl-C reaches only the soak test, which then stops it gracefully.
     detached: true,
   }));
   await epochd.waitForEvent("epoch_live", undefined, { timeoutMs: 120_000 });

@@ -1,11 +1,15 @@
-// Owns: how long this process was kept from running at a time. Must not: judge it.
+/**
+ * Detects stalls of this process, such as from CPU starvation, by measuring the gaps between timer ticks.
+ *
+ * @module
+ */
 
 const EVERY_MS = 50;
-/** What failed because of a standstill is told within this time of its end. */
+/** How long a stall is remembered. Failures caused by a stall are reported within this time. */
 const RECENT_MS = 500;
 
 export interface Standstills extends Disposable {
-  /** The longest that ended just now, or lasts. */
+  /** Returns the duration of the longest stall that ended in the last 500 ms. */
   recentMs(): number;
   longestMs(): number;
 }

@@ -1,7 +1,11 @@
-// Owns: what the soak's handoffs and samples add up to. Must not: measure, or read a clock.
+/**
+ * Computes statistics and trends from the soak test's handoffs and resource samples.
+ *
+ * @module
+ */
 import { median, round } from "../support/sample.ts";
 
-/** What the garbage collector does between two looks is far more than what a few handoffs could leak. */
+/** Minimum number of handoffs for a trend. With fewer, garbage collection noise would hide any leak. */
 const ENOUGH_HANDOFFS = 100;
 
 export type Trigger = "SIGHUP" | "edit" | "restart" | "binary";
@@ -10,14 +14,14 @@ export const TRIGGERS: readonly Trigger[] = ["SIGHUP", "edit", "restart", "binar
 export interface HandoffRecord {
   readonly number: number;
   readonly trigger: Trigger;
-  /** Since the start of the soak. */
+  /** Time of the trigger, relative to the start of the soak test. */
   readonly atMs: number;
-  /** `lost`: no end of it was seen. */
+  /** `lost` means that the handoff was never seen to finish or fail. */
   readonly outcome: "done" | "failed" | "lost";
-  /** Of what is not done. */
+  /** Error details for a failed or lost handoff. */
   readonly detail?: string;
   readonly epoch?: number;
-  /** By epochd's log. */
+  /** Preflight duration. This and the following durations come from epochd's log. */
   readonly preflightMs?: number;
   readonly startMs?: number;
   readonly liveMs?: number;
@@ -31,7 +35,7 @@ export interface Sample {
   readonly rssAnonKb: number;
   readonly openFiles: number;
   readonly threads: number;
-  /** Since epochd's start. */
+  /** CPU time that epochd has used since it started. */
   readonly cpuMs: number;
   readonly envoys: number;
   readonly zombies: number;
@@ -39,7 +43,7 @@ export interface Sample {
   readonly stateFiles: number;
   readonly stateBytes: number;
   readonly ledgerBytes: number;
-  /** Of the requests since the last sample. */
+  /** Median latency of the requests since the previous sample. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -63,16 +67,16 @@ export interface Quantiles {
   readonly max: number;
 }
 
-/** How one thing that is held went over time. */
+/** How the use of one resource, such as memory or open files, changed during the run. */
 export interface Trend {
   readonly first: number;
   readonly last: number;
   readonly least: number;
   readonly most: number;
-  /** Medians of the second and of the last fifth of the samples: the first one warms up. */
+  /** Median of the second fifth of the samples; the first fifth is warm-up. `late` is the median of the last fifth. */
   readonly early: number;
   readonly late: number;
-  /** Of the straight line of least squares through all but the first fifth; undefined where that is too little to tell. */
+  /** Least-squares growth per 1,000 handoffs, excluding warm-up. Undefined if there were too few handoffs. */
   readonly perThousandHandoffs: number | undefined;
 }
 
@@ -96,7 +100,7 @@ export function tallyByTrigger(records: readonly HandoffRecord[]): TriggerTally[
   });
 }
 
-/** Nearest rank; zeros of nothing. */
+/** Returns the nearest-rank p50, p99 and maximum, or zeros for an empty array. */
 export function quantiles(values: readonly number[]): Quantiles {
   const sorted = values.toSorted((a, b) => a - b);
   const at = (share: number) => round(sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? 0);
@@ -122,7 +126,7 @@ export function trend(samples: readonly Sample[], value: (sample: Sample) => num
   };
 }
 
-/** Of the line of least squares; 0 where all lie at one place. */
+/** Returns the slope of the least-squares line, or 0 if all points have the same x. */
 export function slope(points: readonly (readonly [number, number])[]): number {
   const mean = (at: 0 | 1) => points.reduce((sum, point) => sum + point[at], 0) / points.length;
   const [meanX, meanY] = [mean(0), mean(1)];
@@ -130,7 +134,9 @@ export function slope(points: readonly (readonly [number, number])[]): number {
   return spreadX > 0 ? points.reduce((sum, [x, y]) => sum + (x - meanX) * (y - meanY), 0) / spreadX : 0;
 }
 
-/** At most so many, each the one of its stretch that stands out most by `height`: a plot must not lose a peak. */
+/**
+ * Reduces `items` to at most `most`, keeping the one with the greatest `height` in each bucket so that peaks survive.
+ */
 export function thin<T>(items: readonly T[], most: number, height: (item: T) => number): T[] {
   const stretch = Math.max(1, Math.ceil(items.length / most));
   const kept: T[] = [];

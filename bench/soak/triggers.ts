@@ -1,11 +1,18 @@
-// Owns: the ways in which the soak asks for a handoff, and what became of each. Must not: count, or end the soak.
+/**
+ * Triggers the soak test's handoffs in different ways and records the outcome of each.
+ *
+ * @module
+ */
 import { ENVOY_VERSIONS } from "../../tests/support/envoy/envoys.ts";
 import type { LogEvent } from "../../tests/support/log_lines.ts";
 import { until } from "../../tests/support/until.ts";
 import type { Stage } from "./stage.ts";
 import type { HandoffRecord, Trigger } from "./tally.ts";
 
-/** An upgrade reads 100 MB again and checks anew: one in ten is more than anyone will ever do. */
+/**
+ * The repeating sequence of triggers. Only one in ten is a binary upgrade, which rereads 100 MB and is rare in
+ * practice.
+ */
 const TURN: readonly Trigger[] = [
   ...["SIGHUP", "edit", "restart", "edit", "SIGHUP"] as const,
   ...["restart", "edit", "SIGHUP", "restart", "binary"] as const,
@@ -16,7 +23,7 @@ const SOURCE: Readonly<Record<Trigger, string>> = {
   restart: "api",
   binary: "binary",
 };
-/** On a machine that others use: far above what a handoff takes (live timeout 60 s), and no measure of it. */
+/** Timeout for one handoff. It is far above epochd's 60 s live timeout, to allow for a busy machine. */
 const LATE_MS = 180_000;
 
 export async function nextHandoff(stage: Stage, number: number, startedMs: number): Promise<HandoffRecord> {
@@ -30,9 +37,9 @@ export async function nextHandoff(stage: Stage, number: number, startedMs: numbe
   try {
     await ask(stage, trigger, number);
     const ended = await Promise.race([
-      until("the handoff ends", () => endOf(said, SOURCE[trigger]), { timeoutMs: LATE_MS }),
+      until("the handoff finishes", () => endOf(said, SOURCE[trigger]), { timeoutMs: LATE_MS }),
       stage.epochd.exit.then(({ code, signal }) => {
-        throw new Error(`epochd ended with ${signal ?? code}`);
+        throw new Error(`epochd exited with ${signal ?? code}`);
       }),
     ]);
     if (ended.event === "handoff_failed") {
@@ -66,7 +73,7 @@ async function ask(stage: Stage, trigger: Trigger, number: number): Promise<void
       return stage.edit(String(number));
     case "restart": {
       const { code, stderr } = await stage.epochd.command("restart");
-      if (code !== 0) throw new Error(`epochd restart ended with ${code}: ${stderr.trim()}`);
+      if (code !== 0) throw new Error(`epochd restart exited with ${code}: ${stderr.trim()}`);
       return;
     }
     case "binary": {
@@ -76,13 +83,16 @@ async function ask(stage: Stage, trigger: Trigger, number: number): Promise<void
   }
 }
 
-/** What epochd said, and what was not usual for Envoy. */
+/** Returns the last 30 log lines, omitting Envoy's info, debug and trace lines. */
 function lastWords(lines: readonly string[]): string {
   return lines.filter((line) => !/\]\[(?:info|debug|trace)\]/.test(line)).slice(-30).map((line) => line.slice(0, 400))
     .join("\n");
 }
 
-/** Of the handoff that this trigger asked for; one that epochd tries again by itself is another one. */
+/**
+ * Finds the log event that ends the first handoff from `source`. Automatic retries are separate handoffs and are
+ * ignored.
+ */
 function endOf(said: (name: string) => LogEvent[], source: string): LogEvent | undefined {
   const began = said("handoff_began").find((event) => event.source === source);
   if (began === undefined) return undefined;

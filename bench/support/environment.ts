@@ -1,4 +1,8 @@
-// Owns: what is to be known of the machine and the programs that figures come from. Must not: measure.
+/**
+ * Describes the machine and the program versions that a benchmark ran with.
+ *
+ * @module
+ */
 import { NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import { runEpochd } from "../../tests/support/epochd.ts";
 import type { Environment } from "./report.ts";
@@ -24,12 +28,13 @@ export function machine(): Machine {
     cpu: /^model name\s*: (.*)$/m.exec(read("/proc/cpuinfo"))?.[1] ?? "unknown",
     kernel: Deno.osRelease(),
     memoryMb: Math.round(Deno.systemMemoryInfo().total / 1e6),
-    // Field 41 of /proc/PID/stat is the policy, 1 and 2 the real-time ones; the name before may hold blanks.
+    // Field 41 of /proc/PID/stat is the scheduling policy; 1 and 2 are real-time. Skip the name, which may contain
+    // spaces.
     scheduling: /^[12]$/.test(read("/proc/self/stat").split(") ")[1]?.split(" ")[38] ?? "") ? "real-time" : "normal",
   };
 }
 
-/** Of one minute. */
+/** Returns the one-minute load average. */
 export function loadAverage(): number {
   return Number(Deno.loadavg()[0]?.toFixed(2));
 }

@@ -1,9 +1,12 @@
-// Owns: looking at processes and admins from outside, the same way for a bare Envoy and for one under epochd.
-// Must not: disturb more than a look costs.
+/**
+ * Low-overhead polling of processes and of Envoy's admin interface, which works the same with and without epochd.
+ *
+ * @module
+ */
 
 /**
- * Performance time at which the admin answered LIVE at this epoch. Asked every few milliseconds on fresh connections; only the
- * head of the answer is read, since the rest (125 kB) says nothing more.
+ * Returns the `performance.now()` time at which the admin interface first reports this epoch as LIVE. Polls every few
+ * milliseconds on a new connection, and reads only the start of the 125 kB response.
  */
 export async function liveAtMs(port: number, epoch: number, timeoutMs = 30_000): Promise<number> {
   const deadlineMs = performance.now() + timeoutMs;
@@ -34,7 +37,7 @@ async function isLive(port: number, epoch: number): Promise<boolean> {
   return /"state": "LIVE"/.test(text) && Number(/"restart_epoch": (\d+)/.exec(text)?.[1]) === epoch;
 }
 
-/** Performance time at which a child of this process executes this file: after exec, not after fork. */
+/** Returns the `performance.now()` time at which a child of `parentPid` is first seen to have exec'd `path`. */
 export async function execAtMs(parentPid: number, path: string, timeoutMs = 30_000): Promise<number> {
   const deadlineMs = performance.now() + timeoutMs;
   const real = Deno.realPathSync(path);
@@ -63,7 +66,7 @@ function exeOf(pid: number): string | undefined {
   }
 }
 
-/** Time on a CPU of all living threads, by the scheduler's own nanoseconds. */
+/** Returns the CPU time of a process's running threads, from the scheduler's nanosecond counters. */
 export function cpuMs(pid: number): number {
   let ns = 0;
   for (const { name } of Deno.readDirSync(`/proc/${pid}/task`)) {

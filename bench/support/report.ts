@@ -1,4 +1,8 @@
-// Owns: the figures as they are written down: report.md for people, report.json for programs. Must not: measure, or be kind.
+/**
+ * Writes the benchmark results as report.md and report.json.
+ *
+ * @module
+ */
 import { round, type Spread } from "./sample.ts";
 
 export interface Figure {
@@ -7,14 +11,14 @@ export interface Figure {
   readonly how: string;
   readonly unit: string;
   readonly value: number;
-  /** In the words of the issue. */
+  /** The limit as it is displayed in the report, such as "< 32 MB". */
   readonly bound: string;
   readonly limit: number;
   readonly passed: boolean;
   readonly samples?: Spread;
-  /** Where the time goes, or what else one should know. */
+  /** Additional details, such as a breakdown of the time. */
   readonly notes?: readonly string[];
-  /** What one figure can't say; the first row is the head. */
+  /** An optional table of detailed results. The first row is the header. */
   readonly table?: readonly (readonly (string | number)[])[];
 }
 
@@ -24,9 +28,9 @@ export interface Environment {
   readonly cpu: string;
   readonly kernel: string;
   readonly memoryMb: number;
-  /** Of the bench and of all that it starts: `normal`, or `real-time` under `chrt --fifo 10`, where neighbours don't count. */
+  /** Scheduling policy of the benchmark and its children: `normal`, or `real-time` under `chrt --fifo 10`. */
   readonly scheduling: string;
-  /** Of one minute, at the begin and at the end. */
+  /** The one-minute load average at the start and at the end of the run. */
   readonly load: readonly [number, number];
   readonly epochd: string;
   readonly compiled: string;
@@ -36,11 +40,11 @@ export interface Environment {
 export interface Report {
   readonly environment: Environment;
   readonly figures: readonly Figure[];
-  /** Tables and plots that are no figures with a bound; Markdown, from the second level of headings on. */
+  /** Extra Markdown sections with tables and plots. Their headings start at level 2. */
   readonly sections: readonly string[];
 }
 
-/** What a part of the bench may give beside its figures. */
+/** The result of a benchmark that adds a Markdown section to the report as well as figures. */
 export interface Part {
   readonly figures: readonly Figure[];
   readonly section: string;
@@ -64,7 +68,9 @@ export function toMarkdown({ environment, figures, sections }: Report): string {
   return [
     "# Figures",
     "",
-    failed === 0 ? "Every figure is within its bound." : `${failed} of ${figures.length} figures miss their bound.`,
+    failed === 0
+      ? "All figures are within their limits."
+      : `${failed} of ${figures.length} figures exceed their limits.`,
     "",
     `${date}; ${cores} cores (${cpu}), ${memoryMb} MB, Linux ${kernel}, load ${
       load.join(" to ")

@@ -1,6 +1,10 @@
-// Owns: what is done with numbers that were measured. Must not: measure.
+/**
+ * Summary statistics for measurements.
+ *
+ * @module
+ */
 
-/** Of an even count, the mean of the two in the middle. */
+/** Returns the median, or NaN for an empty array. */
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
   const middle = sorted.length >> 1;

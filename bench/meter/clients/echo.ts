@@ -1,11 +1,15 @@
-// Owns: clients that send a short text and wait for it to come back: raw TCP, WebSocket and UDP.
+/**
+ * Echo clients for raw TCP, WebSocket and UDP. Each sends a short message and waits for it to come back.
+ *
+ * @module
+ */
 import dgram from "node:dgram";
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { type Asking, type Desk, inTime, keepAsking, type Line, TIMEOUT_MS } from "../held.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-/** Long for a datagram; a busy machine must not look like a lost one. */
+/** Timeout for a UDP echo. It is generous so that a busy machine is not mistaken for packet loss. */
 const DATAGRAM_MS = 2_000;
 
 export function tcp(desk: Desk): Promise<void> {
@@ -53,7 +57,7 @@ export function webSocket(desk: Desk): Promise<void> {
       gone: undefined,
       async ask() {
         const text = encoder.encode(String(++number));
-        // A final text frame, masked by zeros: the mask is there for proxies that don't know WebSocket.
+        // Send one final text frame with an all-zero mask. Masking is mandatory but only protects intermediaries.
         await reader.write(Uint8Array.of(0x81, 0x80 | text.length, 0, 0, 0, 0, ...text));
         const [kind, length = 0] = await reader.take(2);
         const answer = decoder.decode(await reader.take(length));
@@ -83,7 +87,7 @@ export function udp(desk: Desk): Promise<void> {
       async ask() {
         const text = String(++number);
         const answer = new Promise<void>((resolve) => {
-          // A late answer to an earlier one is not this one's.
+          // Ignore late echoes of earlier datagrams.
           taken = (got) => got === text && resolve();
         });
         socket.send(text, port, hostname);
@@ -114,7 +118,7 @@ async function connect({ site }: Desk, port: number): Promise<Reader> {
   };
   const fill = async () => {
     const count = await inTime("answer", conn.read(scratch), TIMEOUT_MS, close);
-    if (count === null) throw new HttpFailure("closed_early", "the other side ended the connection");
+    if (count === null) throw new HttpFailure("closed_early", "the server closed the connection");
     const grown = new Uint8Array(buffer.length + count);
     grown.set(buffer);
     grown.set(scratch.subarray(0, count), buffer.length);

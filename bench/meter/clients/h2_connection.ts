@@ -1,5 +1,9 @@
-// Owns: one HTTP/2 connection without TLS, by hand, so that a GOAWAY, a reset stream and a reset connection stay three things.
-// Must not: retry, pool, or understand more of a header block than whether the status is 200.
+/**
+ * A minimal cleartext HTTP/2 client connection. It is handwritten so that GOAWAY, a stream reset and a connection reset
+ * can be told apart. It never retries, and only decodes whether the response status is 200.
+ *
+ * @module
+ */
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { inTime, TIMEOUT_MS, ToldToGo } from "../held.ts";
 
@@ -14,7 +18,7 @@ const END_STREAM = 1;
 const END_HEADERS = 4;
 const ACK = 1;
 const REFUSED_STREAM = 7;
-/** `:status: 200` in HPACK's static table, which every server puts first. */
+/** The HPACK static table encoding of `:status: 200`, which is the first field of a successful response. */
 const STATUS_200 = 0x88;
 const encoder = new TextEncoder();
 
@@ -22,11 +26,11 @@ export interface H2Request {
   readonly method?: string;
   readonly path: string;
   readonly authority: string;
-  /** Names in lower case. */
+  /** Request headers, with lower-case names. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
   readonly onData?: (piece: Uint8Array) => void;
-  /** How long nothing may come. */
+  /** How long the stream may go without receiving a frame before it times out. */
   readonly stallMs?: number;
 }
 
@@ -38,7 +42,7 @@ interface Stream {
 }
 
 export class H2Connection {
-  /** The server has said that it takes no new streams. */
+  /** Whether the server has sent GOAWAY. */
   goneAway = false;
   closed = false;
   readonly #streams = new Map<number, Stream>();
@@ -52,14 +56,14 @@ export class H2Connection {
     const conn = await inTime("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
     conn.setNoDelay(true);
     const connection = new H2Connection(conn);
-    // No table of seen headers: then none of its entries can stand for a status.
+    // Set SETTINGS_HEADER_TABLE_SIZE to 0, so that the server cannot encode the status as a dynamic table entry.
     const noTable = Uint8Array.of(0, 1, 0, 0, 0, 0);
     connection.#write(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), frame(SETTINGS, 0, 0, noTable));
     connection.#read().catch((error) => connection.#end(HttpFailure.from(error, "read")));
     return connection;
   }
 
-  /** Resolves when the answer is complete. */
+  /** Sends a request and resolves when the response is complete. */
   async request(request: H2Request): Promise<void> {
     if (this.closed) throw this.#why ?? new HttpFailure("closed_early", "before the request");
     if (this.goneAway) throw new ToldToGo();
@@ -70,7 +74,10 @@ export class H2Connection {
     const ended = Promise.withResolvers<void>();
     const stalled = () => {
       clearTimeout(timer);
-      timer = setTimeout(() => ended.reject(new HttpFailure("timeout", `nothing in ${stallMs} ms`)), stallMs);
+      timer = setTimeout(
+        () => ended.reject(new HttpFailure("timeout", `no frame received for ${stallMs} ms`)),
+        stallMs,
+      );
     };
     this.#streams.set(id, { request, headed: false, ended, stalled });
     stalled();
@@ -93,11 +100,11 @@ export class H2Connection {
   }
 
   close(): void {
-    if (!this.closed) this.#end(new HttpFailure("closed_early", "by the client itself"));
+    if (!this.closed) this.#end(new HttpFailure("closed_early", "closed by the client"));
   }
 
   #write(...frames: Uint8Array[]): void {
-    // One write each time: writes that run into each other would mix their bytes.
+    // Serialise the writes, because concurrent partial writes would interleave their bytes.
     const bytes = joined(frames);
     const run = async () => {
       for (let sent = 0; sent < bytes.length;) sent += await this.conn.write(bytes.subarray(sent));
@@ -111,7 +118,7 @@ export class H2Connection {
     const scratch = new Uint8Array(16_384);
     while (true) {
       const count = await this.conn.read(scratch);
-      if (count === null) return this.#end(new HttpFailure("closed_early", "the other side ended the connection"));
+      if (count === null) return this.#end(new HttpFailure("closed_early", "the server closed the connection"));
       buffer = joined([buffer, scratch.subarray(0, count)]);
       while (buffer.length >= 9) {
         const length = buffer[0]! * 65_536 + buffer[1]! * 256 + buffer[2]!;
@@ -135,7 +142,8 @@ export class H2Connection {
       case GOAWAY: {
         this.goneAway = true;
         const lastId = uint32(payload, 0) & 0x7fff_ffff;
-        // The server has not looked at these, says the protocol: another connection may send them.
+        // HTTP/2 guarantees that streams above the last id were not processed, so they can be retried on a new
+        // connection.
         for (const [streamId, { ended }] of this.#streams) if (streamId > lastId) ended.reject(new ToldToGo());
         break;
       }
@@ -149,7 +157,7 @@ export class H2Connection {
       case HEADERS:
         if (stream !== undefined && !stream.headed) {
           stream.headed = true;
-          // The answer that empties the server's table comes before the first field.
+          // Skip the dynamic table size update (0x20) that may precede the first header field.
           const status = payload.find((byte) => byte !== 0x20);
           if (status !== STATUS_200) {
             stream.ended.reject(new HttpFailure("bad_status", `header block begins ${status}`));
@@ -185,11 +193,13 @@ function frame(type: number, flags: number, id: number, payload: Uint8Array): Ui
   return joined([Uint8Array.of(length >> 16, length >> 8, length, type, flags), number32(id), payload]);
 }
 
-/** Literal fields that neither side stores, without Huffman's code. */
+/** Encodes headers as HPACK literals without indexing and without Huffman coding. */
 function headerBlock(fields: Readonly<Record<string, string>>): Uint8Array {
   const text = (value: string) => {
     const bytes = encoder.encode(value);
-    if (bytes.length > 126) throw new Error(`header text of ${bytes.length} bytes, at most 126 are written here`);
+    if (bytes.length > 126) {
+      throw new Error(`a header name or value has ${bytes.length} bytes, but this client supports at most 126`);
+    }
     return joined([Uint8Array.of(bytes.length), bytes]);
   };
   return joined(

@@ -1,7 +1,7 @@
-"""Owns: HTTP/3 connections held for a while each, and a line of JSON on stdout for what becomes of every request.
+"""HTTP/3 client of the drop meter. Prints a line of JSON on stdout for the outcome of every request.
 
-Must not: count, retry, or decide whose fault a loss is. Ends when its stdin does; the line "leave" means: open no new
-connection. aioquic is no library of Deno's, so that this one client is in Python.
+It exits when stdin closes. After the line "leave" on stdin, it opens no new connections.
+It is written in Python in order to use aioquic.
 """
 import argparse
 import asyncio
@@ -22,7 +22,7 @@ TIMEOUT_S = 5.0
 AFTER_LOSS_S = 0.02
 
 
-class Lost(Exception):
+class RequestLost(Exception):
     def __init__(self, kind, detail):
         super().__init__(detail)
         self.kind = kind
@@ -34,7 +34,7 @@ class Phase:
 
 
 class Http(H3Connection):
-    """aioquic skips a GOAWAY without a word, and has no event for it: caught where each frame's type is looked at."""
+    """Detects GOAWAY, which aioquic silently ignores, by hooking its check of control frame types."""
 
     gone_away = False
 
@@ -59,7 +59,7 @@ class Client(QuicConnectionProtocol):
             self.ended = "closed with code %d %s" % (event.error_code, event.reason_phrase)
             for waiter in self.waiting.values():
                 if not waiter.done():
-                    waiter.set_exception(Lost("reset", self.ended))
+                    waiter.set_exception(RequestLost("reset", self.ended))
         if isinstance(event, StreamReset):
             self.fail(event.stream_id, "reset", "stream reset with code %d" % event.error_code)
         if self.http is None:
@@ -75,11 +75,11 @@ class Client(QuicConnectionProtocol):
     def fail(self, stream_id, kind, detail):
         waiter = self.waiting.get(stream_id)
         if waiter is not None and not waiter.done():
-            waiter.set_exception(Lost(kind, detail))
+            waiter.set_exception(RequestLost(kind, detail))
 
-    async def ask(self, authority):
+    async def request(self, authority):
         if self.ended is not None:
-            raise Lost("reset", self.ended)
+            raise RequestLost("reset", self.ended)
         stream_id = self._quic.get_next_available_stream_id()
         headers = {b":method": b"GET", b":scheme": b"https", b":authority": authority, b":path": b"/"}
         waiter = self.waiting[stream_id] = asyncio.get_running_loop().create_future()
@@ -88,56 +88,56 @@ class Client(QuicConnectionProtocol):
         try:
             await asyncio.wait_for(waiter, TIMEOUT_S)
         except asyncio.TimeoutError:
-            raise Lost("unanswered", "no answer in %g s" % TIMEOUT_S)
+            raise RequestLost("unanswered", "no response in %g s" % TIMEOUT_S)
         finally:
             del self.waiting[stream_id]
         status = self.status.pop(stream_id, "none")
         if status != "200":
-            raise Lost("wrong", "status %s" % status)
+            raise RequestLost("wrong", "status %s" % status)
 
 
-def tell(event, **fields):
-    # Milliseconds, as everybody else's; one write, so that lines of several connections don't mix.
+def emit(event, **fields):
+    # Times are Unix milliseconds, as in the other clients. A single write keeps lines from interleaving.
     sys.stdout.write(json.dumps({"event": event, "atMs": time.time() * 1000, **fields}) + "\n")
     sys.stdout.flush()
 
 
-async def hold(asked, phase):
-    """One connection after the other, each asked again and again for as long as a session is to last."""
+async def run_sessions(args, phase):
+    """Opens one connection after another, and sends requests on each for the length of a session."""
     configuration = QuicConfiguration(is_client=True, alpn_protocols=H3_ALPN, server_name="localhost")
-    configuration.load_verify_locations(asked.authority)
-    every = asked.every_ms / 1000
-    await asyncio.sleep(random.random() * asked.session_ms / 1000)
+    configuration.load_verify_locations(args.authority)
+    every = args.every_ms / 1000
+    await asyncio.sleep(random.random() * args.session_ms / 1000)
     while not phase.over and not phase.leaving:
         opened = sent = time.monotonic()
         answered = None
-        tell("sent")
+        emit("sent")
         try:
-            async with connect(asked.host, asked.port, configuration=configuration, create_protocol=Client) as client:
-                told = False
+            async with connect(args.host, args.port, configuration=configuration, create_protocol=Client) as client:
+                goaway_reported = False
                 while True:
-                    await client.ask(asked.host.encode())
+                    await client.request(args.host.encode())
                     answered = time.monotonic()
-                    tell("answered", tookMs=(answered - sent) * 1000)
-                    if client.http.gone_away and not told:
-                        told = True
-                        tell("toldToGo")
+                    emit("answered", tookMs=(answered - sent) * 1000)
+                    if client.http.gone_away and not goaway_reported:
+                        goaway_reported = True
+                        emit("toldToGo")
                     await asyncio.sleep(max(0.0, every - (time.monotonic() - sent)))
-                    if phase.over or time.monotonic() - opened > asked.session_ms / 1000:
+                    if phase.over or time.monotonic() - opened > args.session_ms / 1000:
                         break
                     sent = time.monotonic()
-                    tell("sent")
-        except Lost as lost:
-            tell("lost", kind=lost.kind, agoMs=(time.monotonic() - sent) * 1000, detail=str(lost))
+                    emit("sent")
+        except RequestLost as lost:
+            emit("lost", kind=lost.kind, agoMs=(time.monotonic() - sent) * 1000, detail=str(lost))
             await asyncio.sleep(AFTER_LOSS_S)
         except (ConnectionError, OSError, asyncio.TimeoutError) as error:
-            # A handshake without an answer.
+            # The QUIC handshake got no response.
             detail = "connect: %s %s" % (type(error).__name__, error)
-            tell("lost", kind="unanswered", agoMs=(time.monotonic() - sent) * 1000, detail=detail)
+            emit("lost", kind="unanswered", agoMs=(time.monotonic() - sent) * 1000, detail=detail)
             await asyncio.sleep(AFTER_LOSS_S)
         if answered is not None:
             now = time.monotonic()
-            tell("session", openedAgoMs=(now - opened) * 1000, lastAgoMs=(now - answered) * 1000)
+            emit("session", openedAgoMs=(now - opened) * 1000, lastAgoMs=(now - answered) * 1000)
 
 
 async def main():
@@ -148,7 +148,7 @@ async def main():
     options.add_argument("--connections", type=int, required=True)
     options.add_argument("--every-ms", type=float, required=True)
     options.add_argument("--session-ms", type=float, required=True)
-    asked = options.parse_args()
+    args = options.parse_args()
     phase = Phase()
 
     async def listen():
@@ -159,8 +159,8 @@ async def main():
         phase.over = True
 
     listening = asyncio.create_task(listen())
-    tell("ready")
-    await asyncio.gather(*(hold(asked, phase) for _ in range(asked.connections)))
+    emit("ready")
+    await asyncio.gather(*(run_sessions(args, phase) for _ in range(args.connections)))
     listening.cancel()
 
 

@@ -1,4 +1,8 @@
-// Owns: HTTP/1.1 clients: one connection as long as the server lets it, one for each request, and the first over TLS.
+/**
+ * HTTP/1.1 clients of the drop meter: keep-alive, one connection per request, and keep-alive over TLS.
+ *
+ * @module
+ */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { type Desk, inTime, keepAsking, type Line, TIMEOUT_MS } from "../held.ts";
 
@@ -17,7 +21,7 @@ export function overTls(desk: Desk): Promise<void> {
     const opening = Deno.connectTls({ hostname, port: tls, caCerts: [authority] });
     const conn = await inTime("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
     try {
-      // Else a handshake that fails would be seen in the first read only.
+      // Run the handshake explicitly, or a failure would only surface at the first read.
       await inTime("TLS handshake", conn.handshake(), TIMEOUT_MS, () => {});
     } catch (error) {
       conn.close();
@@ -44,7 +48,7 @@ function line(connection: HttpConnection, headers: Record<string, string>): Line
     },
     get gone() {
       if (!asked || connection.reusable) return undefined;
-      return said ? "told" : "idle";
+      return said ? "announced" : "idle";
     },
     close: () => connection.close(),
   };

@@ -1,4 +1,8 @@
-// Owns: HTTP/2 clients: requests on one connection until a GOAWAY, and streaming gRPC calls one after the other.
+/**
+ * HTTP/2 clients of the drop meter: plain requests on one connection until GOAWAY, and server-streaming gRPC calls.
+ *
+ * @module
+ */
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import {
   decodeBytesFields,
@@ -28,7 +32,7 @@ export function requests(desk: Desk): Promise<void> {
         if (body !== "ok\n") throw new HttpFailure("malformed", `body ${JSON.stringify(body.slice(0, 60))}`);
       },
       get gone() {
-        if (connection.goneAway) return "told";
+        if (connection.goneAway) return "announced";
         return connection.closed ? "idle" : undefined;
       },
       close: () => connection.close(),
@@ -36,7 +40,9 @@ export function requests(desk: Desk): Promise<void> {
   });
 }
 
-/** A call is complete when all of its messages have come in order, and the server's trailers after them. */
+/**
+ * Makes server-streaming gRPC calls in sequence. A call succeeds if all messages arrive in order, followed by trailers.
+ */
 export function serverStreaming(desk: Desk): Promise<void> {
   const { site, tally, phase, sessionMs } = desk;
   const count = Math.max(2, Math.ceil(sessionMs / STREAM_EVERY_MS));
@@ -60,7 +66,9 @@ export function serverStreaming(desk: Desk): Promise<void> {
         onData: (piece) => {
           for (const bytes of frames.take(piece)) {
             const got = decodeText(decodeBytesFields(bytes).get(1)?.[0]);
-            if (got !== String(received)) throw new HttpFailure("malformed", `wanted message ${received}, got ${got}`);
+            if (got !== String(received)) {
+              throw new HttpFailure("malformed", `expected message ${received}, got ${got}`);
+            }
             received++;
             tally.piece(now() - lastMs, now());
             lastMs = now();
@@ -72,7 +80,7 @@ export function serverStreaming(desk: Desk): Promise<void> {
       return "complete";
     } catch (error) {
       if (abandoned) return "abandoned";
-      if (error instanceof ToldToGo) throw new HttpFailure("reset", "GOAWAY before a call that was just opened");
+      if (error instanceof ToldToGo) throw new HttpFailure("reset", "a newly opened call was refused with GOAWAY");
       throw error;
     } finally {
       phase.over.removeEventListener("abort", giveUp);

@@ -1,4 +1,8 @@
-// Owns: HTTP/3 clients, which are a program in Python (h3_client.py), and what it tells. Must not: fail where that can't run.
+/**
+ * Runs the Python HTTP/3 client (h3_client.py) and records the events that it prints.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { toolsDir } from "../../../tests/support/envoy/envoys.ts";
 import type { Desk } from "../held.ts";
@@ -6,9 +10,9 @@ import type { LossKind } from "../results/tally.ts";
 
 const program = decodeURIComponent(new URL("h3_client.py", import.meta.url).pathname);
 
-/** Why there is no HTTP/3 client here; undefined where there is one. */
+/** Returns why HTTP/3 cannot be measured on this machine, or undefined if it can. */
 export function http3Obstacle(): string | undefined {
-  return existsSync(python()) ? undefined : "aioquic is missing (tools/setup.py --bench brings it)";
+  return existsSync(python()) ? undefined : "aioquic is missing (install it with tools/setup.py --bench)";
 }
 
 function python(): string {
@@ -41,7 +45,7 @@ export async function http3(desk: Desk, connections: number): Promise<void> {
     stdin: "piped",
     stdout: "piped",
     stderr: "piped",
-    // Ctrl-C is for the meter, which ends its clients itself.
+    // Detach the client from the terminal, so that Ctrl-C reaches only the meter, which then stops the client.
     detached: true,
   }).spawn();
   const errors = new Response(child.stderr).text();
@@ -65,10 +69,10 @@ export async function http3(desk: Desk, connections: number): Promise<void> {
     clearInterval(watch);
     phase.over.removeEventListener("abort", close);
   }
-  // What was under way when the measurement ended counts as no loss.
+  // Requests still in flight at the end of the measurement do not count as lost.
   for (; open > 0; open--) tally.unsent();
   const { code } = await child.status;
-  if (code !== 0) throw new Error(`the HTTP/3 client ended with ${code}: ${(await errors).trim().split("\n").at(-1)}`);
+  if (code !== 0) throw new Error(`the HTTP/3 client exited with ${code}: ${(await errors).trim().split("\n").at(-1)}`);
 
   function take(told: Told): void {
     switch (told.event) {

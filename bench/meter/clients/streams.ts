@@ -1,4 +1,8 @@
-// Owns: what is slow on purpose: a long chunked download and a slow upload, one after the other. Must not: reopen a broken one as if it were whole.
+/**
+ * Deliberately slow clients of the drop meter: long chunked downloads and slow uploads.
+ *
+ * @module
+ */
 import { holdStream } from "../../../tests/support/traffic/held_stream.ts";
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { type Desk, lossOf, now, sleep } from "../held.ts";
@@ -39,7 +43,8 @@ export function upload(desk: Desk): Promise<void> {
       for (let sent = 0; sent < pieces && !abandoned; sent++) {
         yield PIECE;
         await sleep(PIECE_MS, phase.over);
-        // It ends too early then, but well: a body that is cut would be an error of the upstream's.
+        // When the measurement is over, finish the body early but cleanly. A truncated body would cause an upstream
+        // error.
         abandoned = phase.over.aborted && sent < pieces - 1;
       }
     };
@@ -50,7 +55,7 @@ export function upload(desk: Desk): Promise<void> {
       if (answer.status !== 200) throw new HttpFailure("bad_status", `${answer.status} ${answer.body.slice(0, 100)}`);
       const wanted = `${pieces * PIECE.length}\n`;
       if (answer.body !== wanted) {
-        throw new HttpFailure("malformed", `${answer.body.trim()} of ${wanted.trim()} bytes came`);
+        throw new HttpFailure("malformed", `the upstream received ${answer.body.trim()} of ${wanted.trim()} bytes`);
       }
       return "complete";
     } catch (error) {
@@ -60,20 +65,23 @@ export function upload(desk: Desk): Promise<void> {
   });
 }
 
-/** `run` returns when its stream is whole, or given up because the measurement is over; everything else is a loss. */
+/**
+ * Runs one stream after another until the measurement is over. `run` resolves if its stream completed or was abandoned
+ * at the end of the measurement. Any exception counts as a lost stream.
+ */
 export async function oneAfterTheOther(
   desk: Desk,
   run: (sentAtMs: number) => Promise<"complete" | "abandoned">,
 ): Promise<void> {
   const { tally, phase, sessionMs } = desk;
-  // Else all streams of the meter would end in the same moment.
+  // Start at a random offset, so that the streams do not all finish at the same time.
   await sleep(Math.random() * sessionMs / 2, phase.over);
   while (!phase.over.aborted && !phase.leaving) {
     const sentAtMs = now();
     tally.sent();
     try {
       if (await run(sentAtMs) === "abandoned") return tally.unsent();
-      // How long a whole stream takes is as it was asked for; slow is one that takes longer than that.
+      // A stream is meant to last `sessionMs`, so record only the extra time as latency.
       tally.answered(Math.max(0, now() - sentAtMs - sessionMs), now());
       tally.session({ openedAtMs: sentAtMs, lastAtMs: now() });
     } catch (error) {

@@ -1,5 +1,9 @@
-// Owns: the load beside the held clients: wrk where it is installed, else a Deno of its own, and what it has met.
-// Must not: count twice what the held clients count, or let an outage end the load for good.
+/**
+ * Generates the drop meter's background HTTP load with wrk, or with a Deno process if wrk is not installed. The
+ * generator is restarted after an outage.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { tempDir } from "../../../tests/support/tempdir.ts";
 import { now, sleep } from "../held.ts";
@@ -8,7 +12,7 @@ import { type LoadErrors, type LoadLog, parseLog, parseWrkErrors } from "./load_
 export interface LoadOptions {
   readonly url: string;
   readonly requestsPerSecond: number;
-  /** A connection that is told to go has nowhere else to go: the server is to stop. */
+  /** Do not reconnect after `connection: close`, because the server is stopping. */
   readonly leave: boolean;
 }
 
@@ -17,7 +21,7 @@ export interface LoadReport extends LoadLog {
   readonly startMs: number;
   readonly endMs: number;
   readonly errors: LoadErrors;
-  /** After an outage: its connections were gone. Unix ms. */
+  /** Unix times at which the load generator was restarted after an outage had closed its connections. */
   readonly restartsAtMs: readonly number[];
 }
 
@@ -27,12 +31,14 @@ export interface Load extends AsyncDisposable {
 
 export const CONNECTIONS = 16;
 const WRK = "/usr/bin/wrk";
-/** Asked for beyond the rate that is wanted, since a late timer is not made up for. */
+/**
+ * Factor by which the request rate is raised above the target, because requests delayed by late timers are not made up.
+ */
 const HEADROOM = 1.2;
-/** Beside the pause between two requests: what one takes, and what a timer is late. */
+/** Estimated time per request in addition to the configured pause: the request itself plus timer lateness. */
 const OVERHEAD_MS = 0.4;
 const LOOK_MS = 1_000;
-/** wrk ends by itself after this, if nothing ends it before. */
+/** Duration passed to wrk. It only takes effect if the meter fails to stop wrk. */
 const FOR_EVER = "3600s";
 
 export function loadTool(): "wrk" | "deno" {
@@ -54,21 +60,23 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
   const add = (more: LoadErrors) => {
     for (const name of ["refused", "reset", "unanswered"] as const) errors[name] += more[name];
   };
-  // Where the server is to stop, connections end one by one, and that is as it should be.
+  // Restarts the generator after an outage. In the stop scenario, connections are expected to close, so it is not
+  // restarted.
   const supervise = async () => {
     let running = one();
     for (let atMs = now(), seen = 0; !stopping.signal.aborted;) {
       await Promise.race([sleep(LOOK_MS, stopping.signal), options.leave ? running.ended : never]);
       if (stopping.signal.aborted || options.leave) break;
       const size = bytesIn(directory.path);
-      // Neither tool comes back by itself from connections that were refused.
+      // Neither generator recovers from refused connections, so treat a rate below a quarter of the target as an
+      // outage.
       const isDown = now() - atMs > LOOK_MS && (size - seen) / LINE_BYTES < options.requestsPerSecond / 4;
       [seen, atMs] = [size, now()];
       if (!isDown) continue;
       add(await running.stop());
       restartsAtMs.push(now());
       running = one();
-      // A tool writes down its first lines by the block.
+      // Allow for the new generator buffering its first log lines.
       await sleep(LOOK_MS, stopping.signal);
       [seen, atMs] = [bytesIn(directory.path), now()];
     }
@@ -97,7 +105,7 @@ function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.aborted ? resolve() : signal.addEventListener("abort", () => resolve()));
 }
 
-/** About what one request adds to the log. */
+/** Approximate size of one request's line in the log. */
 const LINE_BYTES = 26;
 const never = new Promise<never>(() => {});
 
@@ -121,7 +129,7 @@ function runOne(tool: "wrk" | "deno", { url, requestsPerSecond, leave }: LoadOpt
     stdin: "null",
     stdout: "piped",
     stderr: "null",
-    // Ctrl-C is for the meter, which ends its load itself.
+    // Detach the generator from the terminal, so that Ctrl-C reaches only the meter, which then stops it.
     detached: true,
   }).spawn();
   const output = new Response(child.stdout).text();

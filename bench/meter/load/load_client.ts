@@ -1,9 +1,11 @@
 /**
- * The load where wrk can't be had: the same requests, and the same lines about each.
+ * Fallback load generator for machines without wrk. It sends the same requests and writes the same log format. It runs
+ * as a separate process so that it does not distort the latencies of the meter's other clients.
  *
  *     load_client.ts URL LOGS PERIOD_MS [leave]
+ *
+ * @module
  */
-// Owns: the load of one process. Must not: share one with the held clients, whose times it would spoil.
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { lossOf, now, sleep, TIMEOUT_MS } from "../held.ts";
 
@@ -26,7 +28,7 @@ const flush = () => {
 const parent = Deno.ppid;
 const flushing = setInterval(() => {
   flush();
-  // A meter that was killed can't end its load.
+  // Stop if the parent process has changed, which means that the meter was killed.
   if (Deno.ppid !== parent) over.abort();
 }, FLUSH_MS);
 await Promise.all(Array.from({ length: CONNECTIONS }, client));

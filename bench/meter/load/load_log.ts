@@ -1,4 +1,8 @@
-// Owns: what a load generator has written down, read: its answers one by one, and what it says of errors. Must not: run one.
+/**
+ * Parses the load generator's request log and error summary.
+ *
+ * @module
+ */
 import type { Answer } from "../results/timeline.ts";
 
 export interface LoadLog {
@@ -7,7 +11,10 @@ export interface LoadLog {
   readonly toldToGo: number;
 }
 
-/** Lines `begin (us)  status  duration (us)  told to go`; one that was cut in the middle is not counted. */
+/**
+ * Parses log lines with four tab-separated fields: start (µs), status, duration (µs), and 1 if the response had
+ * `connection: close`. Truncated lines are skipped.
+ */
 export function parseLog(text: string): LoadLog {
   const answers: Answer[] = [];
   const wrong: { sentAtMs: number; atMs: number; status: number }[] = [];
@@ -31,7 +38,10 @@ export interface LoadErrors {
   readonly unanswered: number;
 }
 
-/** wrk's last words. A connection that could not be made is told as `connect` or, where that is seen late, as `write`. */
+/**
+ * Parses the socket errors in wrk's final summary. wrk reports a failed connect as `connect`, or as `write` if noticed
+ * late.
+ */
 export function parseWrkErrors(text: string): LoadErrors {
   const match = /Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)/.exec(text);
   const [connect = 0, read = 0, write = 0, timeout = 0] = (match ?? []).slice(1).map(Number);

@@ -1,6 +1,6 @@
--- Owns: what wrk writes down about each request: begin (Unix us), status, duration (us), and whether it was told to go.
--- One connection a thread, so that a thread's answer belongs to its last question. Arguments: folder for the files, pause between
--- two requests in ms, and "leave" where a connection that is told to go has nowhere else to go.
+-- wrk script that logs each request: start (Unix us), status, duration (us), and 1 if it got "connection: close".
+-- Each thread has one connection, so a response always belongs to the thread's last request. Arguments: log directory,
+-- pause between requests in ms, and optionally "leave" to stop a thread instead of reconnecting.
 local ffi = require("ffi")
 ffi.cdef [[
 typedef struct { long s; long ns; } meter_time;
@@ -41,16 +41,16 @@ function request()
 end
 
 function response(status, headers)
-  local told = string.lower(headers["connection"] or headers["Connection"] or "") == "close"
-  file:write(string.format("%.0f\t%d\t%.0f\t%d\n", sentUs, status, now() - sentUs, told and 1 or 0))
+  local closing = string.lower(headers["connection"] or headers["Connection"] or "") == "close"
+  file:write(string.format("%.0f\t%d\t%.0f\t%d\n", sentUs, status, now() - sentUs, closing and 1 or 0))
   lines = lines + 1
-  -- The meter looks every second whether the file grows.
+  -- Flush regularly, because the meter checks every second that the log is growing.
   if lines % 20 == 0 then
     file:flush()
-    -- A meter that was killed can't end its load.
+    -- Exit if the parent process has changed, which means that the meter was killed.
     if ffi.C.getppid() ~= parent then os.exit(1) end
   end
-  if told and leaves then
+  if closing and leaves then
     file:flush()
     wrk.thread:stop()
   end

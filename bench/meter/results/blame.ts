@@ -1,13 +1,19 @@
-// Owns: telling what a supervisor dropped from what Envoy itself can't do, by the moments of the handoffs. Must not: measure.
+/**
+ * Decides from its timing whether a lost request is the supervisor's fault or a known limitation of Envoy.
+ *
+ * @module
+ */
 import type { Protocol } from "../protocols.ts";
 import type { Loss } from "./tally.ts";
 
-/** One change of the serving Envoy, as seen from outside. Times are Unix ms. */
+/** One restart or stop of Envoy, as observed from outside. Times are Unix milliseconds. */
 export interface Mark {
   readonly number: number;
   /**
-   * `handoff`: the new one was LIVE while the old one lived; `replaced`: it was not; `failed`: no new one was LIVE in time;
-   * `stop`: no epoch was to follow.
+   * - `handoff`: the new Envoy became LIVE while the old one was still running.
+   * - `replaced`: the old Envoy exited before the new one was LIVE.
+   * - `failed`: no new Envoy became LIVE before the timeout.
+   * - `stop`: the supervisor was stopped, so no new Envoy was expected.
    */
   readonly kind: "handoff" | "replaced" | "failed" | "stop";
   readonly triggeredAtMs: number;
@@ -15,62 +21,62 @@ export interface Mark {
   readonly liveAtMs?: number;
   /** The last time at which the successor was certainly not LIVE yet. Default: `triggeredAtMs`. */
   readonly notLiveAtMs?: number;
-  /** When the last of the old ones was gone. */
+  /** When the last of the previous Envoys had exited. */
   readonly goneAtMs?: number;
   readonly from: string;
   readonly to?: string;
 }
 
-/** Envoy's own limits; nothing that a supervisor of it could help. */
+/** A kind of loss that Envoy itself causes and that no supervisor can prevent. */
 export type Limit =
-  /** Raw UDP of a parent before 1.40 is not read from the child's start until the parent's end: it waits, or is lost. */
+  /** With a parent older than Envoy 1.40, raw UDP is not read between the child's start and the parent's exit. */
   | "udp_dark"
-  /** A datagram that the parent has read and not yet answered when it ends: it is not sent again. */
+  /** The parent had read a datagram but exited before responding to it. */
   | "udp_end"
-  /** A connection that outlives the parent is cut with it. */
+  /** A connection that is still open at parent-shutdown-time is closed when the parent exits. */
   | "parent_shutdown"
-  /** After a stop: the drain time is over, or the listener is closed; no epoch was to follow. */
+  /** Envoy was stopped without a successor, and the listener has closed or the drain time has expired. */
   | "stopped";
 
 export const LIMITS: Readonly<Record<Limit, string>> = {
   udp_dark:
-    "UDP without QUIC is not read while the parent lives, where the parent is older than Envoy 1.40 (whatever the child is): " +
-    "what fits into the socket's buffer is answered when the parent has ended, the rest is lost; here a client waits 2 s",
-  udp_end:
-    "a datagram that the parent is at when it ends is lost with it, on Envoy 1.40, whose parents go on reading UDP",
-  parent_shutdown: "a connection that is still open at parent-shutdown is cut with the parent, on every version",
-  stopped: "after a stop no process listens, and what is open when the drain time is over is cut",
+    "with a parent older than Envoy 1.40, non-QUIC UDP is not read until the parent exits, whatever the child's version: " +
+    "datagrams that fit in the socket buffer are answered afterwards and the rest are lost; the clients here wait 2 s",
+  udp_end: "on Envoy 1.40, where the parent keeps reading UDP, a datagram that it is processing when it exits is lost",
+  parent_shutdown:
+    "on every version, a connection that is still open at parent-shutdown-time is closed when the parent exits",
+  stopped: "after a stop nothing listens, and connections still open at the end of the drain time are closed",
 };
 
-/** What the limits are measured in: the times that the Envoys were started with. */
+/** The drain time and parent shutdown time that the Envoys were started with. */
 export interface Bounds {
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
 }
 
-/** Between what the meter sees and what Envoy did lie a timer's tick and a look at /proc. */
+/** Tolerance between when Envoy acts and when the meter observes it, covering timer and /proc polling delays. */
 const SLACK_MS = 500;
-/** How long before its process is seen to be gone a parent may have stopped answering; bare Envoys show 10 to 60 ms. */
+/** How long before its exit is observed a parent may stop responding. Unsupervised Envoys show 10 to 60 ms. */
 const ENDING_MS = 250;
-/** And how late the meter sees it. */
+/** The longest delay before the meter observes that a parent has exited. */
 const LOOK_MS = 50;
-/** A datagram that was sent in the dark is given up this much later at most. */
+/** How long after the parent's exit a loss is still attributed to it. */
 const AFTER_DARK_MS = 1_000;
 
 export interface Excuse {
   readonly limit: Limit;
-  /** The change that it happened in. */
+  /** The restart or stop during which the loss happened. */
   readonly mark: Mark;
 }
 
-/** Undefined: a drop, which counts against the supervisor. */
+/** Returns the Envoy limitation that explains a loss, or undefined if the loss counts as a drop by the supervisor. */
 export function excuseOf(
   protocol: Protocol | "load",
   loss: Loss,
   marks: readonly Mark[],
   bounds: Bounds,
 ): Excuse | undefined {
-  // The latest first: one that follows at once begins within what is forgiven after the end of the one before.
+  // Check the latest restart first, because it may start within the tolerance window of the previous one.
   for (const mark of marks.toReversed()) {
     const limit = limitAt(protocol, loss, mark, bounds);
     if (limit !== undefined) return { limit, mark };
@@ -88,7 +94,7 @@ function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bo
       if (loss.atMs < triggeredAtMs) return undefined;
       if (loss.kind === "refused") return "stopped";
       const drainedAtMs = triggeredAtMs + bounds.drainTimeMs - SLACK_MS;
-      // The kernel resets what it had accepted and Envoy had not when the listener was closed: as good as refused.
+      // When the listener closes, the kernel resets connections in its accept queue. Treat those as refused.
       const isBacklog = protocol === "h1-new" && loss.kind === "reset" && loss.sentAtMs >= drainedAtMs;
       const isHeld = protocol === "tcp-for-ever" && loss.atMs >= drainedAtMs;
       return isBacklog || isHeld ? "stopped" : undefined;
@@ -105,7 +111,8 @@ function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bo
         return isWithin(loss.sentAtMs, exitingFromMs, goneAtMs + LOOK_MS) ? "udp_end" : undefined;
       }
       const isCut = isWithin(loss.atMs, shutdownFromMs, goneAtMs + AFTER_DARK_MS);
-      // Only what is held on purpose longer than any parent lives: all others end in time, and a cut of theirs is a drop.
+      // Only the client that never closes its connection is exempt. All others finish in time, so a reset is a real
+      // drop.
       return protocol === "tcp-for-ever" && loss.kind === "reset" && isCut ? "parent_shutdown" : undefined;
     }
   }

@@ -1,4 +1,8 @@
-// Owns: the report of the drop meter as people read it: tables, and links to the plots. Must not: measure, judge, or be kind.
+/**
+ * Formats the drop meter's report as Markdown tables with links to the plots.
+ *
+ * @module
+ */
 import { type Limit, LIMITS } from "./blame.ts";
 import type { MeterReport, Row, Scenario, ScenarioReport } from "./meter_report.ts";
 import { type Plot, plotSvg } from "./plot.ts";
@@ -12,9 +16,9 @@ const TITLES: Readonly<Record<Scenario, string>> = {
 };
 
 export interface MarkdownOptions {
-  /** Of the first heading. Default 1. */
+  /** Level of the top heading. Default: 1. */
   readonly level?: number;
-  /** In front of the names of the plots, with its slash. Default: none. */
+  /** Path prefix for links to the plots, including the trailing slash. Default: none. */
   readonly plots?: string;
 }
 
@@ -25,12 +29,12 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
   return [
     `${heading} Drop meter`,
     "",
-    `${date}; Envoy's drain time ${seconds(bounds.drainTimeMs)}, parent shutdown time ${
-      seconds(bounds.parentShutdownTimeMs)
-    }; streams, uploads and sessions held for ${seconds(sessionMs)} each, one after the other; ` +
-    `beside them a load of ${requestsPerSecond} requests/s and more. Written by \`epochd-bench\` (bench/meter).`,
+    `${date}; drain time ${seconds(bounds.drainTimeMs)}, ` +
+    `parent shutdown time ${seconds(bounds.parentShutdownTimeMs)}; ` +
+    `streams, uploads and sessions last ${seconds(sessionMs)} each and run back to back; ` +
+    `background load of at least ${requestsPerSecond} requests/s. Written by \`epochd-bench\` (bench/meter).`,
     "",
-    ...(peer === undefined ? [] : [`The peer is \`${peer}\`.`, ""]),
+    ...(peer === undefined ? [] : [`The other supervisor ("peer") is \`${peer}\`.`, ""]),
     ...missing.map(({ title, why }) => `**${title} was not measured**: ${why}.\n`),
     ...summary(scenarios),
     ...sideBySide(scenarios),
@@ -39,10 +43,10 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
       "",
       ...ofScenario(scenario, requestsPerSecond, options.plots ?? ""),
     ]),
-    `${heading}# What Envoy itself can't do`,
+    `${heading}# Losses caused by Envoy limitations`,
     "",
     ...ownLimits(scenarios),
-    `${heading}# How it is counted`,
+    `${heading}# How losses are counted`,
     "",
     ...HOW,
     "",
@@ -50,13 +54,13 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
 }
 
 const HOW = [
-  "- A **drop** is a request, message or stream that was reset, refused, not answered, or answered wrongly (unanswered: within 5 s, a datagram within 2 s).",
-  "- A client that was **told to go** (GOAWAY, `connection: close`) and opened a new connection lost nothing. Neither did one whose idle connection was closed before it had asked (**idle closed**).",
-  "- What no supervisor of Envoy could help stands under **Envoy's own**, and below by version. It is one of these, told by protocol and moment, or else a drop:",
+  "- A **drop** is a request, message or stream that was reset, refused, answered incorrectly, or not answered within 5 s (2 s for a datagram).",
+  "- A **graceful close** (GOAWAY or `connection: close`) makes the client reconnect and is not a loss. Neither is the closing of an idle connection before the next request (**idle closed**).",
+  "- Losses that no supervisor can prevent are listed under **Envoy limitation**, and above by version. They are recognised by protocol and timing; any other loss is a drop:",
   ...Object.values(LIMITS).map((text) => `  - ${text}`),
-  "- **Held across**: connections that were open when a successor was LIVE and were answered after that; in brackets those that were answered through the whole drain time.",
-  "- **p50**, **p99** and **slowest**: from the question to its answer; of streams from piece to piece, which are 100 ms apart; of an upload what it took longer than it was to take. **Longest gap**: the longest time in which no client of that protocol got anything; its clients ask every 100 ms.",
-  "- wrk tries a refused connection again without a pause: of these tries one a connection and change is counted.",
+  "- **Held across** counts connections that were open when a successor became LIVE and got a response afterwards. The number in brackets counts those that kept getting responses for the whole drain time.",
+  "- **p50**, **p99** and **slowest** are request latencies. For streams they are the time between chunks, which are sent 100 ms apart; for uploads, the time beyond the planned duration. **Longest gap** is the longest time in which no client of that protocol received anything; each client sends a request every 100 ms.",
+  "- wrk retries a refused connection without pausing, so at most one refusal is counted per connection and restart.",
 ];
 
 function titleOf({ scenario, subject }: ScenarioReport): string {
@@ -72,9 +76,9 @@ function summary(scenarios: readonly ScenarioReport[]): string[] {
       "sent",
       "answered",
       "drops",
-      "Envoy's own",
-      "slowest of the load",
-      "its longest gap",
+      "Envoy limitation",
+      "slowest load request",
+      "longest load gap",
     ],
     scenarios.map((one) => {
       const sum = (pick: (row: Row) => number) => one.rows.reduce((total, row) => total + pick(row), 0);
@@ -95,7 +99,7 @@ function summary(scenarios: readonly ScenarioReport[]): string[] {
   );
 }
 
-/** Only where there are two to compare. */
+/** Returns comparison tables for the scenarios that were run with both epochd and another supervisor. */
 function sideBySide(scenarios: readonly ScenarioReport[]): string[] {
   const names = [...new Set(scenarios.map(({ scenario }) => scenario))];
   return names.flatMap((name) => {
@@ -131,13 +135,13 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
   const drops = losses.filter(({ limit }) => limit === undefined);
   const h3 = rows.find(({ protocol }) => protocol === "h3");
   return [
-    `${(durationMs / 1000).toFixed(0)} s, load ${load.perSecond} requests/s by ${
-      load.tool === "wrk" ? "wrk" : "a Deno of its own (wrk is missing)"
+    `${(durationMs / 1000).toFixed(0)} s, load of ${load.perSecond} requests/s from ${
+      load.tool === "wrk" ? "wrk" : "a Deno process (wrk is not installed)"
     }` +
-    (load.perSecond >= wanted ? "" : ` (**less than the ${wanted} that were wanted: the machine was busy**)`) +
+    (load.perSecond >= wanted ? "" : ` (**below the target of ${wanted} because the machine was busy**)`) +
     (live.length === 0 ? "" : `; from the trigger to LIVE ${range(live)} ms`) +
     (replaced === 0 ? "" : `; **${replaced} times the old Envoy was gone before the new one was LIVE**`) +
-    (load.restarts === 0 ? "" : `; the load had to be started again ${load.restarts} times`) + ".",
+    (load.restarts === 0 ? "" : `; the load generator was restarted ${load.restarts} times`) + ".",
     "",
     ...(problem === undefined ? [] : [`**Ended early**: ${problem.split("\n")[0]}`, ""]),
     ...table(
@@ -146,8 +150,8 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
         "sent",
         "answered",
         ...kinds,
-        "Envoy's own",
-        "told to go",
+        "Envoy limitation",
+        "graceful close",
         "held across",
         "idle closed",
         "p50",
@@ -170,7 +174,7 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
     ),
     ...(h3 === undefined || h3.heldAcross === 0
       ? []
-      : [`${h3.wholeDrains} HTTP/3 connections made before a handoff were answered through its whole drain.`, ""]),
+      : [`${h3.wholeDrains} HTTP/3 connections opened before a handoff were served for its whole drain time.`, ""]),
     `![throughput and latency over time](${plots}${plotName(report)})`,
     "",
     ...(drops.length === 0
@@ -182,8 +186,8 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
 function ownLimits(scenarios: readonly ScenarioReport[]): string[] {
   const limits = Object.keys(LIMITS) as Limit[];
   const names: Readonly<Record<Limit, string>> = {
-    udp_dark: "UDP unanswered while the parent lived",
-    udp_end: "UDP lost at its end",
+    udp_dark: "UDP unanswered until the parent exited",
+    udp_end: "UDP lost at the parent's exit",
     parent_shutdown: "cut at parent-shutdown",
     stopped: "after a stop",
   };
@@ -224,7 +228,7 @@ function range(values: readonly number[]): string {
   return `${sorted[0]!.toFixed(0)} to ${sorted.at(-1)!.toFixed(0)} (median ${sorted[sorted.length >> 1]!.toFixed(0)})`;
 }
 
-/** `texts`: how many columns hold words. */
+/** Formats a Markdown table. The first `texts` columns are left-aligned and the rest right-aligned. */
 function table(head: readonly string[], rows: readonly (readonly (string | number)[])[], texts = 1): string[] {
   const row = (cells: readonly (string | number)[]) =>
     `| ${cells.map((cell) => String(cell).replaceAll("|", "\\|")).join(" | ")} |`;

@@ -1,4 +1,8 @@
-// Owns: what a run of the meter has found, and how it is added up. Must not: measure, or write it down.
+/**
+ * Defines the drop meter's report and aggregates raw measurements into it.
+ *
+ * @module
+ */
 import { type Bounds, excuseOf, type Limit, type Mark } from "./blame.ts";
 import { CONNECTIONS, type LoadReport } from "../load/load.ts";
 import { type Protocol, PROTOCOLS } from "../protocols.ts";
@@ -13,34 +17,39 @@ export interface Row {
   readonly unit: string;
   readonly sent: number;
   readonly answered: number;
-  /** What counts against the supervisor. */
+  /** Losses that count against the supervisor, by kind. */
   readonly drops: Readonly<Partial<Record<LossKind, number>>>;
-  /** What Envoy itself can't do. */
+  /** Losses caused by Envoy's own limitations. */
   readonly limits: Readonly<Partial<Record<Limit, number>>>;
   readonly toldToGo: number;
   readonly idleClosed: number;
-  /** Connections that were open when a successor was LIVE and answered after it; and those that answered through its whole drain. */
+  /**
+   * Connections that were open when a successor became LIVE and got a response afterwards. `wholeDrains` counts those
+   * that kept getting responses for the whole drain time.
+   */
   readonly heldAcross: number;
   readonly wholeDrains: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly slowestMs: number;
-  /** Undefined where an answer comes at the end only. */
+  /** The longest time without a response. Undefined for uploads, which only get a response at the end. */
   readonly longestGapMs?: number;
 }
 
 export interface SeenLoss {
   readonly protocol: Protocol | "load";
   readonly kind: LossKind;
-  /** Since the begin of the scenario. */
+  /** Time of the loss, relative to the start of the scenario. */
   readonly atMs: number;
   readonly detail: string;
-  /** Envoy's own, and the number of the change that it happened in. */
+  /**
+   * The Envoy limitation that caused the loss, if any. `mark` is then the number of the restart in which it happened.
+   */
   readonly limit?: Limit;
   readonly mark?: number;
 }
 
-/** What Envoy itself lost between two versions, whatever supervises it. */
+/** Losses caused by Envoy's limitations in handoffs from one Envoy version to another. */
 export interface OwnLimit {
   readonly from: string;
   readonly to: string;
@@ -58,26 +67,26 @@ export interface ScenarioReport {
   readonly marks: readonly Mark[];
   readonly rows: readonly Row[];
   readonly drops: number;
-  /** Of the held clients. */
+  /** Times of the drops of long-lived clients. Drops of the background load are not included. */
   readonly dropsAtMs: readonly number[];
-  /** The first ones; drops before limits. */
+  /** The first few drops, followed by the first few losses caused by Envoy's limitations. */
   readonly losses: readonly SeenLoss[];
   readonly ownLimits: readonly OwnLimit[];
   readonly load: { readonly tool: "wrk" | "deno"; readonly perSecond: number; readonly restarts: number };
   readonly windows: readonly Window[];
-  /** Why the scenario ended before its time. */
+  /** Why the scenario was aborted, if it was. */
   readonly problem?: string;
 }
 
 export interface MeterReport {
   readonly date: string;
   readonly bounds: Bounds;
-  /** Its command line, with the placeholders. */
+  /** Command line of the other supervisor, with its placeholders unexpanded. */
   readonly peer?: string;
   readonly requestsPerSecond: number;
-  /** How long streams and sessions are held. */
+  /** Duration of each stream or session. */
   readonly sessionMs: number;
-  /** Protocols that were left out, and why. */
+  /** Protocols that were not measured, each with the reason. */
   readonly missing: readonly { readonly title: string; readonly why: string }[];
   readonly scenarios: readonly ScenarioReport[];
 }
@@ -115,7 +124,7 @@ export function scenarioReport(measured: Measured): ScenarioReport {
   ];
   const all = [...judged.flatMap(({ seen }) => seen), ...loadSeen].sort((a, b) => a.atMs - b.atMs);
   const drops = all.filter(({ limit }) => limit === undefined);
-  // A load tells how many it lost, but of most not when: one of a kind stands for them in a list.
+  // The load generator reports most errors without a time, so list one summary entry for each kind of error.
   const listed = [...drops.filter(({ protocol }) => protocol !== "load"), ...oneOfAKind(drops)];
   return {
     scenario,
@@ -136,7 +145,7 @@ export function scenarioReport(measured: Measured): ScenarioReport {
       restarts: load.restartsAtMs.length,
     },
     windows: timeline(load.answers, startMs, endMs, WINDOW_MS),
-    ...(problem !== undefined && { problem }),
+    problem,
   };
 }
 
@@ -160,7 +169,7 @@ function rowOf(protocol: Protocol, counts: Counts, seen: readonly SeenLoss[], { 
     p50Ms: latency.p50Ms,
     p99Ms: latency.p99Ms,
     slowestMs: latency.maxMs,
-    // Nothing comes back from an upload before its end.
+    // An upload gets no response until it is complete, so its gaps are meaningless.
     ...(protocol !== "upload" && { longestGapMs }),
   };
 }
@@ -186,18 +195,21 @@ function loadRow(load: LoadReport, seen: readonly SeenLoss[]): Row {
   };
 }
 
-/** A load that is told to leave ends before its measurement does. */
+/** Returns when the background load ended. In the stop scenario, that is before the end of the measurement. */
 function lastAnswerMs({ answers, endMs }: LoadReport): number {
   const last = answers.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
   return last === 0 || endMs - last < 1_000 ? endMs : last;
 }
 
-/** Errors without a time are put where they can't be excused by a handoff; after a stop, whose load ends by itself, they can. */
+/**
+ * Converts the load generator's errors to losses. They have no timestamps, so they are dated at the start of the load,
+ * where no handoff can explain them. In the stop scenario they are dated at the stop, which can.
+ */
 function lossesOf(load: LoadReport, marks: readonly Mark[]): Loss[] {
   const stop = marks.find(({ kind }) => kind === "stop");
   const atMs = stop?.triggeredAtMs ?? load.startMs;
   const kinds = ["refused", "reset", "unanswered"] as const;
-  // wrk tries a refused connection again without a pause, thousands of times in an outage: each counts once a change.
+  // wrk retries a refused connection thousands of times in an outage, so count at most one per connection and restart.
   const most = load.tool === "wrk" ? CONNECTIONS * Math.max(1, marks.length) : Infinity;
   const refused = Math.min(load.errors.refused, most);
   const errors = { ...load.errors, refused };

@@ -1,10 +1,14 @@
-// Owns: the picture of a scenario: throughput and latency over time, changes and drops marked; SVG for light and dark.
-// Must not: measure, or add anything up.
+/**
+ * Draws a scenario's throughput and latency over time as an SVG, with restarts and drops marked. Supports light and
+ * dark themes.
+ *
+ * @module
+ */
 import type { Window } from "./timeline.ts";
 
 export interface PlotMark {
   readonly atMs: number;
-  /** A new Envoy is LIVE, an old one has ended, or something was dropped. */
+  /** The event to mark: a new Envoy became LIVE, an old one exited, or a request was dropped. */
   readonly kind: "live" | "gone" | "drop";
 }
 
@@ -12,7 +16,7 @@ export interface Plot {
   readonly title: string;
   readonly durationMs: number;
   readonly windows: readonly Window[];
-  /** Since the begin, as the windows. */
+  /** Events to mark. Their times are relative to the start of the scenario, like those of the windows. */
   readonly marks: readonly PlotMark[];
 }
 
@@ -80,7 +84,7 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
   return `${open}\n<style>${STYLE}\n</style>\n${parts.join("\n")}\n</svg>\n`;
 }
 
-/** Where nothing was answered the line is broken. */
+/** Builds the SVG path data for a series. The line has a gap for each window without responses. */
 function pathOf(
   windows: readonly Window[],
   x: (window: Window) => number,
@@ -113,7 +117,7 @@ function legend(
   });
 }
 
-/** Thousands of drops in one place are one tick. */
+/** Draws the drop markers, merging those that have the same x coordinate. */
 function dropTicks(places: readonly number[]): string[] {
   return [...new Set(places.map((place) => fixed(place)))].map((place) =>
     upright("drop", Number(place), DROPS_TOP, DROPS_TOP + 14)

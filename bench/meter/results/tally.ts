@@ -1,28 +1,32 @@
-// Owns: what the held clients of one protocol have met, counted. Must not: send anything, read a clock, or decide whose fault a loss is.
+/**
+ * Counts the requests, responses and losses of all long-lived clients of one protocol.
+ *
+ * @module
+ */
 import { LatencyHistogram, type LatencySummary } from "../../../tests/support/traffic/latency.ts";
 
 /** How a request, a message or a stream can be lost. */
 export type LossKind =
-  /** The other side reset the connection, or ended it before the answer was complete. */
+  /** The server reset the connection, or closed it before the response was complete. */
   | "reset"
-  /** No process listens. */
+  /** The connection was refused because nothing was listening. */
   | "refused"
-  /** No answer in time. */
+  /** No response arrived before the timeout. */
   | "unanswered"
-  /** An answer, but not the one that was to come: a 503, a body of something else. */
+  /** The response had an unexpected status, such as 503, or an unexpected body. */
   | "wrong"
-  /** The meter's own machine failed (no ports, no descriptors): says nothing about the server. */
+  /** The meter's machine ran out of ports or file descriptors, which is not the server's fault. */
   | "local";
 
 export interface Loss {
   readonly kind: LossKind;
-  /** When what was lost had begun, and when that was seen; Unix ms. */
+  /** Unix time at which the lost request was sent. `atMs` is when the loss was detected. */
   readonly sentAtMs: number;
   readonly atMs: number;
   readonly detail: string;
 }
 
-/** One connection: from its opening to its last good answer. Unix ms. */
+/** The lifetime of one connection, from opening to its last successful response, in Unix milliseconds. */
 export interface Session {
   readonly openedAtMs: number;
   readonly lastAtMs: number;
@@ -31,9 +35,12 @@ export interface Session {
 export interface Counts {
   readonly sent: number;
   readonly answered: number;
-  /** New connections because the server said so (GOAWAY, `connection: close`): no loss. */
+  /** Reconnects requested by the server with GOAWAY or `connection: close`. These are not losses. */
   readonly toldToGo: number;
-  /** New connections because the server ended an idle one without a word: no loss, but a request may cross it. */
+  /**
+   * Reconnects after the server silently closed an idle connection. Not a loss, although a request could race with the
+   * close.
+   */
   readonly idleClosed: number;
   readonly losses: readonly Loss[];
   readonly sessions: readonly Session[];
@@ -50,7 +57,7 @@ export class Tally {
   #toldToGo = 0;
   #idleClosed = 0;
   #longestGapMs = 0;
-  /** Gaps are counted from the first answer on: how long clients take to begin says nothing about the server. */
+  /** Time of the last response. Gaps are measured from the first response on, to exclude the clients' startup time. */
   #lastGoodMs: number | undefined;
   #ended = false;
 
@@ -58,7 +65,7 @@ export class Tally {
     this.#sent++;
   }
 
-  /** Taken back: the client gave it up itself, or was told to send it elsewhere before a server had looked at it. */
+  /** Undoes `recordSent` for a request that the client abandoned, or that the server refused without processing it. */
   unsent(): void {
     this.#sent--;
   }
@@ -68,7 +75,7 @@ export class Tally {
     this.piece(tookMs, atMs);
   }
 
-  /** A part of a stream that is not yet complete: it ends a gap and may be slow, but answers nothing. */
+  /** Records one chunk of an unfinished stream. It counts towards latency and ends a gap, but is not a response. */
   piece(tookMs: number, atMs: number): void {
     this.#latency.add(tookMs);
     this.#closeGap(atMs);
@@ -90,7 +97,7 @@ export class Tally {
     this.#losses.push(loss);
   }
 
-  /** Ends the time that gaps are counted over. */
+  /** Closes the last gap at `atMs`. Later calls have no effect. */
   finish(atMs: number): void {
     if (!this.#ended && this.#lastGoodMs !== undefined) this.#closeGap(atMs);
     this.#ended = true;

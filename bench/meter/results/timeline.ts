@@ -1,22 +1,28 @@
-// Owns: the load over time: throughput and latency percentiles of each window. Must not: draw, or read a clock.
+/**
+ * Splits the background load into time windows and computes the throughput and latency percentiles of each.
+ *
+ * @module
+ */
 
 export interface Answer {
-  /** When it was complete, Unix ms. */
+  /** Unix time in milliseconds at which the response was complete. */
   readonly atMs: number;
   readonly tookMs: number;
 }
 
 export interface Window {
-  /** Its begin, since the begin of the timeline. */
+  /** Start of the window, relative to the start of the timeline. */
   readonly fromMs: number;
   readonly perSecond: number;
-  /** Undefined where nothing was answered. */
+  /** Median latency. The latencies are undefined for a window without responses. */
   readonly p50Ms?: number;
   readonly p99Ms?: number;
   readonly maxMs?: number;
 }
 
-/** Windows of equal length; the last, incomplete one is left out: its throughput would look like a dip. */
+/**
+ * Groups responses into windows of equal length. A partial last window is dropped, because it would look like a dip.
+ */
 export function timeline(answers: readonly Answer[], startMs: number, endMs: number, windowMs: number): Window[] {
   const count = Math.max(0, Math.floor((endMs - startMs) / windowMs));
   const took: number[][] = Array.from({ length: count }, () => []);
@@ -36,12 +42,14 @@ export function timeline(answers: readonly Answer[], startMs: number, endMs: num
   });
 }
 
-/** Of sorted values: the least one that at least this share of them does not exceed. NaN of none. */
+/**
+ * Returns the nearest-rank percentile of sorted values, for a `share` between 0 and 1. Returns NaN for an empty array.
+ */
 export function percentile(sorted: readonly number[], share: number): number {
   return sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)] ?? NaN;
 }
 
-/** The longest time without an answer, the begin and the end included. */
+/** Returns the longest interval without a response, including the intervals after `startMs` and before `endMs`. */
 export function longestGap(answers: readonly Answer[], startMs: number, endMs: number): number {
   const times = [...answers.map(({ atMs }) => atMs), endMs].sort((a, b) => a - b);
   let [longest, last] = [0, startMs];

@@ -26,7 +26,7 @@ Deno.test("Ctrl-C makes epochd-bench stop all its processes without writing a re
   }
   const { code } = await child.status;
   assert.equal(code, 130, marks.join(""));
-  assert.match(marks.join(""), /ended by SIGINT/);
+  assert.match(marks.join(""), /interrupted by SIGINT/);
   const findLeftovers = () => findProcessesUsingPath(directory.path);
   assert.deepEqual(findLeftovers(), []);
   assert.deepEqual([...Deno.readDirSync(directory.at("out"))], []);
@@ -49,10 +49,10 @@ for (
     [["--handoffs", "none"], /^--handoffs none: expected a whole number from 1 to 10000$/],
     [
       ["--json", "/nowhere/report.json"],
-      /^--json \/nowhere\/report\.json: expected a file in a directory that is there: /,
+      /^--json \/nowhere\/report\.json: expected a file in a directory that exists: /,
     ],
     [["--json", "/tmp"], /^--json \/tmp: expected a file in a directory/],
-    [["--out", "/proc/version/x"], /^--out \/proc\/version\/x: expected a directory, or a place for one: /],
+    [["--out", "/proc/version/x"], /^--out \/proc\/version\/x: cannot create the directory: /],
   ] as const
 ) {
   Deno.test(`epochd-bench ${args.join(" ")} exits with 2 and a one-line error`, async () => {

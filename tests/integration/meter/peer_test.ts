@@ -78,6 +78,6 @@ Deno.test("epochd-bench fails with a clear error if the supervisor never starts 
       { ...SHORT_RUN, scenarios: ["stop"], peerOnly: true, peer: "no-such-supervisor {envoy}" },
       ignoreProgress,
     ),
-    /the supervisor ended before its Envoy was LIVE: exit code 127\n.*no-such-supervisor/s,
+    /the supervisor exited before its Envoy was LIVE: exit code 127\n.*no-such-supervisor/s,
   );
 });

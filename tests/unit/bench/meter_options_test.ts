@@ -14,7 +14,7 @@ const REFUSED: readonly [string, RegExp][] = [
   ["--nonsense", /^--nonsense: unknown flag/],
   ["--handoffs", /^--handoffs.*: a value is missing/],
   ["--json", /^--json.*: a value is missing/],
-  ["--peer-only", /^--peer-only: expected a --peer beside it$/],
+  ["--peer-only", /^--peer-only: requires --peer$/],
   ["reboot", /^reboot: unknown scenario, expected restart, upgrade, roll, stop$/],
 ];
 

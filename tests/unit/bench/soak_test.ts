@@ -126,7 +126,7 @@ Deno.test("a failure is excused only where the bench itself, or the promise, exp
     detail: "closed_early: before the answer",
     client: "keep-1",
   } as const;
-  assert.match(requestExcuse(failed, 1_700, TIMES) ?? "", /stood still for 1700 ms/);
+  assert.match(requestExcuse(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
   assert.equal(requestExcuse(failed, 900, TIMES), undefined);
   assert.equal(requestExcuse({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
   assert.equal(requestExcuse({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
@@ -194,7 +194,7 @@ Deno.test("each kind of failure makes the soak fail, by name", () => {
   assert.deepEqual(faults(soak({ handoffs: [failed] })), ["1 handoffs failed or were lost"]);
   assert.match(toMarkdown(soak({ handoffs: [failed] })), /1 \(edit\) at 0 ms, failed: child_died: why/);
   assert.deepEqual(faults(soak({ exit: { code: 70, signal: null, envoysLeft: 1 } })), [
-    "epochd ended with 70",
+    "epochd exited with 70",
     "1 Envoys were left behind",
   ]);
 });
