@@ -6,7 +6,7 @@
  */
 import { ENVOY_VERSIONS } from "../tests/support/envoy/envoys.ts";
 import type { Point } from "./continuity/promql.ts";
-import { resets, total } from "./continuity/promql.ts";
+import { findResets, totalIncrease } from "./continuity/promql.ts";
 import {
   CONNECTIONS,
   type ContinuityRun,
@@ -18,9 +18,9 @@ import {
   SINK_CONNECTIONS,
   SINK_REQUESTS,
 } from "./continuity/run.ts";
-import type { Scraped } from "./continuity/scraper.ts";
-import { type Deviation, differing, lostAtResetsMs, rateDeviation } from "./continuity/verdict.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import type { ScrapeResults } from "./continuity/scraper.ts";
+import { countMismatches, type Deviation, lostAtResetsMs, rateDeviation } from "./continuity/verdict.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { round, spread } from "./support/sample.ts";
 
 /**
@@ -41,16 +41,23 @@ const OPTIONS = {
 const RANGES_MS = [6_000, 30_000] as const;
 const SINK_PERCENT = 5;
 
-export async function continuityFigures(tell: (text: string) => void): Promise<Figure[]> {
+export async function continuityFigures(progress: (text: string) => void): Promise<Figure[]> {
   const seconds = Math.round((OPTIONS.handoffs + 1) * OPTIONS.everyMs / 1000);
-  tell(`stats across ${OPTIONS.handoffs} handoffs, three Envoy versions in parallel: ${seconds} s`);
+  progress(`stats across ${OPTIONS.handoffs} handoffs, three Envoy versions in parallel: ${seconds} s`);
   const runs = await Promise.all(ENVOY_VERSIONS.map((version) => runContinuity({ ...OPTIONS, version })));
-  return [lost(runs), sinkRate(runs), scrapedRate(runs), continuedRate(runs), gauges(runs), own(runs)];
+  return [
+    sinkCountFigure(runs),
+    sinkRateFigure(runs),
+    scrapeLossFigure(runs),
+    proxiedRateFigure(runs),
+    gaugeFigure(runs),
+    ownCountersFigure(runs),
+  ];
 }
 
-function lost(runs: readonly ContinuityRun[]): Figure {
+function sinkCountFigure(runs: readonly ContinuityRun[]): Figure {
   const off = runs.map(({ sent, counted }) => Math.abs(sent - counted));
-  return atMost({
+  return figureWithLimit({
     name: `requests miscounted by Envoy's statsd sink in ${OPTIONS.handoffs} handoffs`,
     how:
       "responses received by clients compared with the sum of the deltas sent by Envoy's statsd sink; worst Envoy version",
@@ -62,8 +69,8 @@ function lost(runs: readonly ContinuityRun[]): Figure {
         "Envoy",
         "answered",
         "sink: counted",
-        ...RANGES_MS.map((ms) => `sink: rate[${seconds(ms)}]`),
-        ...RANGES_MS.map((ms) => `scraped: rate[${seconds(ms)}]`),
+        ...RANGES_MS.map((ms) => `sink: rate[${formatSeconds(ms)}]`),
+        ...RANGES_MS.map((ms) => `scraped: rate[${formatSeconds(ms)}]`),
         "load missed by scrapes per handoff",
         "wrong gauge samples: scraped, sink",
       ],
@@ -71,22 +78,26 @@ function lost(runs: readonly ContinuityRun[]): Figure {
         run.options.version,
         run.sent,
         run.counted,
-        ...RANGES_MS.map((ms) => range(run, SINK_REQUESTS, ms)),
-        ...RANGES_MS.map((ms) => range(run, REQUESTS, ms)),
-        `${round(Math.min(...lostOf(run)), 0)} to ${round(Math.max(...lostOf(run)), 0)} ms`,
-        `${offOf(run, CONNECTIONS)}, ${offOf(run, SINK_CONNECTIONS)} of ${of(run, CONNECTIONS).length}`,
+        ...RANGES_MS.map((ms) => formatSeriesDeviation(run, SINK_REQUESTS, ms)),
+        ...RANGES_MS.map((ms) => formatSeriesDeviation(run, REQUESTS, ms)),
+        `${round(Math.min(...lostLoadMs(run)), 0)} to ${round(Math.max(...lostLoadMs(run)), 0)} ms`,
+        `${wrongGaugeSamples(run, CONNECTIONS)}, ${wrongGaugeSamples(run, SINK_CONNECTIONS)} of ${
+          envoySeries(run, CONNECTIONS).length
+        }`,
       ]),
     ],
   }, 0);
 }
 
-function sinkRate(runs: readonly ContinuityRun[]): Figure {
+function sinkRateFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs] = RANGES_MS;
-  const worst = runs.map((run) => far(deviationOf(run, SINK_REQUESTS, rangeMs)));
-  return atMost({
+  const worst = runs.map((run) => maxDeviation(seriesDeviation(run, SINK_REQUESTS, rangeMs)));
+  return figureWithLimit({
     name: "largest deviation of rate() of the statsd counter from the clients' rate",
-    how: `rate(requests[${seconds(rangeMs)}]) computed as in Prometheus from a statsd receiver ` +
-      `(sampled every ${seconds(OPTIONS.scrapeEveryMs)}, flushed every ${seconds(OPTIONS.flushEveryMs)}), ` +
+    how: `rate(requests[${formatSeconds(rangeMs)}]) computed as in Prometheus from a statsd receiver ` +
+      `(sampled every ${formatSeconds(OPTIONS.scrapeEveryMs)}, flushed every ${
+        formatSeconds(OPTIONS.flushEveryMs)
+      }), ` +
       "compared with the clients' rate at every quarter of a scrape interval; worst Envoy version",
     unit: "%",
     value: Math.max(...worst),
@@ -98,10 +109,10 @@ function sinkRate(runs: readonly ContinuityRun[]): Figure {
  * Measures the requests that scraping Envoy directly misses at a handoff. Counts that the parent flushed after its last
  * scrape are not passed to the child, so up to one scrape interval is lost.
  */
-function scrapedRate(runs: readonly ContinuityRun[]): Figure {
-  const all = runs.flatMap(lostOf);
+function scrapeLossFigure(runs: readonly ContinuityRun[]): Figure {
+  const all = runs.flatMap(lostLoadMs);
   const limit = OPTIONS.scrapeEveryMs + OPTIONS.flushEveryMs;
-  return atMost({
+  return figureWithLimit({
     name: "load missed by scrapes of /stats/prometheus at a handoff",
     how:
       "an Envoy limitation: each epoch counts from 0 and inherits only what its parent has not flushed, so counts flushed " +
@@ -113,7 +124,7 @@ function scrapedRate(runs: readonly ContinuityRun[]): Figure {
   }, limit);
 }
 
-function continuedRate(runs: readonly ContinuityRun[]): Figure {
+function proxiedRateFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs, longMs] = RANGES_MS;
   const deviationsOver = (rangeMs: number) =>
     runs.map(({ continued: { series } }) =>
@@ -122,27 +133,31 @@ function continuedRate(runs: readonly ContinuityRun[]): Figure {
         scrapeEveryMs: OPTIONS.scrapeEveryMs,
       })
     );
-  const fallen = runs.flatMap(({ continued }) => fallenOf(continued));
+  const fallen = runs.flatMap(({ continued }) => decreasedSeries(continued));
   const off = runs.map(({ continued: { series } }) =>
-    total(series.get(REQUESTS) ?? []) - total(series.get(SENT) ?? [])
+    totalIncrease(series.get(REQUESTS) ?? []) - totalIncrease(series.get(SENT) ?? [])
   );
-  return atMost({
+  return figureWithLimit({
     name: "largest deviation of rate() of Envoy's counter, scraped through epochd, from the clients' rate",
-    how: `rate(requests[${seconds(rangeMs)}]) of GET /v1/services/envoy/envoy/metrics, as above; worst Envoy version`,
+    how: `rate(requests[${
+      formatSeconds(rangeMs)
+    }]) of GET /v1/services/envoy/envoy/metrics, as above; worst Envoy version`,
     unit: "%",
-    value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(far)),
+    value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(maxDeviation)),
     bound: `<= ${SINK_PERCENT} % in every window, and no counter decreases`,
     notes: [
       `counted minus actual requests in ${OPTIONS.handoffs} handoffs: ${off.join(", ")}; ` +
       `series that decreased: ${fallen.length}`,
-      `rate[${seconds(longMs)}]: ${deviationsOver(longMs).map(rangeText).join(", ")}`,
+      `rate[${formatSeconds(longMs)}]: ${deviationsOver(longMs).map(formatDeviation).join(", ")}`,
     ],
   }, SINK_PERCENT);
 }
 
-function gauges(runs: readonly ContinuityRun[]): Figure {
-  const value = Math.max(...runs.flatMap((run) => [offOf(run, CONNECTIONS), offOf(run, SINK_CONNECTIONS)]));
-  return atMost({
+function gaugeFigure(runs: readonly ContinuityRun[]): Figure {
+  const value = Math.max(
+    ...runs.flatMap((run) => [wrongGaugeSamples(run, CONNECTIONS), wrongGaugeSamples(run, SINK_CONNECTIONS)]),
+  );
+  return figureWithLimit({
     name: "connection gauge samples that differ from the clients' open connections",
     how:
       `${OPTIONS.held} idle connections, reopened when a parent exits; listener.downstream_cx_active in every scrape ` +
@@ -153,12 +168,12 @@ function gauges(runs: readonly ContinuityRun[]): Figure {
   }, OPTIONS.handoffs);
 }
 
-function own(runs: readonly ContinuityRun[]): Figure {
-  const fallen = runs.flatMap((run) => fallenOf(run.epochd));
-  const counts = runs.map((run) => total(run.epochd.series.get(HANDOFFS) ?? []));
+function ownCountersFigure(runs: readonly ContinuityRun[]): Figure {
+  const fallen = runs.flatMap((run) => decreasedSeries(run.epochd));
+  const counts = runs.map((run) => totalIncrease(run.epochd.series.get(HANDOFFS) ?? []));
   const wrong = counts.filter((count) => count !== OPTIONS.handoffs).length;
   const missed = runs.reduce((sum, run) => sum + run.epochd.missed.length, 0);
-  return atMost({
+  return figureWithLimit({
     name: "decreasing counters, uncounted handoffs and failed scrapes in epochd's own metrics",
     how: "every counter in epochd's /metrics, scraped at the same times; epochd keeps running across handoffs",
     unit: "",
@@ -172,41 +187,44 @@ function own(runs: readonly ContinuityRun[]): Figure {
   }, 0);
 }
 
-function fallenOf({ series }: Scraped): readonly string[] {
-  return [...series].filter(([, points]) => resets(points).length > 0).map(([name]) => name);
+function decreasedSeries({ series }: ScrapeResults): readonly string[] {
+  return [...series].filter(([, points]) => findResets(points).length > 0).map(([name]) => name);
 }
 
-function of(run: ContinuityRun, name: string): readonly Point[] {
+function envoySeries(run: ContinuityRun, name: string): readonly Point[] {
   return run.envoy.series.get(name) ?? [];
 }
 
-function lostOf(run: ContinuityRun): number[] {
-  return lostAtResetsMs(of(run, REQUESTS), of(run, SENT));
+function lostLoadMs(run: ContinuityRun): number[] {
+  return lostAtResetsMs(envoySeries(run, REQUESTS), envoySeries(run, SENT));
 }
 
-function deviationOf(run: ContinuityRun, name: string, rangeMs: number) {
-  return rateDeviation(of(run, name), of(run, SENT), { rangeMs, scrapeEveryMs: OPTIONS.scrapeEveryMs });
+function seriesDeviation(run: ContinuityRun, name: string, rangeMs: number) {
+  return rateDeviation(envoySeries(run, name), envoySeries(run, SENT), {
+    rangeMs,
+    scrapeEveryMs: OPTIONS.scrapeEveryMs,
+  });
 }
 
 /**
  * Returns the larger of the dip and the spike, in percent. Returns Infinity without samples, so that the check fails.
  */
-function far({ dip, spike, windows }: Deviation): number {
+function maxDeviation({ dip, spike, windows }: Deviation): number {
   return windows === 0 ? Infinity : Math.max(-dip, spike);
 }
 
-function range(run: ContinuityRun, name: string, rangeMs: number): string {
-  return rangeText(deviationOf(run, name, rangeMs));
+function formatSeriesDeviation(run: ContinuityRun, name: string, rangeMs: number): string {
+  return formatDeviation(seriesDeviation(run, name, rangeMs));
 }
 
-function rangeText({ dip, spike }: Deviation): string {
+function formatDeviation({ dip, spike }: Deviation): string {
   return `${round(dip)} to +${round(spike)} %`;
 }
 
-function offOf(run: ContinuityRun, name: string): number {
-  return differing(of(run, name), of(run, HELD));
+function wrongGaugeSamples(run: ContinuityRun, name: string): number {
+  return countMismatches(envoySeries(run, name), envoySeries(run, HELD));
 }
 
-function seconds(ms: number): string {
+function formatSeconds(ms: number): string {
   return `${ms / 1000} s`;
 }

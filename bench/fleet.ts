@@ -27,7 +27,7 @@ try {
   const { pid } = scene.startOperator("one");
   await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap !== undefined);
   await pause(5_000);
-  const measured = async (act: () => Promise<unknown>) => {
+  const measureDuring = async (act: () => Promise<unknown>) => {
     const [cpu, asked, atMs] = [cpuMs(pid), scene.nodes.requestCount, performance.now()];
     await act();
     const seconds = (performance.now() - atMs) / 1_000;
@@ -37,8 +37,8 @@ try {
       epochdsAsked: scene.nodes.requestCount - asked,
     };
   };
-  const idle = await measured(() => pause(IDLE_MS));
-  const roll = await measured(async () => {
+  const idle = await measureDuring(() => pause(IDLE_MS));
+  const roll = await measureDuring(async () => {
     await scene.editBootstrap("two");
     await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
   });

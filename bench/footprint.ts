@@ -51,14 +51,14 @@ export async function measureFootprint(
   { starts = 10, idleMs = 20_000 }: FootprintOptions = {},
 ): Promise<FootprintFigure[]> {
   await compile();
-  const taken = executables.map((): Start[] => []);
+  const samples = executables.map((): Start[] => []);
   for (let round = 0; round < starts; round++) {
     for (const [at, executable] of executables.entries()) {
-      taken[at]!.push(await start(executable, round === starts - 1 ? idleMs : 0));
+      samples[at]!.push(await measureStart(executable, round === starts - 1 ? idleMs : 0));
     }
   }
   return executables.map((executable, at): FootprintFigure => {
-    const all = taken[at]!;
+    const all = samples[at]!;
     return {
       executable,
       bytes: Deno.statSync(executable).size,
@@ -107,7 +107,7 @@ interface Start {
   readonly idle: Idle;
 }
 
-async function start(executable: string, idleMs: number): Promise<Start> {
+async function measureStart(executable: string, idleMs: number): Promise<Start> {
   await using directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
@@ -118,17 +118,17 @@ async function start(executable: string, idleMs: number): Promise<Start> {
     directory,
     program: [executable],
   });
-  await until("Envoy runs", () => runsEnvoy(epochd.pid), { everyMs: 1 });
+  await until("Envoy runs", () => hasEnvoyChild(epochd.pid), { everyMs: 1 });
   const execMs = performance.now() - startedMs;
   await epochd.waitForEvent("epoch_live");
   const cpuMs = cpuTimeMs(epochd.pid);
-  const idle = await watchIdle(epochd, idleMs);
+  const idle = await measureIdle(epochd, idleMs);
   epochd.signal("SIGINT");
   epochd.signal("SIGINT");
   return { execMs, cpuMs, idle };
 }
 
-async function watchIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
+async function measureIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
   const startMs = performance.now();
   const startCpuMs = cpuTimeMs(pid);
   const seen = [rssAnonBytes(pid)];
@@ -151,7 +151,7 @@ async function watchIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
  * Returns whether a child of `pid` has exec'd Envoy. Between fork and exec, a child still shows its parent's
  * executable.
  */
-function runsEnvoy(pid: number): boolean {
+function hasEnvoyChild(pid: number): boolean {
   const children = Deno.readTextFileSync(`/proc/${pid}/task/${pid}/children`).trim().split(" ");
   return children.some((child) => child !== "" && Deno.readLinkSync(`/proc/${child}/exe`) === envoyPath());
 }

@@ -11,7 +11,7 @@ import { type Epochd, type Program, startEpochd } from "../tests/support/epochd.
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
 import { liveAtMs } from "./support/observe.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round, spread } from "./support/sample.ts";
 
 const ROUNDS = 12;
@@ -31,12 +31,12 @@ export interface BareRunner extends Runner {
   log(): string;
 }
 
-export async function handoffFigures(tell: (text: string) => void): Promise<Figure[]> {
-  await using bare = await bareEnvoy();
-  await using hup = await supervised("source", "SIGHUP");
-  await using hupCompiled = await supervised("dist", "SIGHUP");
-  await using edit = await supervised("source", "edit");
-  await using editCompiled = await supervised("dist", "edit");
+export async function handoffFigures(progress: (text: string) => void): Promise<Figure[]> {
+  await using bare = await startBareRunner();
+  await using hup = await startSupervisedRunner("source", "SIGHUP");
+  await using hupCompiled = await startSupervisedRunner("dist", "SIGHUP");
+  await using edit = await startSupervisedRunner("source", "edit");
+  await using editCompiled = await startSupervisedRunner("dist", "edit");
   const runners = { bare, hup, hupCompiled, edit, editCompiled };
   const took: Record<keyof typeof runners, number[]> = {
     bare: [],
@@ -51,14 +51,14 @@ export async function handoffFigures(tell: (text: string) => void): Promise<Figu
       const ms = await runner.next();
       if (round > 0) took[name].push(ms);
     }
-    tell(`handoffs, round ${round} of ${ROUNDS}`);
+    progress(`handoffs, round ${round} of ${ROUNDS}`);
   }
   const bareMs = median(took.bare);
-  const beside = `a hot restart of a bare Envoy in interleaved runs: ${round(bareMs)} ms`;
-  const by = (name: "hup" | "hupCompiled") =>
-    atMost({
+  const baseline = `a hot restart of a bare Envoy in interleaved runs: ${round(bareMs)} ms`;
+  const sighupFigure = (name: "hup" | "hupCompiled") =>
+    figureWithLimit({
       name: `SIGHUP to LIVE${name === "hup" ? "" : ", compiled"}`,
-      how: `from the signal until the admin reports epoch N+1 as LIVE, compared with ${beside}`,
+      how: `from the signal until the admin reports epoch N+1 as LIVE, compared with ${baseline}`,
       unit: "x",
       value: median(took[name]) / bareMs,
       bound: `<= ${RATIO} x a bare epoch`,
@@ -69,22 +69,22 @@ export async function handoffFigures(tell: (text: string) => void): Promise<Figu
         ...runners[name].parts(),
       ],
     }, RATIO);
-  const byEdit = (name: "edit" | "editCompiled") =>
-    atMost({
+  const editFigure = (name: "edit" | "editCompiled") =>
+    figureWithLimit({
       name: `bootstrap edit to LIVE${name === "edit" ? "" : ", compiled"}`,
       how: `from renaming a changed bootstrap into place until the admin reports epoch N+1 as LIVE, ` +
-        `with --debounce ${DEBOUNCE_MS}ms; compared with ${beside}`,
+        `with --debounce ${DEBOUNCE_MS}ms; compared with ${baseline}`,
       unit: "ms",
       value: median(took[name]),
       samples: spread(took[name]),
       bound: `<= debounce + ${RATIO} x a bare epoch = ${round(DEBOUNCE_MS + RATIO * bareMs)} ms`,
       notes: runners[name].parts(),
     }, DEBOUNCE_MS + RATIO * bareMs);
-  return [by("hup"), by("hupCompiled"), byEdit("edit"), byEdit("editCompiled")];
+  return [sighupFigure("hup"), sighupFigure("hupCompiled"), editFigure("edit"), editFigure("editCompiled")];
 }
 
 /** Starts an Envoy without a supervisor. Each call of `next` hot restarts it by spawning the next epoch directly. */
-export async function bareEnvoy(
+export async function startBareRunner(
   options: Partial<BootstrapOptions> = {},
   times: typeof TIMES = TIMES,
 ): Promise<BareRunner> {
@@ -127,7 +127,10 @@ export async function bareEnvoy(
   };
 }
 
-async function supervised(program: Program, by: "SIGHUP" | "edit"): Promise<Runner & { parts(): string[] }> {
+async function startSupervisedRunner(
+  program: Program,
+  trigger: "SIGHUP" | "edit",
+): Promise<Runner & { parts(): string[] }> {
   const directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const options: BootstrapOptions = { listenPort, adminPort };
@@ -137,18 +140,18 @@ async function supervised(program: Program, by: "SIGHUP" | "edit"): Promise<Runn
   let epoch = 0;
   await epochd.waitForEvent("epoch_live");
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
-  const act = (to: number) => {
-    if (by === "SIGHUP") epochd.signal("SIGHUP");
+  const triggerHandoff = (to: number) => {
+    if (trigger === "SIGHUP") epochd.signal("SIGHUP");
     else writeBootstrap(bootstrapPath, { ...options, generation: String(to) });
   };
   return {
     async next() {
       if (epoch > 0) await epochd.waitForEvent("handoff_done", ({ to }) => to === epoch);
       const beganMs = performance.now();
-      act(++epoch);
+      triggerHandoff(++epoch);
       return await liveAtMs(adminPort, epoch) - beganMs;
     },
-    parts: () => partsOf(epochd),
+    parts: () => describePhaseTimes(epochd),
     async [Symbol.asyncDispose]() {
       await epochd[Symbol.asyncDispose]();
       await directory[Symbol.asyncDispose]();
@@ -157,7 +160,7 @@ async function supervised(program: Program, by: "SIGHUP" | "edit"): Promise<Runn
 }
 
 /** Breaks the handoff time down into its phases, using the durations in epochd's log. */
-function partsOf(epochd: Epochd): string[] {
+function describePhaseTimes(epochd: Epochd): string[] {
   const medianOf = (event: string) =>
     round(
       median(epochd.log.events.filter((line) => line.event === event).slice(1).map(({ tookMs }) => Number(tookMs))),

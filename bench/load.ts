@@ -11,7 +11,7 @@ import { startTraffic } from "../tests/support/traffic/traffic.ts";
 import { startUpstream } from "../tests/support/traffic/upstream.ts";
 import { until } from "../tests/support/until.ts";
 import { startCompiled } from "./compiled.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round, spread } from "./support/sample.ts";
 
 const RESTARTS = 20;
@@ -20,7 +20,7 @@ const MB = 1_000_000;
 /** Allowed memory growth factor. It leaves room for garbage collection noise between samples. */
 const GROWTH = 1.1;
 
-export async function loadFigures(tell: (text: string) => void): Promise<Figure[]> {
+export async function loadFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   await using _upstream = startUpstream(upstreamPort);
@@ -40,7 +40,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
     epochd.signal("SIGHUP");
     await epochd.waitForEvent("handoff_done", ({ to }) => to === restart);
     rss.push(rssAnonBytes(epochd.pid) / MB);
-    tell(`restart under load, ${restart} of ${RESTARTS}: RssAnon ${round(rss.at(-1) ?? 0)} MB`);
+    progress(`restart under load, ${restart} of ${RESTARTS}: RssAnon ${round(rss.at(-1) ?? 0)} MB`);
   }
   await until("enough requests have been sent", () => traffic.snapshot().requests >= REQUESTS, { timeoutMs: 120_000 });
   const report = await traffic.stop();
@@ -50,7 +50,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
   const [early, late] = [median(rss.slice(4, 10)), median(rss.slice(-6))];
   const all = rss.map((value) => round(value)).join(", ");
   return [
-    atMost({
+    figureWithLimit({
       name: `failed in ${RESTARTS} restarts under load, compiled`,
       how:
         `keep-alive and new connections and held streams, ${report.requests} requests, ${report.streamsComplete} streams`,
@@ -62,7 +62,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
         `longest gap between responses ${report.longestGapMs} ms; median handoff ${round(median(handoffsMs))} ms`,
       ],
     }, 0),
-    atMost({
+    figureWithLimit({
       name: `RssAnon after ${RESTARTS} restarts, compiled`,
       how: "epochd's RssAnon from /proc/PID/status, in the same run",
       unit: "MB",
@@ -71,7 +71,7 @@ export async function loadFigures(tell: (text: string) => void): Promise<Figure[
       bound: "< 32 MB",
       notes: [`after each restart: ${all}`],
     }, 32),
-    atMost({
+    figureWithLimit({
       name: "growth of RssAnon after the fifth restart, compiled",
       how: "median of the last six restarts divided by the median of restarts five to ten",
       unit: "x",

@@ -10,15 +10,19 @@
  */
 import { parseArgs } from "node:util";
 import { compile } from "../tools/compile.ts";
-import { environment, loadAverage } from "./support/environment.ts";
+import { describeEnvironment, loadAverage } from "./support/environment.ts";
 import { continuityFigures } from "./continuity.ts";
 import { handoffFigures } from "./handoffs.ts";
 import { loadFigures } from "./load.ts";
-import { meterPart } from "./meter/part.ts";
-import { peerProblem } from "./meter/peer_command.ts";
+import { runMeterBenchmark } from "./meter/part.ts";
+import { validatePeerCommand } from "./meter/peer_command.ts";
 import { podFigures } from "./pods.ts";
 import { type Figure, toMarkdown, writeReport } from "./support/report.ts";
-import { scaleFigures } from "./scale.ts";
+import { connectionFigures } from "./scale/connections.ts";
+import { listenerFigures } from "./scale/listeners.ts";
+import { phaseFigures } from "./scale/phases.ts";
+import { resourceFigures } from "./scale/resources.ts";
+import { serviceFigures } from "./scale/services.ts";
 import { slotFigures } from "./slots.ts";
 import { supervisorFigures } from "./supervisor.ts";
 
@@ -30,52 +34,63 @@ const PARTS = {
   load: loadFigures,
   continuity: continuityFigures,
   scale: scaleFigures,
-  meter: (tell: (text: string) => void) => meterPart(tell, peer),
+  meter: (progress: (text: string) => void) => runMeterBenchmark(progress, peer),
 };
 const isTerminal = Deno.stderr.isTerminal();
 
 /** Prints progress to stderr, since stdout is reserved for the results. */
-function tell(text: string): void {
+function printProgress(text: string): void {
   if (isTerminal) Deno.stderr.writeSync(new TextEncoder().encode(`\r\x1b[K${text}`));
   else console.error(text);
 }
 
-const { positionals, values: { peer }, problem } = commandLine();
+const { positionals, values: { peer }, problem } = parseCommandLine();
 if (problem !== undefined) {
   console.error(problem);
   Deno.exit(2);
 }
-const wanted = Object.keys(PARTS).filter((part) => positionals.length === 0 || positionals.includes(part));
+const selectedParts = Object.keys(PARTS).filter((part) => positionals.length === 0 || positionals.includes(part));
 
 await compile();
 const loadBefore = loadAverage();
 const figures: Figure[] = [];
 const sections: string[] = [];
-for (const part of wanted) {
-  const found = await PARTS[part as keyof typeof PARTS](tell);
+for (const part of selectedParts) {
+  const found = await PARTS[part as keyof typeof PARTS](printProgress);
   figures.push(..."figures" in found ? found.figures : found);
   if ("section" in found) sections.push(found.section);
 }
-if (isTerminal) tell("");
-const report = { environment: await environment(loadBefore), figures, sections };
+if (isTerminal) printProgress("");
+const report = { environment: await describeEnvironment(loadBefore), figures, sections };
 console.log(toMarkdown(report));
 // Write the report only if all parts ran, so that its figures always come from a single run.
-if (wanted.length === Object.keys(PARTS).length) await writeReport(import.meta.dirname!, report);
+if (selectedParts.length === Object.keys(PARTS).length) await writeReport(import.meta.dirname!, report);
 
 /**
  * Parses the names of the benchmarks to run, and `--peer`: another supervisor for the drop meter to compare with
  * epochd.
  */
-function commandLine() {
+function parseCommandLine() {
   try {
-    const asked = parseArgs({ args: Deno.args, options: { peer: { type: "string" } }, allowPositionals: true });
-    const unknown = asked.positionals.filter((part) => !(part in PARTS));
-    const strange = asked.values.peer === undefined ? undefined : peerProblem(asked.values.peer);
+    const parsed = parseArgs({ args: Deno.args, options: { peer: { type: "string" } }, allowPositionals: true });
+    const unknown = parsed.positionals.filter((part) => !(part in PARTS));
+    const peerError = parsed.values.peer === undefined ? undefined : validatePeerCommand(parsed.values.peer);
     const problem = unknown.length > 0
       ? `unknown part ${unknown.join(", ")}, expected: ${Object.keys(PARTS).join(", ")}`
-      : strange && `--peer '${asked.values.peer}': ${strange}`;
-    return { ...asked, problem };
+      : peerError && `--peer '${parsed.values.peer}': ${peerError}`;
+    return { ...parsed, problem };
   } catch (error) {
     return { positionals: [] as string[], values: { peer: undefined }, problem: (error as Error).message };
   }
+}
+
+/**
+ * Runs the benchmarks in bench/scale/, which measure how the cost of a handoff grows with the size of the deployment.
+ */
+async function scaleFigures(progress: (text: string) => void): Promise<Figure[]> {
+  const figures: Figure[] = [];
+  for (const part of [phaseFigures, resourceFigures, listenerFigures, connectionFigures, serviceFigures]) {
+    figures.push(...await part(progress));
+  }
+  return figures;
 }

@@ -11,14 +11,14 @@ import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { type TempDir, tempDir } from "../tests/support/tempdir.ts";
 import { liveAtMs } from "./support/observe.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round, spread } from "./support/sample.ts";
 
 const ROUNDS = 10;
 const RATIO = 1.2;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-interface Took {
+interface RollTimes {
   readonly envoy: number;
   readonly first: number;
   readonly join: number;
@@ -28,15 +28,15 @@ interface Took {
   readonly gone: number;
 }
 
-export async function podFigures(tell: (text: string) => void): Promise<Figure[]> {
-  const took: Took[] = [];
+export async function podFigures(progress: (text: string) => void): Promise<Figure[]> {
+  const took: RollTimes[] = [];
   // The first round warms caches and is not counted.
   for (let number = 0; number <= ROUNDS; number++) {
-    const one = await roll();
+    const one = await measureRoll();
     if (number > 0) took.push(one);
-    tell(`pods, round ${number} of ${ROUNDS}`);
+    progress(`pods, round ${number} of ${ROUNDS}`);
   }
-  const of = (name: keyof Took) => took.map((one) => one[name]);
+  const of = (name: keyof RollTimes) => took.map((one) => one[name]);
   const [envoy, first, join, other] = (["envoy", "first", "join", "other"] as const).map((name) =>
     median(of(name))
   ) as [
@@ -46,7 +46,7 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
     number,
   ];
   return [
-    atMost({
+    figureWithLimit({
       name: "cross-pod start to LIVE, compiled",
       how:
         "from forking epochd until it logs that its epoch is LIVE, when taking over from another supervisor, compared with " +
@@ -60,7 +60,7 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
         `joining with a different Envoy version: ${round(other)} ms, including the full preflight`,
       ],
     }, RATIO),
-    atMost({
+    figureWithLimit({
       name: "predecessor exit to Ready of the new pod",
       how: "from the exit of the old pod's Envoy, as logged by its supervisor, until the new pod's ready marker exists",
       unit: "ms",
@@ -68,7 +68,7 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
       samples: spread(of("ready")),
       bound: "< 1000 ms",
     }, 1_000),
-    atMost({
+    figureWithLimit({
       name: "SIGTERM to exit of a superseded supervisor",
       how: "from the signal until the process is reaped",
       unit: "ms",
@@ -83,13 +83,13 @@ export async function podFigures(tell: (text: string) => void): Promise<Figure[]
  * Runs one round: starts a bare Envoy, then a first pod, a second pod that takes over, and a third with another
  * version.
  */
-async function roll(): Promise<Took> {
+async function measureRoll(): Promise<RollTimes> {
   await using shared = tempDir();
   await using one = tempDir();
   await using two = tempDir();
   await using three = tempDir();
   const directories = { a: one, b: two, c: three };
-  const envoy = await bareStart();
+  const envoy = await measureBareStart();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(shared.at("envoy.yaml"), { listenPort, adminPort });
@@ -131,7 +131,7 @@ async function roll(): Promise<Took> {
   return { envoy, first, join, other, ready: Math.max(0, ready), gone };
 }
 
-export async function bareStart(): Promise<number> {
+export async function measureBareStart(): Promise<number> {
   await using directory = tempDir();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = freePorts(2) as [number, number];

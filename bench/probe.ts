@@ -29,7 +29,7 @@ interface Run {
   readonly rssBytes: number;
 }
 
-const runsARound = 25;
+const RUNS_PER_ROUND = 25;
 
 /** Measures all probe variants in interleaved rounds, so that background load affects them equally. */
 export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
@@ -52,15 +52,15 @@ export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
       { name: "epochd-probe-portable, not ready", command: [portable, ...notReady], exitCode: 1 },
     ];
     for (const subject of subjects) await spawnRuns(spawner, subject, 3);
-    const taken = subjects.map((): Run[][] => []);
+    const samples = subjects.map((): Run[][] => []);
     for (let round = 0; round < rounds; round++) {
       for (const [at, subject] of subjects.entries()) {
         // The portable probe takes twenty times as long, so a tenth of the runs is enough.
-        const runs = subject.command[0] === portable ? Math.ceil(runsARound / 10) : runsARound;
-        taken[at]!.push(await spawnRuns(spawner, subject, runs));
+        const runs = subject.command[0] === portable ? Math.ceil(RUNS_PER_ROUND / 10) : RUNS_PER_ROUND;
+        samples[at]!.push(await spawnRuns(spawner, subject, runs));
       }
     }
-    return await Promise.all(subjects.map((subject, at) => figureOf(subject, taken[at]!, taken[0]!)));
+    return await Promise.all(subjects.map((subject, at) => summarizeRuns(subject, samples[at]!, samples[0]!)));
   } finally {
     await Deno.remove(dir, { recursive: true });
   }
@@ -96,14 +96,14 @@ async function spawnRuns(spawner: string, { name, command, exitCode }: Subject, 
   const { success, stdout } = await new Deno.Command(spawner, { args: [String(runs), ...command], stdin: "null" })
     .output();
   const lines = new TextDecoder().decode(stdout).trimEnd().split("\n").map((line) => line.split(" ").map(Number));
-  const odd = lines.find((line) => line[3] !== exitCode);
-  if (!success || lines.length !== runs || odd) {
-    throw new Error(`${name} exited with ${odd?.[3]}, expected ${exitCode}`);
+  const unexpected = lines.find((line) => line[3] !== exitCode);
+  if (!success || lines.length !== runs || unexpected) {
+    throw new Error(`${name} exited with ${unexpected?.[3]}, expected ${exitCode}`);
   }
   return lines.map(([wallNs, cpuUs, rssKib]) => ({ wallUs: wallNs! / 1000, cpuUs: cpuUs!, rssBytes: rssKib! * 1024 }));
 }
 
-async function figureOf(subject: Subject, rounds: readonly Run[][], base: readonly Run[][]): Promise<ProbeFigure> {
+async function summarizeRuns(subject: Subject, rounds: readonly Run[][], base: readonly Run[][]): Promise<ProbeFigure> {
   const all = rounds.flat();
   const by = (key: "wallUs" | "cpuUs") =>
     median(rounds.map((runs, at) => median(runs.map((run) => run[key])) / median(base[at]!.map((run) => run[key]))));

@@ -9,8 +9,8 @@ import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
-import { bareStart } from "./pods.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import { measureBareStart } from "./pods.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round } from "./support/sample.ts";
 
 const ROUNDS = 10;
@@ -20,7 +20,7 @@ const ROUNDS = 10;
  */
 const RATIO = 3;
 
-export async function slotFigures(tell: (text: string) => void): Promise<Figure[]> {
+export async function slotFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using shared = tempDir();
   await using one = tempDir();
   await using two = tempDir();
@@ -42,26 +42,26 @@ export async function slotFigures(tell: (text: string) => void): Promise<Figure[
   await b.waitForEvent("standby_checked");
   const took: number[] = [];
   const bare: number[] = [];
-  let [serves, standsBy, pid] = [a, b, Number(first.pid)];
+  let [serving, standby, pid] = [a, b, Number(first.pid)];
   // The first round warms caches and is not counted.
   for (let number = 0; number <= ROUNDS; number++) {
-    const bareMs = await bareStart();
-    const [since, gone] = [standsBy.log.events.length, serves.log.events.length];
+    const bareMs = await measureBareStart();
+    const [since, gone] = [standby.log.events.length, serving.log.events.length];
     const killedMs = Date.now();
     Deno.kill(pid, "SIGKILL");
-    const live = await standsBy.waitForEvent("epoch_live", undefined, { since });
+    const live = await standby.waitForEvent("epoch_live", undefined, { since });
     if (number > 0) [took[number - 1], bare[number - 1]] = [Date.parse(String(live.time)) - killedMs, bareMs];
-    await serves.waitForEvent("standby_checked", undefined, { since: gone });
-    [serves, standsBy, pid] = [standsBy, serves, Number(live.pid)];
-    tell(`slots, round ${number} of ${ROUNDS}`);
+    await serving.waitForEvent("standby_checked", undefined, { since: gone });
+    [serving, standby, pid] = [standby, serving, Number(live.pid)];
+    progress(`slots, round ${number} of ${ROUNDS}`);
   }
   // Stop the standby slot first, or it would take over when the serving slot stops.
-  for (const slot of [standsBy, serves]) {
+  for (const slot of [standby, serving]) {
     slot.signal("SIGTERM");
     await slot.exit;
   }
   return [
-    atMost({
+    figureWithLimit({
       name: "failover between two slots, compiled",
       how:
         "from kill -9 of the serving Envoy until the other slot logs that epoch 0 is LIVE, compared with a bare Envoy's cold start",

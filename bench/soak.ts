@@ -8,19 +8,19 @@ import { ENVOY_VERSIONS } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, runEpochd } from "../tests/support/epochd.ts";
 import { until, within } from "../tests/support/until.ts";
 import { compile } from "../tools/compile.ts";
-import { loadAverage, machine } from "./support/environment.ts";
+import { describeMachine, loadAverage } from "./support/environment.ts";
 import { type LoadReport, startLoad } from "./soak/load.ts";
 import { readOptions, type SoakOptions, USAGE } from "./soak/options.ts";
-import { faults, type Soak, writeSoak } from "./soak/report.ts";
+import { failureReasons, type Soak, writeSoak } from "./soak/report.ts";
 import { takeSample } from "./soak/sampler.ts";
-import { openStage } from "./soak/stage.ts";
+import { createSoakFixture } from "./soak/stage.ts";
 import type { HandoffRecord, Sample } from "./soak/tally.ts";
-import { nextHandoff } from "./soak/triggers.ts";
+import { runHandoff } from "./soak/triggers.ts";
 
 const SAMPLE_EVERY_MS = 1_000;
 /** Interval between intermediate reports, which limits the data lost if the soak test is killed. */
 const WRITE_EVERY_MS = 60_000;
-const TELL_EVERY = 20;
+const PROGRESS_EVERY = 20;
 
 Deno.exit(await main(Deno.args));
 
@@ -34,27 +34,27 @@ async function main(args: readonly string[]): Promise<number> {
     print(`soak: ${options.problem}`);
     return 2;
   }
-  const interrupted = onInterrupt();
+  const interrupted = waitForInterrupt();
   await compile();
   return await run(options, interrupted);
 }
 
 async function run(options: SoakOptions, interrupted: Promise<string>): Promise<number> {
   const loadBefore = loadAverage();
-  const { output, ...asked } = options;
+  const { output, ...runOptions } = options;
   const [handoffs, samples]: [HandoffRecord[], Sample[]] = [[], []];
   const warnings: Record<string, number> = {};
-  await using stage = await openStage(options.untilEmpty);
-  const { epochd } = stage;
-  const compiled = (await runEpochd(["--version"], stage.program)).stdout.trim();
+  await using fixture = await createSoakFixture(options.untilEmpty);
+  const { epochd } = fixture;
+  const compiled = (await runEpochd(["--version"], fixture.program)).stdout.trim();
   const startedMs = performance.now();
   epochd.log.onEvent(({ event, level }) => {
     if (level === "warn" || level === "error") warnings[event] = (warnings[event] ?? 0) + 1;
   });
-  await using load = startLoad(stage.listenPort, options.requestsPerSecond);
-  const soakNow = (more: Partial<Soak>): Soak => ({
-    options: asked,
-    environment: { ...machine(), load: [loadBefore, loadAverage()], compiled },
+  await using load = startLoad(fixture.listenPort, options.requestsPerSecond);
+  const snapshot = (more: Partial<Soak>): Soak => ({
+    options: runOptions,
+    environment: { ...describeMachine(), load: [loadBefore, loadAverage()], compiled },
     envoyVersions: ENVOY_VERSIONS,
     durationMs: Math.round(performance.now() - startedMs),
     load: load.report(),
@@ -72,26 +72,28 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
   let writtenMs = performance.now();
   const isEnough = () => handoffs.length >= options.handoffs && load.report().traffic.requests >= options.requests;
   while (partial === undefined && !isEnough()) {
-    const next = await Promise.race([nextHandoff(stage, handoffs.length + 1, startedMs), interrupted]);
+    const next = await Promise.race([runHandoff(fixture, handoffs.length + 1, startedMs), interrupted]);
     if (typeof next === "string") partial = `interrupted by ${next}`;
     else {
       handoffs.push(next);
       if (next.outcome === "lost") partial = `handoff ${next.number} never finished`;
-      if (next.outcome !== "done" || handoffs.length % TELL_EVERY === 0) tell(next, load.report(), options);
+      if (next.outcome !== "done" || handoffs.length % PROGRESS_EVERY === 0) {
+        printProgress(next, load.report(), options);
+      }
     }
     if (performance.now() - writtenMs > WRITE_EVERY_MS) {
       writtenMs = performance.now();
-      await writeSoak(output, soakNow({ partial: "still running, or killed" }));
+      await writeSoak(output, snapshot({ partial: "still running, or killed" }));
     }
   }
   clearInterval(sampler);
   const report = await load.stop();
   epochd.signal("SIGTERM");
   const { code, signal } = await within("epochd to exit", epochd.exit, 60_000);
-  const exit = { code, signal, envoysLeft: await envoysLeft(epochd) };
-  const soak = soakNow({ load: report, exit, partial });
+  const exit = { code, signal, envoysLeft: await countLeftoverEnvoys(epochd) };
+  const soak = snapshot({ load: report, exit, partial });
   await writeSoak(output, soak);
-  const found = faults(soak);
+  const found = failureReasons(soak);
   print(
     `${handoffs.length} handoffs, ${report.traffic.requests} requests: ${found.join("; ") || "nothing failed"}` +
       (report.excused === 0 ? "" : `, ${report.excused} failures not caused by Envoy or epochd`) +
@@ -102,19 +104,19 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
 }
 
 /** Counts the Envoys still running after epochd has exited, allowing them 10 s to act on their parent-death SIGTERM. */
-async function envoysLeft(epochd: Epochd): Promise<number> {
+async function countLeftoverEnvoys(epochd: Epochd): Promise<number> {
   await until("all Envoys have exited", () => epochd.envoyPids().length === 0, { timeoutMs: 10_000 }).catch(() => {});
   return epochd.envoyPids().length;
 }
 
 /** Resolves on the first SIGINT or SIGTERM, so that a partial report is written. A second signal exits immediately. */
-function onInterrupt(): Promise<string> {
+function waitForInterrupt(): Promise<string> {
   return new Promise((resolve) => {
-    let asked = false;
+    let isInterrupted = false;
     for (const signal of ["SIGINT", "SIGTERM"] as const) {
       Deno.addSignalListener(signal, () => {
-        if (asked) Deno.exit(130);
-        asked = true;
+        if (isInterrupted) Deno.exit(130);
+        isInterrupted = true;
         print(`${signal}: writing a partial report`);
         resolve(signal);
       });
@@ -122,7 +124,7 @@ function onInterrupt(): Promise<string> {
   });
 }
 
-function tell(
+function printProgress(
   { number, outcome, detail }: HandoffRecord,
   { traffic, ...load }: LoadReport,
   options: SoakOptions,

@@ -9,21 +9,21 @@ import { type Epochd, type Program, startEpochd } from "../tests/support/epochd.
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
 import { cpuMs, execAtMs, pause } from "./support/observe.ts";
-import { atMost, type Figure } from "./support/report.ts";
+import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round, spread } from "./support/sample.ts";
 
 const SAMPLES = 10;
 const IDLE_WINDOW_MS = 4_000;
 
-export async function supervisorFigures(tell: (text: string) => void): Promise<Figure[]> {
+export async function supervisorFigures(progress: (text: string) => void): Promise<Figure[]> {
   const figures: Figure[] = [];
-  figures.push(await start(tell));
-  for (const program of ["source", "dist"] as const) figures.push(await death(program, tell));
-  figures.push(await idling(tell));
+  figures.push(await measureStartup(progress));
+  for (const program of ["source", "dist"] as const) figures.push(await measureExitAfterKill(program, progress));
+  figures.push(await measureIdleCpu(progress));
   return figures;
 }
 
-async function start(tell: (text: string) => void): Promise<Figure> {
+async function measureStartup(progress: (text: string) => void): Promise<Figure> {
   const took: number[] = [];
   for (let sample = 0; sample <= SAMPLES; sample++) {
     await withEpochd("dist", async (epochd, beganMs) => {
@@ -32,9 +32,9 @@ async function start(tell: (text: string) => void): Promise<Figure> {
       if (sample > 0) took.push(ms);
       await epochd.waitForEvent("epoch_live");
     });
-    tell(`start, ${sample} of ${SAMPLES}`);
+    progress(`start, ${sample} of ${SAMPLES}`);
   }
-  return atMost({
+  return figureWithLimit({
     name: "start of epochd run to Envoy's exec, compiled",
     how: "from forking epochd until one of its children has exec'd Envoy, polling /proc every millisecond",
     unit: "ms",
@@ -44,7 +44,7 @@ async function start(tell: (text: string) => void): Promise<Figure> {
   }, 150);
 }
 
-async function death(program: Program, tell: (text: string) => void): Promise<Figure> {
+async function measureExitAfterKill(program: Program, progress: (text: string) => void): Promise<Figure> {
   const took: number[] = [];
   for (let sample = 0; sample < SAMPLES; sample++) {
     await withEpochd(program, async (epochd) => {
@@ -57,9 +57,9 @@ async function death(program: Program, tell: (text: string) => void): Promise<Fi
       took.push(performance.now() - beganMs);
       if (code !== 1) throw new Error(`exit code ${code}, expected 1`);
     });
-    tell(`kill -9 of Envoy, ${sample + 1} of ${SAMPLES}`);
+    progress(`kill -9 of Envoy, ${sample + 1} of ${SAMPLES}`);
   }
-  return atMost({
+  return figureWithLimit({
     name: `kill -9 of Envoy to exit 1${program === "dist" ? ", compiled" : ""}`,
     how: "from sending the signal until epochd is reaped",
     unit: "ms",
@@ -69,7 +69,7 @@ async function death(program: Program, tell: (text: string) => void): Promise<Fi
   }, 100);
 }
 
-async function idling(tell: (text: string) => void): Promise<Figure> {
+async function measureIdleCpu(progress: (text: string) => void): Promise<Figure> {
   const shares: number[] = [];
   await withEpochd("dist", async (epochd) => {
     await epochd.waitForEvent("ready_changed");
@@ -80,10 +80,10 @@ async function idling(tell: (text: string) => void): Promise<Figure> {
       const [beganMs, beganCpuMs] = [performance.now(), cpuMs(epochd.pid)];
       await pause(IDLE_WINDOW_MS);
       shares.push(100 * (cpuMs(epochd.pid) - beganCpuMs) / (performance.now() - beganMs));
-      tell(`idling, ${sample + 1} of ${SAMPLES}`);
+      progress(`idling, ${sample + 1} of ${SAMPLES}`);
     }
   });
-  return atMost({
+  return figureWithLimit({
     name: "CPU of an idle epochd, compiled",
     how: `all threads, from /proc/PID/task/*/schedstat, over windows of ${IDLE_WINDOW_MS / 1000} s; ` +
       "with the bootstrap and binary watches, the ready marker and the API enabled",

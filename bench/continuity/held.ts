@@ -4,14 +4,14 @@
  * @module
  */
 
-export interface Held extends AsyncDisposable {
+export interface HeldConnections extends AsyncDisposable {
   /** Number of connections that are currently open. */
   readonly open: number;
   /** Number of connections that the server has closed so far. */
   readonly ended: number;
 }
 
-export async function holdConnections(port: number, count: number): Promise<Held> {
+export async function holdConnections(port: number, count: number): Promise<HeldConnections> {
   const connections = new Set<Deno.Conn>();
   let [ended, stopping] = [0, false];
   const open = async () => {
@@ -19,7 +19,7 @@ export async function holdConnections(port: number, count: number): Promise<Held
     connections.add(connection);
     return connection;
   };
-  const keep = async (first: Deno.Conn) => {
+  const keepOpen = async (first: Deno.Conn) => {
     for (let connection = first; !stopping; connection = await open()) {
       await connection.read(new Uint8Array(1)).catch(() => null);
       connections.delete(connection);
@@ -30,7 +30,7 @@ export async function holdConnections(port: number, count: number): Promise<Held
   };
   const firsts: Deno.Conn[] = [];
   for (let at = 0; at < count; at++) firsts.push(await open());
-  const running = firsts.map(keep);
+  const running = firsts.map(keepOpen);
   return {
     get open() {
       return connections.size;

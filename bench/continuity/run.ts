@@ -13,7 +13,7 @@ import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { pause, until } from "../../tests/support/until.ts";
 import { holdConnections } from "./held.ts";
 import { receiveStatsd } from "./statsd.ts";
-import { type Scraped, startScraper } from "./scraper.ts";
+import { type ScrapeResults, startScraper } from "./scraper.ts";
 
 export interface RunOptions {
   readonly version: EnvoyVersion;
@@ -37,10 +37,10 @@ export interface RunOptions {
 export interface ContinuityRun {
   readonly options: RunOptions;
   /** Metrics scraped from Envoy's admin, plus the clients' series (`SENT`, `HELD`) and the statsd series (`SINK_*`). */
-  readonly envoy: Scraped;
-  readonly epochd: Scraped;
+  readonly envoy: ScrapeResults;
+  readonly epochd: ScrapeResults;
   /** Envoy's metrics scraped through epochd's API, plus the clients' `SENT` series. */
-  readonly continued: Scraped;
+  readonly continued: ScrapeResults;
   readonly handoffs: readonly { readonly liveAtMs: number; readonly endedAtMs: number }[];
   readonly failed: number;
   /** Total number of requests that the clients sent. `counted` is the total that the statsd sink reported. */
@@ -53,10 +53,10 @@ export const HELD = "clients: connections held";
 export const SINK_REQUESTS = "sink: requests";
 export const SINK_CONNECTIONS = "sink: connections held";
 export const REQUESTS = 'envoy_http_downstream_rq_total{envoy_http_conn_manager_prefix="main"}';
-export const ANSWERS =
+export const RESPONSES_2XX =
   'envoy_http_downstream_rq_xx{envoy_response_code_class="2",envoy_http_conn_manager_prefix="main"}';
 /** Matches the series names of counters and histograms. */
-const COUNTED = /_(?:total|xx|count|sum|bucket)\{/;
+const CUMULATIVE_SERIES = /_(?:total|xx|count|sum|bucket)\{/;
 export const HANDOFFS = 'epochd_handoffs_total{service="envoy",source="signal",result="live"}';
 const ACTIVE = /^envoy_listener_downstream_cx_active\{envoy_listener_address="127\.0\.0\.1_(\d+)"\}$/;
 export const CONNECTIONS = "envoy_listener_downstream_cx_active of the held connections' listener";
@@ -101,28 +101,28 @@ export async function runContinuity(options: RunOptions): Promise<ContinuityRun>
     path: "/stats/prometheus",
     everyMs,
     timeoutMs,
-    beside: () => ({
+    referenceValues: () => ({
       [SENT]: traffic.snapshot().requests,
       [HELD]: held.open,
       [SINK_REQUESTS]: sinkRequests(),
       [SINK_CONNECTIONS]: sinkConnections(),
     }),
-    wanted: (series) => series === REQUESTS || ACTIVE.exec(series)?.[1] === String(heldPort),
+    filter: (series) => series === REQUESTS || ACTIVE.exec(series)?.[1] === String(heldPort),
   });
   const own = startScraper({
     target: { path: epochd.apiSocket },
     path: "/metrics",
     everyMs,
     timeoutMs,
-    wanted: (series) => /^epochd_\w+_(?:total|count|sum)\b/.test(series),
+    filter: (series) => /^epochd_\w+_(?:total|count|sum)\b/.test(series),
   });
   const continued = startScraper({
     target: { path: epochd.apiSocket },
     path: "/v1/services/envoy/envoy/metrics",
     everyMs,
     timeoutMs,
-    beside: () => ({ [SENT]: traffic.snapshot().requests }),
-    wanted: (series) => COUNTED.test(series),
+    referenceValues: () => ({ [SENT]: traffic.snapshot().requests }),
+    filter: (series) => CUMULATIVE_SERIES.test(series),
   });
   const beganMs = performance.now();
   for (let number = 1; number <= options.handoffs; number++) {

@@ -9,7 +9,7 @@ import { pause } from "../../tests/support/until.ts";
 import { parseExposition } from "./exposition.ts";
 import type { Point } from "./promql.ts";
 
-export interface Scraped {
+export interface ScrapeResults {
   /** Samples keyed by series, such as `up{job="x"}`. */
   readonly series: ReadonlyMap<string, readonly Point[]>;
   /** The time and error of each failed scrape. */
@@ -23,12 +23,12 @@ export interface ScrapeOptions {
   readonly everyMs: number;
   readonly timeoutMs: number;
   /** Returns reference values to record at the time of each scrape, even if the scrape fails. */
-  readonly beside?: () => Readonly<Record<string, number>>;
-  readonly wanted: (series: string) => boolean;
+  readonly referenceValues?: () => Readonly<Record<string, number>>;
+  readonly filter: (series: string) => boolean;
 }
 
 export interface Scraper {
-  stop(): Promise<Scraped>;
+  stop(): Promise<ScrapeResults>;
 }
 
 export function startScraper(options: ScrapeOptions): Scraper {
@@ -43,11 +43,11 @@ export function startScraper(options: ScrapeOptions): Scraper {
   const scrape = async () => {
     scrapes++;
     const atMs = performance.now();
-    for (const [name, value] of Object.entries(options.beside?.() ?? {})) add(name, { atMs, value });
+    for (const [name, value] of Object.entries(options.referenceValues?.() ?? {})) add(name, { atMs, value });
     try {
       const { status, body } = await fetchOnce(options.target, { path: options.path, timeoutMs: options.timeoutMs });
       if (status !== 200) throw new Error(`status ${status}`);
-      for (const [name, value] of parseExposition(body)) if (options.wanted(name)) add(name, { atMs, value });
+      for (const [name, value] of parseExposition(body)) if (options.filter(name)) add(name, { atMs, value });
     } catch (error) {
       missed.push({ atMs, why: error instanceof Error ? error.message : String(error) });
     }

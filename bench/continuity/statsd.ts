@@ -21,7 +21,7 @@ export function receiveStatsd(port: number): StatsdReceiver {
       for await (const text of connection.readable.pipeThrough(new TextDecoderStream())) {
         const lines = (rest + text).split("\n");
         rest = lines.pop() ?? "";
-        for (const line of lines) take(values, line);
+        for (const line of lines) applyStatsdLine(values, line);
       }
     } catch {
       // An exiting Envoy may reset the connection. The data that it flushed has already arrived.
@@ -46,7 +46,7 @@ export function receiveStatsd(port: number): StatsdReceiver {
 }
 
 /** Applies a statsd line, `name:value|c` or `name:value|g`, to `values`. Timers and other types are ignored. */
-export function take(values: Map<string, number>, line: string): void {
+export function applyStatsdLine(values: Map<string, number>, line: string): void {
   const match = /^(.+):(-?\d+(?:\.\d+)?)\|([cg])$/.exec(line);
   if (match === null) return;
   const [, name, value, kind] = match as unknown as [string, string, string, string];

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Point, rate, resets, total } from "./promql.ts";
+import { findResets, type Point, rate, totalIncrease } from "./promql.ts";
 
 export interface Deviation {
   /** The largest shortfall as a percentage of the clients' rate (zero or negative). `spike` is the largest excess. */
@@ -16,16 +16,16 @@ export interface Deviation {
  * Compares the `rate()` of `scraped` and `truth` at every quarter of a scrape interval, wherever both cover the range.
  */
 export function rateDeviation(
-  of: readonly Point[],
+  scraped: readonly Point[],
   truth: readonly Point[],
   { rangeMs, scrapeEveryMs }: { readonly rangeMs: number; readonly scrapeEveryMs: number },
 ): Deviation {
   const deviations: number[] = [];
-  const [from, to] = [Math.max(of[0]?.atMs ?? NaN, truth[0]?.atMs ?? NaN) + rangeMs, truth.at(-1)?.atMs ?? NaN];
+  const [from, to] = [Math.max(scraped[0]?.atMs ?? NaN, truth[0]?.atMs ?? NaN) + rangeMs, truth.at(-1)?.atMs ?? NaN];
   for (let atMs = from; atMs <= to; atMs += scrapeEveryMs / 4) {
     const expected = rate(truth, atMs, rangeMs);
     if (expected === undefined || expected === 0) continue;
-    deviations.push(100 * ((rate(of, atMs, rangeMs) ?? 0) / expected - 1));
+    deviations.push(100 * ((rate(scraped, atMs, rangeMs) ?? 0) / expected - 1));
   }
   return { dip: Math.min(0, ...deviations), spike: Math.max(0, ...deviations), windows: deviations.length };
 }
@@ -35,17 +35,17 @@ export function rateDeviation(
  * counting. After a reset the scraper adds the new epoch's value, whereas the true increase is the number of requests
  * since the last scrape of the old epoch.
  */
-export function lostAtResetsMs(of: readonly Point[], truth: readonly Point[]): number[] {
-  const perMs = total(truth) / ((truth.at(-1)?.atMs ?? 0) - (truth[0]?.atMs ?? 0));
+export function lostAtResetsMs(scraped: readonly Point[], truth: readonly Point[]): number[] {
+  const perMs = totalIncrease(truth) / ((truth.at(-1)?.atMs ?? 0) - (truth[0]?.atMs ?? 0));
   const at = (atMs: number) => truth.find((point) => point.atMs === atMs)?.value ?? NaN;
-  return resets(of).map(({ atMs, after }) => {
-    const before = of.findLast((point) => point.atMs < atMs)!;
+  return findResets(scraped).map(({ atMs, after }) => {
+    const before = scraped.findLast((point) => point.atMs < atMs)!;
     return (at(atMs) - at(before.atMs) - after) / perMs;
   });
 }
 
 /** Counts the samples of a gauge that differ from the reference value at the time of the scrape. */
-export function differing(of: readonly Point[], truth: readonly Point[]): number {
+export function countMismatches(scraped: readonly Point[], truth: readonly Point[]): number {
   const known = new Map(truth.map(({ atMs, value }) => [atMs, value]));
-  return of.filter(({ atMs, value }) => known.get(atMs) !== value).length;
+  return scraped.filter(({ atMs, value }) => known.get(atMs) !== value).length;
 }

@@ -14,7 +14,7 @@ import { projectDir } from "../../tools/toolchain.ts";
 
 const REPORT = "bench/faults/report.md";
 /** Number of scenarios to run in parallel. They spend most of their time waiting for drains. */
-const SIDE_BY_SIDE = 3;
+const PARALLELISM = 3;
 
 interface Case {
   /** Name of the file that defines the scenario. */
@@ -27,7 +27,7 @@ type Result = ScenarioResult & Pick<Case, "subject">;
 Deno.exit(await main(Deno.args));
 
 async function main(texts: readonly string[]): Promise<number> {
-  const cases = (await load()).filter(({ scenario }) =>
+  const cases = (await loadScenarios()).filter(({ scenario }) =>
     texts.length === 0 || texts.some((text) => scenario.name.includes(text))
   ).filter(({ scenario: { name, skipReason } }) => {
     if (skipReason !== undefined) print(`skipped: ${name} (${skipReason})`);
@@ -40,11 +40,11 @@ async function main(texts: readonly string[]): Promise<number> {
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
       const row = { subject: next.subject, ...await runScenario(next.scenario) };
       rows.push(row);
-      print(textOf(row));
+      print(formatResult(row));
       if (row.error !== undefined) print(row.error);
     }
   };
-  await Promise.all(Array.from({ length: SIDE_BY_SIDE }, work));
+  await Promise.all(Array.from({ length: PARALLELISM }, work));
   const names = cases.map(({ scenario }) => scenario.name);
   rows.sort((a, b) => names.indexOf(a.name) - names.indexOf(b.name));
   const minutes = ((performance.now() - startMs) / 60_000).toFixed(1);
@@ -52,12 +52,12 @@ async function main(texts: readonly string[]): Promise<number> {
   const requests = rows.reduce((sum, row) => sum + row.requests, 0);
   const summary = `${rows.length} cases, ${failed} failed, ${requests} requests, ${minutes} minutes`;
   // Write the report only after a full run.
-  if (texts.length === 0) await Deno.writeTextFile(join(projectDir, REPORT), report(rows, summary));
+  if (texts.length === 0) await Deno.writeTextFile(join(projectDir, REPORT), formatReport(rows, summary));
   print(`\n${summary}`);
   return failed > 0 || rows.length === 0 ? 1 : 0;
 }
 
-async function load(): Promise<readonly Case[]> {
+async function loadScenarios(): Promise<readonly Case[]> {
   const files = globSync("tests/integration/*/scenarios/*.ts", { cwd: projectDir }).sort();
   const found = await Promise.all(files.map(async (file) => {
     const { scenarios = [] }: { readonly scenarios?: readonly Scenario[] } = await import(`../../${file}`);
@@ -67,13 +67,13 @@ async function load(): Promise<readonly Case[]> {
   return found.flat();
 }
 
-function textOf({ subject, name, requests, failed, streamsBroken, outcome, durationMs }: Result): string {
+function formatResult({ subject, name, requests, failed, streamsBroken, outcome, durationMs }: Result): string {
   const seconds = (durationMs / 1000).toFixed(1).padStart(5);
   const broken = streamsBroken === 0 ? "" : `, ${streamsBroken} streams broken`;
   return `${seconds} s  ${subject}: ${name}\n         ${requests} requests, ${failed} failed${broken}: ${outcome}`;
 }
 
-function report(rows: readonly Result[], summary: string): string {
+function formatReport(rows: readonly Result[], summary: string): string {
   const cell = (text: string) => text.replaceAll("|", "\\|");
   const lines = rows.map((row) =>
     `| ${row.subject} | ${cell(row.name)} | ${row.requests} | ${row.failed} | ${row.streamsBroken} | ${

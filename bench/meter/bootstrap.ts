@@ -36,12 +36,12 @@ export function writeMeterBootstrap(path: string, ports: MeterPorts, certificate
     tls: { port: ports.tls, certificatePath: certPath, privateKeyPath: keyPath },
     change: (bootstrap) => {
       const { listeners, clusters } = bootstrap.static_resources;
-      const main = find(listeners, "main");
+      const main = findListener(listeners, "main");
       const http = main.filter_chains[0].filters[0];
       const call = { match: { prefix: "/meter.Meter/" }, route: { cluster: "grpc", timeout: "0s" } };
       http.typed_config.route_config.virtual_hosts[0].routes.unshift(call);
-      find(listeners, "tcp").filter_chains[0].filters[0].typed_config.cluster = "tcp";
-      listeners.push(quic(ports.quic, certificate, http), udp(ports.udp));
+      findListener(listeners, "tcp").filter_chains[0].filters[0].typed_config.cluster = "tcp";
+      listeners.push(quicListener(ports.quic, certificate, http), udpListener(ports.udp));
       clusters.push(
         { ...cluster("grpc", ports.grpcUpstream), typed_extension_protocol_options: http2Upstream() },
         cluster("tcp", ports.tcpUpstream),
@@ -51,14 +51,14 @@ export function writeMeterBootstrap(path: string, ports: MeterPorts, certificate
   });
 }
 
-function find(listeners: readonly Json[], name: string): Json {
+function findListener(listeners: readonly Json[], name: string): Json {
   const found = listeners.find((listener) => listener.name === name);
   if (found === undefined) throw new Error(`the test bootstrap has no listener named ${name}`);
   return found;
 }
 
 /** Builds a QUIC listener that reuses the given HTTP connection manager with the HTTP/3 codec. */
-function quic(port: number, { certPath, keyPath }: Certificate, http: Json): Json {
+function quicListener(port: number, { certPath, keyPath }: Certificate, http: Json): Json {
   const certificate = { certificate_chain: { filename: certPath }, private_key: { filename: keyPath } };
   const transport = {
     "@type": `${API}.transport_sockets.quic.v3.QuicDownstreamTransport`,
@@ -76,7 +76,7 @@ function quic(port: number, { certPath, keyPath }: Certificate, http: Json): Jso
   };
 }
 
-function udp(port: number): Json {
+function udpListener(port: number): Json {
   const types = `${API}.filters.udp.udp_proxy.v3`;
   const route = { name: "route", typed_config: { "@type": `${types}.Route`, cluster: "udp" } };
   const proxy = {

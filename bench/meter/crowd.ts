@@ -3,17 +3,17 @@
  *
  * @module
  */
-import { tcp, tcpForEver, udp, webSocket } from "./clients/echo.ts";
-import { keepAlive, newEachTime, overTls } from "./clients/http1.ts";
-import { requests, serverStreaming } from "./clients/http2.ts";
-import { http3, http3Obstacle } from "./clients/http3.ts";
-import { download, upload } from "./clients/streams.ts";
-import { type Desk, now, type Phase, type Site } from "./held.ts";
+import { runNeverClosingTcpClient, runTcpClient, runUdpClient, runWebSocketClient } from "./clients/echo.ts";
+import { runKeepAliveClient, runNewConnectionClient, runTlsClient } from "./clients/http1.ts";
+import { runGrpcStreamingClient, runHttp2Client } from "./clients/http2.ts";
+import { http3SkipReason, runHttp3Clients } from "./clients/http3.ts";
+import { runDownloadClient, runUploadClient } from "./clients/streams.ts";
+import { type ClientContext, type Endpoints, now, type RunState } from "./held.ts";
 import { type Protocol, PROTOCOL_NAMES } from "./protocols.ts";
 import { type Counts, Tally } from "./results/tally.ts";
 
-export interface CrowdOptions {
-  readonly site: Site;
+export interface ClientPoolOptions {
+  readonly endpoints: Endpoints;
   readonly sessionMs: number;
   /** Number of clients for each protocol. Default: 3. */
   readonly clients?: number;
@@ -22,50 +22,50 @@ export interface CrowdOptions {
   readonly protocols?: readonly Protocol[];
 }
 
-export interface Crowd extends AsyncDisposable {
+export interface ClientPool extends AsyncDisposable {
   /** Waits until every protocol has received a response. */
   untilServed(): Promise<void>;
   /** Makes the clients finish their open connections and open no new ones, because the server is about to stop. */
-  leave(): void;
+  windDown(): void;
   /** Waits until all clients have finished, or until the timeout expires. */
-  untilLeft(limitMs: number): Promise<void>;
+  untilFinished(timeoutMs: number): Promise<void>;
   stop(): Promise<ReadonlyMap<Protocol, Counts>>;
 }
 
-const CLIENTS: Readonly<Record<Protocol, (desk: Desk) => Promise<void>>> = {
-  "h1-keep-alive": keepAlive,
-  "h1-new": newEachTime,
-  "h2": requests,
-  "grpc": serverStreaming,
-  "websocket": webSocket,
-  "download": download,
-  "upload": upload,
-  "tcp": tcp,
-  "tls": overTls,
-  "h3": (desk) => http3(desk, 1),
-  "udp": udp,
-  "tcp-for-ever": tcpForEver,
+const CLIENTS: Readonly<Record<Protocol, (context: ClientContext) => Promise<void>>> = {
+  "h1-keep-alive": runKeepAliveClient,
+  "h1-new": runNewConnectionClient,
+  "h2": runHttp2Client,
+  "grpc": runGrpcStreamingClient,
+  "websocket": runWebSocketClient,
+  "download": runDownloadClient,
+  "upload": runUploadClient,
+  "tcp": runTcpClient,
+  "tls": runTlsClient,
+  "h3": (context) => runHttp3Clients(context, 1),
+  "udp": runUdpClient,
+  "tcp-for-ever": runNeverClosingTcpClient,
 };
 
 /** Returns the protocols that cannot be measured on this machine, each with the reason. */
-export function obstacles(): ReadonlyMap<Protocol, string> {
-  const obstacle = http3Obstacle();
-  return new Map<Protocol, string>(obstacle === undefined ? [] : [["h3", obstacle]]);
+export function unavailableProtocols(): ReadonlyMap<Protocol, string> {
+  const reason = http3SkipReason();
+  return new Map<Protocol, string>(reason === undefined ? [] : [["h3", reason]]);
 }
 
-export function startCrowd(options: CrowdOptions): Crowd {
-  const { site, sessionMs, clients = 3, everyMs = 100 } = options;
-  const missing = obstacles();
+export function startClientPool(options: ClientPoolOptions): ClientPool {
+  const { endpoints, sessionMs, clients = 3, everyMs = 100 } = options;
+  const missing = unavailableProtocols();
   const protocols = (options.protocols ?? PROTOCOL_NAMES).filter((name) => !missing.has(name));
   const over = new AbortController();
-  const phase: Phase = { leaving: false, over: over.signal };
+  const runState: RunState = { stopping: false, signal: over.signal };
   const tallies = new Map(protocols.map((name) => [name, new Tally()]));
   const running = [...tallies].map(([protocol, tally]) => {
-    const desk = { site, sessionMs, everyMs, phase, tally };
+    const context = { endpoints, sessionMs, everyMs, runState, tally };
     const all = protocol === "h3"
       // One Python process holds all HTTP/3 connections.
-      ? [http3(desk, clients)]
-      : Array.from({ length: clients }, () => CLIENTS[protocol](desk));
+      ? [runHttp3Clients(context, clients)]
+      : Array.from({ length: clients }, () => CLIENTS[protocol](context));
     // Stop measuring gaps for a protocol when its last client finishes.
     return Promise.all(all).finally(() => tally.finish(now()));
   });
@@ -83,19 +83,19 @@ export function startCrowd(options: CrowdOptions): Crowd {
     async untilServed() {
       const deadlineMs = now() + 60_000;
       // Skip uploads, which only get a response when they are complete.
-      const silent = () =>
+      const unservedProtocols = () =>
         [...tallies].filter(([name, tally]) => name !== "upload" && tally.counts().latency.maxMs === 0).map(([name]) =>
           name
         );
-      while (silent().length > 0) {
-        if (now() > deadlineMs) throw new Error(`no response within 60 s for: ${silent().join(", ")}`);
+      while (unservedProtocols().length > 0) {
+        if (now() > deadlineMs) throw new Error(`no response within 60 s for: ${unservedProtocols().join(", ")}`);
         await new Promise((resolve) => setTimeout(resolve, 50));
       }
     },
-    leave: () => void (phase.leaving = true),
-    async untilLeft(limitMs) {
+    windDown: () => void (runState.stopping = true),
+    async untilFinished(timeoutMs) {
       let timer: ReturnType<typeof setTimeout> | undefined;
-      const late = new Promise<void>((resolve) => timer = setTimeout(resolve, limitMs));
+      const late = new Promise<void>((resolve) => timer = setTimeout(resolve, timeoutMs));
       await Promise.race([ended, late]);
       clearTimeout(timer);
     },

@@ -8,7 +8,7 @@ import { type FailureKind, HttpFailure, processPendingSocketEvents } from "../..
 import type { Loss, LossKind, Tally } from "./results/tally.ts";
 
 /** The address and ports of the Envoy listeners that the clients connect to. */
-export interface Site {
+export interface Endpoints {
   readonly hostname: string;
   readonly http: number;
   readonly tls: number;
@@ -21,30 +21,30 @@ export interface Site {
 }
 
 /** State of the run, which the scenario sets and the clients read. */
-export interface Phase {
+export interface RunState {
   /** The server is stopping, so clients finish their open connections and open no new ones. */
-  leaving: boolean;
+  stopping: boolean;
   /** Aborted when the measurement is over and clients must stop immediately. */
-  readonly over: AbortSignal;
+  readonly signal: AbortSignal;
 }
 
-export interface Desk {
-  readonly site: Site;
+export interface ClientContext {
+  readonly endpoints: Endpoints;
   readonly tally: Tally;
-  readonly phase: Phase;
+  readonly runState: RunState;
   readonly everyMs: number;
   /** Duration of each stream or session. It is shorter than the lifetime of a draining Envoy. */
   readonly sessionMs: number;
 }
 
 /** A client connection that sends one request at a time. */
-export interface Line {
+export interface ClientConnection {
   /** Sends a request and resolves once the complete, correct response has arrived. */
-  ask(): Promise<void>;
+  request(): Promise<void>;
   /**
    * Why the connection cannot be reused: the server announced the close ("announced") or closed it silently ("idle").
    */
-  readonly gone: "announced" | "idle" | undefined;
+  readonly closeReason: "announced" | "idle" | undefined;
   close(): void;
 }
 
@@ -52,68 +52,72 @@ export interface Line {
  * The server refused a request without processing it, as after GOAWAY. It is resent on a new connection and is not a
  * loss.
  */
-export class ToldToGo extends Error {}
+export class UnprocessedRequestError extends Error {}
 
 export const TIMEOUT_MS = 5_000;
 /** Backoff after a lost request, so that clients do not spin while the server is down. */
 const AFTER_LOSS_MS = 20;
 
-export interface Asking {
+export interface RequestLoopOptions {
   /** How long the client keeps a connection before closing it. Default: indefinitely. */
   readonly sessionMs?: number;
   /** Keep opening new connections while the server stops, until one is refused. */
-  readonly staysOn?: boolean;
+  readonly reconnectDuringStop?: boolean;
 }
 
-export async function keepAsking(desk: Desk, open: () => Promise<Line>, asking: Asking = {}): Promise<void> {
-  const { tally, phase } = desk;
-  const { sessionMs = Infinity, staysOn = false } = asking;
-  let line: Line | undefined;
+export async function runRequestLoop(
+  context: ClientContext,
+  open: () => Promise<ClientConnection>,
+  options: RequestLoopOptions = {},
+): Promise<void> {
+  const { tally, runState } = context;
+  const { sessionMs = Infinity, reconnectDuringStop = false } = options;
+  let connection: ClientConnection | undefined;
   let openedAtMs = 0;
   let lastAtMs: number | undefined;
-  const drop = () => {
-    line?.close();
-    line = undefined;
-    if (lastAtMs !== undefined) tally.session({ openedAtMs, lastAtMs });
+  const closeConnection = () => {
+    connection?.close();
+    connection = undefined;
+    if (lastAtMs !== undefined) tally.recordSession({ openedAtMs, lastAtMs });
     lastAtMs = undefined;
   };
-  let dueAtMs = now() + Math.random() * desk.everyMs;
+  let dueAtMs = now() + Math.random() * context.everyMs;
   while (true) {
-    await sleep(dueAtMs - now(), phase.over);
-    if (line !== undefined) await processPendingSocketEvents();
-    if (phase.over.aborted) break;
+    await sleep(dueAtMs - now(), runState.signal);
+    if (connection !== undefined) await processPendingSocketEvents();
+    if (runState.signal.aborted) break;
     // Do not catch up on missed requests, so that an outage is not followed by a burst.
-    dueAtMs = Math.max(dueAtMs + desk.everyMs, now());
-    if (line?.gone === "announced") tally.toldToGo();
-    if (line?.gone === "idle") tally.idleClosed();
-    if (line?.gone !== undefined || now() - openedAtMs > sessionMs) drop();
-    if (line === undefined && phase.leaving && !staysOn) break;
+    dueAtMs = Math.max(dueAtMs + context.everyMs, now());
+    if (connection?.closeReason === "announced") tally.recordGracefulClose();
+    if (connection?.closeReason === "idle") tally.recordIdleClose();
+    if (connection?.closeReason !== undefined || now() - openedAtMs > sessionMs) closeConnection();
+    if (connection === undefined && runState.stopping && !reconnectDuringStop) break;
     const sentAtMs = now();
-    tally.sent();
+    tally.recordSent();
     try {
-      if (line === undefined) {
+      if (connection === undefined) {
         openedAtMs = sentAtMs;
-        line = await open();
+        connection = await open();
       }
-      await line.ask();
+      await connection.request();
       lastAtMs = now();
-      tally.answered(lastAtMs - sentAtMs, lastAtMs);
-      if (sessionMs === 0) drop();
+      tally.recordResponse(lastAtMs - sentAtMs, lastAtMs);
+      if (sessionMs === 0) closeConnection();
     } catch (error) {
-      drop();
-      if (error instanceof ToldToGo) {
-        tally.unsent();
-        tally.toldToGo();
+      closeConnection();
+      if (error instanceof UnprocessedRequestError) {
+        tally.undoSent();
+        tally.recordGracefulClose();
         dueAtMs = now();
         continue;
       }
-      const loss = lossOf(error, sentAtMs);
-      tally.lost(loss);
-      if (phase.leaving && loss.kind === "refused") break;
+      const loss = toLoss(error, sentAtMs);
+      tally.recordLoss(loss);
+      if (runState.stopping && loss.kind === "refused") break;
       dueAtMs = Math.max(dueAtMs, now() + AFTER_LOSS_MS);
     }
   }
-  drop();
+  closeConnection();
 }
 
 const KINDS: Readonly<Record<FailureKind, LossKind>> = {
@@ -126,7 +130,7 @@ const KINDS: Readonly<Record<FailureKind, LossKind>> = {
   local: "local",
 };
 
-export function lossOf(error: unknown, sentAtMs: number): Loss {
+export function toLoss(error: unknown, sentAtMs: number): Loss {
   const failure = HttpFailure.from(error, "exchange");
   return { kind: KINDS[failure.kind], sentAtMs, atMs: now(), detail: failure.message };
 }
@@ -152,7 +156,7 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
 }
 
 /** Awaits `promise` with a timeout. Calls `giveUp` and throws if it rejects or does not settle within `ms`. */
-export async function inTime<T>(what: string, promise: Promise<T>, ms: number, giveUp: () => void): Promise<T> {
+export async function withTimeout<T>(what: string, promise: Promise<T>, ms: number, giveUp: () => void): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const late = new Promise<never>((_, reject) => {
     timer = setTimeout(() => reject(new HttpFailure("timeout", `${what}: timed out after ${ms} ms`)), ms);

@@ -8,10 +8,10 @@
  * @module
  */
 import { dirname } from "node:path";
-import { meterMarkdown, plotName, plotOf } from "./results/markdown.ts";
+import { meterMarkdown, plotName, plotScenario } from "./results/markdown.ts";
 import type { MeterReport } from "./results/meter_report.ts";
 import { type CommandLine, parseCommandLine, SCENARIOS, USAGE } from "./options.ts";
-import { meterFigures } from "./run.ts";
+import { runMeter } from "./run.ts";
 
 /** Writes report.md, report.json and the plots into an existing directory, replacing those of an earlier run. */
 export async function writeMeterReport(directory: string, report: MeterReport): Promise<void> {
@@ -19,20 +19,20 @@ export async function writeMeterReport(directory: string, report: MeterReport): 
     if (/^report-.*\.svg$/.test(name)) await Deno.remove(`${directory}/${name}`);
   }
   await Deno.writeTextFile(`${directory}/report.md`, meterMarkdown(report));
-  await Deno.writeTextFile(`${directory}/report.json`, jsonOf(report));
+  await Deno.writeTextFile(`${directory}/report.json`, formatJson(report));
   for (const scenario of report.scenarios) {
-    await Deno.writeTextFile(`${directory}/${plotName(scenario)}`, plotOf(scenario));
+    await Deno.writeTextFile(`${directory}/${plotName(scenario)}`, plotScenario(scenario));
   }
 }
 
-function jsonOf(report: MeterReport): string {
+function formatJson(report: MeterReport): string {
   // Put each timeline window on one line, because there are hundreds of them.
   const text = JSON.stringify(report, null, 2);
   return text.replaceAll(/\{\s+"fromMs"[^}]*\}/g, (window) => window.replaceAll(/\s+/g, " ")) + "\n";
 }
 
 /** Returns an error message if `--out` or `--json` is unusable. Called first, because measuring takes minutes. */
-async function problemOf({ out, json }: CommandLine): Promise<string | undefined> {
+async function checkOutputPaths({ out, json }: CommandLine): Promise<string | undefined> {
   try {
     if (out !== undefined) await Deno.mkdir(out, { recursive: true });
   } catch (error) {
@@ -49,39 +49,39 @@ async function problemOf({ out, json }: CommandLine): Promise<string | undefined
 }
 
 async function main(): Promise<number> {
-  const asked = parseCommandLine(Deno.args);
-  if (asked === "help") {
+  const options = parseCommandLine(Deno.args);
+  if (options === "help") {
     console.log(USAGE.trimEnd());
     return 0;
   }
-  if ("error" in asked) {
-    console.error(`epochd-bench: ${asked.error}`);
+  if ("error" in options) {
+    console.error(`epochd-bench: ${options.error}`);
     return 2;
   }
-  const problem = await problemOf(asked);
+  const problem = await checkOutputPaths(options);
   if (problem !== undefined) {
     console.error(`epochd-bench: ${problem}`);
     return 2;
   }
-  const { json } = asked;
+  const { json } = options;
   // By default, write the report only if all scenarios ran.
-  const out = asked.out ?? (asked.scenarios.length === SCENARIOS.length ? import.meta.dirname : undefined);
+  const out = options.out ?? (options.scenarios.length === SCENARIOS.length ? import.meta.dirname : undefined);
   const interrupted = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     Deno.addSignalListener(signal, () => interrupted.abort(signal));
   }
   const isTerminal = Deno.stderr.isTerminal();
-  const tell = (text: string) =>
+  const progress = (text: string) =>
     isTerminal ? void Deno.stderr.writeSync(new TextEncoder().encode(`\r\x1b[K${text}`)) : console.error(text);
   try {
-    const report = await meterFigures(asked, tell, interrupted.signal);
-    if (isTerminal) tell("");
+    const report = await runMeter(options, progress, interrupted.signal);
+    if (isTerminal) progress("");
     console.log(meterMarkdown(report));
     if (out !== undefined) await writeMeterReport(out, report);
-    if (json !== undefined) await Deno.writeTextFile(json, jsonOf(report));
+    if (json !== undefined) await Deno.writeTextFile(json, formatJson(report));
     return 0;
   } catch (error) {
-    if (isTerminal) tell("");
+    if (isTerminal) progress("");
     if (interrupted.signal.aborted) {
       console.error(
         `epochd-bench: interrupted by ${interrupted.signal.reason}; stopped all child processes and wrote no report`,

@@ -5,85 +5,89 @@
  */
 import { serverInfo } from "../../tests/support/envoy/admin.ts";
 import { argvOf, isAlive, processesWithArgument } from "../../tests/support/system/procfs.ts";
-import type { Mark } from "./results/blame.ts";
+import type { RestartRecord } from "./results/blame.ts";
 import { now } from "./held.ts";
 
-const LOOK_MS = 25;
-const LIVE_LIMIT_MS = 30_000;
+const POLL_MS = 25;
+const LIVE_TIMEOUT_MS = 30_000;
 /** How long after parent-shutdown-time to keep waiting for the parent Envoy to exit. */
-const GONE_LIMIT_MS = 15_000;
-const ADMIN_LIMIT_MS = 1_000;
+const EXIT_TIMEOUT_MS = 15_000;
+const ADMIN_TIMEOUT_MS = 1_000;
 
 /**
  * Returns the pids of running Envoys with this base id, excluding config validators and supervisors with the same flag.
  */
-export function envoysOf(baseId: number): number[] {
+export function findEnvoyPids(baseId: number): number[] {
   return processesWithArgument("--base-id", String(baseId)).filter((pid) => {
     const argv = argvOf(pid);
     return argv.includes("--restart-epoch") && !argv.includes("--mode");
   });
 }
 
-export interface Place {
+export interface EnvoyTarget {
   readonly baseId: number;
   readonly adminPort: number;
 }
 
 /** Waits until an Envoy is LIVE and returns its version. */
-export async function untilLive(place: Place, over: AbortSignal, ended: () => string | undefined): Promise<string> {
-  const deadlineMs = now() + LIVE_LIMIT_MS;
+export async function untilLive(
+  target: EnvoyTarget,
+  signal: AbortSignal,
+  exitReason: () => string | undefined,
+): Promise<string> {
+  const deadlineMs = now() + LIVE_TIMEOUT_MS;
   while (now() < deadlineMs) {
-    over.throwIfAborted();
-    const why = ended();
-    if (why !== undefined) throw new Error(`the supervisor exited before its Envoy was LIVE: ${why}`);
-    const live = await liveAmong(place, envoysOf(place.baseId));
+    signal.throwIfAborted();
+    const reason = exitReason();
+    if (reason !== undefined) throw new Error(`the supervisor exited before its Envoy was LIVE: ${reason}`);
+    const live = await queryLiveness(target, findEnvoyPids(target.baseId));
     if (live.kind === "live") return live.version;
     await pause();
   }
   throw new Error(
-    `no Envoy with base id ${place.baseId} became LIVE within ${LIVE_LIMIT_MS} ms: ${
-      ended() ?? "the supervisor is still running"
+    `no Envoy with base id ${target.baseId} became LIVE within ${LIVE_TIMEOUT_MS} ms: ${
+      exitReason() ?? "the supervisor is still running"
     }`,
   );
 }
 
 /** Calls `trigger`, then records when the new Envoy becomes LIVE and when all previous Envoys have exited. */
-export async function changeOver(
-  place: Place & { readonly parentShutdownTimeMs: number },
+export async function observeRestart(
+  target: EnvoyTarget & { readonly parentShutdownTimeMs: number },
   number: number,
   from: string,
   trigger: () => unknown,
-  over: AbortSignal,
-  ended: () => string | undefined,
-): Promise<Mark> {
-  const old = envoysOf(place.baseId);
+  signal: AbortSignal,
+  exitReason: () => string | undefined,
+): Promise<RestartRecord> {
+  const old = findEnvoyPids(target.baseId);
   const triggeredAtMs = now();
   await trigger();
   const seen = { number, triggeredAtMs, from };
   let goneAtMs: number | undefined;
   let live: Liveness = { kind: "unknown" };
   let notLiveAtMs = triggeredAtMs;
-  const look = () => {
+  const checkOldExited = () => {
     if (goneAtMs === undefined && !old.some(isAlive)) goneAtMs = now();
   };
   while (live.kind !== "live") {
-    over.throwIfAborted();
-    const isVain = ended() !== undefined && envoysOf(place.baseId).length === 0;
-    if (isVain || now() - triggeredAtMs > LIVE_LIMIT_MS) {
+    signal.throwIfAborted();
+    const isAllDead = exitReason() !== undefined && findEnvoyPids(target.baseId).length === 0;
+    if (isAllDead || now() - triggeredAtMs > LIVE_TIMEOUT_MS) {
       return { ...seen, kind: "failed", goneAtMs };
     }
-    look();
+    checkOldExited();
     const polledAtMs = now();
-    live = await liveAmong(place, envoysOf(place.baseId).filter((pid) => !old.includes(pid)));
+    live = await queryLiveness(target, findEnvoyPids(target.baseId).filter((pid) => !old.includes(pid)));
     if (live.kind === "not_live") notLiveAtMs = polledAtMs;
     if (live.kind !== "live") await pause();
   }
   const liveAtMs = now();
   const wasGone = goneAtMs !== undefined;
-  while (goneAtMs === undefined && now() - liveAtMs < place.parentShutdownTimeMs + GONE_LIMIT_MS) {
-    over.throwIfAborted();
+  while (goneAtMs === undefined && now() - liveAtMs < target.parentShutdownTimeMs + EXIT_TIMEOUT_MS) {
+    signal.throwIfAborted();
     await pause();
-    look();
+    checkOldExited();
   }
   const kind = wasGone ? "replaced" : "handoff";
   return { ...seen, kind, liveAtMs, notLiveAtMs, to: live.version, goneAtMs };
@@ -92,14 +96,14 @@ export async function changeOver(
 type Liveness = { readonly kind: "live"; readonly version: string } | { readonly kind: "not_live" | "unknown" };
 
 /** Queries the admin on a new connection. A LIVE response counts only if it comes from one of `pids`. */
-async function liveAmong({ adminPort }: Place, pids: readonly number[]): Promise<Liveness> {
+async function queryLiveness({ adminPort }: EnvoyTarget, pids: readonly number[]): Promise<Liveness> {
   if (pids.length === 0) return { kind: "not_live" };
   const epochs = pids.map((pid) => {
     const argv = argvOf(pid);
     return Number(argv[argv.indexOf("--restart-epoch") + 1]);
   });
   try {
-    const { state, epoch, version } = await serverInfo({ port: adminPort }, ADMIN_LIMIT_MS);
+    const { state, epoch, version } = await serverInfo({ port: adminPort }, ADMIN_TIMEOUT_MS);
     return state === "LIVE" && epochs.includes(epoch) ? { kind: "live", version } : { kind: "not_live" };
   } catch {
     // The admin interface is briefly down during a handoff.
@@ -108,5 +112,5 @@ async function liveAmong({ adminPort }: Place, pids: readonly number[]): Promise
 }
 
 function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+  return new Promise((resolve) => setTimeout(resolve, POLL_MS));
 }

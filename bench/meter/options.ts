@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 import { ENVOY_VERSIONS, type EnvoyVersion, NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import type { Scenario } from "./results/meter_report.ts";
-import { peerProblem, PLACEHOLDERS } from "./peer_command.ts";
+import { PLACEHOLDERS, validatePeerCommand } from "./peer_command.ts";
 
 export const SCENARIOS: readonly Scenario[] = ["restart", "upgrade", "roll", "stop"];
 
@@ -92,21 +92,21 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
   }
   const { values, positionals } = parsed;
   if (values.help) return "help";
-  const strange = positionals.find((name) => !(SCENARIOS as readonly string[]).includes(name));
-  if (strange !== undefined) return { error: `${strange}: unknown scenario, expected ${SCENARIOS.join(", ")}` };
+  const unknown = positionals.find((name) => !(SCENARIOS as readonly string[]).includes(name));
+  if (unknown !== undefined) return { error: `${unknown}: unknown scenario, expected ${SCENARIOS.join(", ")}` };
   const { envoy = DEFAULTS.envoy, program = DEFAULTS.program, peer, out, json } = values;
   if (!isVersion(envoy)) return { error: `--envoy ${envoy}: expected ${ENVOY_VERSIONS.join(", ")}` };
   if (program !== "dist" && program !== "source") return { error: `--program ${program}: expected dist or source` };
-  const problem = peer === undefined ? undefined : peerProblem(peer);
+  const problem = peer === undefined ? undefined : validatePeerCommand(peer);
   if (problem !== undefined) return { error: `--peer '${peer}': ${problem}, known are {${PLACEHOLDERS.join("}, {")}}` };
   const peerOnly = values["peer-only"] ?? false;
   if (peerOnly && peer === undefined) return { error: "--peer-only: requires --peer" };
   const numbers = {
-    handoffs: numberOf("handoffs", values.handoffs, DEFAULTS.handoffs, 1, 10_000),
-    rolls: numberOf("rolls", values.rolls, DEFAULTS.rolls, 1, 1_000),
-    requestsPerSecond: numberOf("rate", values.rate, DEFAULTS.requestsPerSecond, 50, 5_000),
-    drainS: numberOf("drain", values.drain, DEFAULTS.drainTimeMs / 1000, 1, 3_600),
-    parentShutdownS: numberOf(
+    handoffs: parseIntegerFlag("handoffs", values.handoffs, DEFAULTS.handoffs, 1, 10_000),
+    rolls: parseIntegerFlag("rolls", values.rolls, DEFAULTS.rolls, 1, 1_000),
+    requestsPerSecond: parseIntegerFlag("rate", values.rate, DEFAULTS.requestsPerSecond, 50, 5_000),
+    drainS: parseIntegerFlag("drain", values.drain, DEFAULTS.drainTimeMs / 1000, 1, 3_600),
+    parentShutdownS: parseIntegerFlag(
       "parent-shutdown",
       values["parent-shutdown"],
       DEFAULTS.parentShutdownTimeMs / 1000,
@@ -143,16 +143,14 @@ function isVersion(text: string): text is EnvoyVersion {
   return (ENVOY_VERSIONS as readonly string[]).includes(text);
 }
 
-function numberOf(
+function parseIntegerFlag(
   flag: string,
   text: string | undefined,
-  otherwise: number,
-  least: number,
-  most: number,
+  fallback: number,
+  min: number,
+  max: number,
 ): number | string {
-  if (text === undefined) return otherwise;
+  if (text === undefined) return fallback;
   const value = /^\d+$/.test(text) ? Number(text) : NaN;
-  return value >= least && value <= most
-    ? value
-    : `--${flag} ${text}: expected a whole number from ${least} to ${most}`;
+  return value >= min && value <= max ? value : `--${flag} ${text}: expected a whole number from ${min} to ${max}`;
 }

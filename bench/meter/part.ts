@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { atMost, type Figure, type Part } from "../support/report.ts";
+import { type Figure, figureWithLimit, type Part } from "../support/report.ts";
 import { meterMarkdown } from "./results/markdown.ts";
 import type { MeterReport, Scenario } from "./results/meter_report.ts";
 import { writeMeterReport } from "./main.ts";
-import { meterFigures } from "./run.ts";
+import { runMeter } from "./run.ts";
 
 const NAMES: Readonly<Record<Scenario, string>> = {
   restart: "in-place restarts",
@@ -16,24 +16,24 @@ const NAMES: Readonly<Record<Scenario, string>> = {
   stop: "a stop with drain",
 };
 
-export async function meterPart(tell: (text: string) => void, peer?: string): Promise<Part> {
+export async function runMeterBenchmark(progress: (text: string) => void, peer?: string): Promise<Part> {
   const interrupted = new AbortController();
   const end = () => interrupted.abort(new Error("interrupted"));
   // Handle signals, or Ctrl-C would exit the benchmark and leave the `--peer` supervisor running.
   for (const signal of ["SIGINT", "SIGTERM"] as const) Deno.addSignalListener(signal, end);
-  const report = await meterFigures({ peer }, tell, interrupted.signal)
+  const report = await runMeter({ peer }, progress, interrupted.signal)
     .finally(() => (["SIGINT", "SIGTERM"] as const).forEach((signal) => Deno.removeSignalListener(signal, end)));
   // Also write the meter's own report, which contains the plots and their data.
   await writeMeterReport(import.meta.dirname!, report);
-  return { figures: figuresOf(report), section: meterMarkdown(report, { level: 2, plots: "meter/" }) };
+  return { figures: toFigures(report), section: meterMarkdown(report, { level: 2, plots: "meter/" }) };
 }
 
-export function figuresOf({ scenarios }: MeterReport): Figure[] {
+export function toFigures({ scenarios }: MeterReport): Figure[] {
   // Only epochd has to meet a limit. Another supervisor's results appear in the tables only.
   return scenarios.filter(({ key }) => key === "epochd").map(({ scenario, rows, drops, marks, load, problem }) => {
     const changes = marks.filter(({ kind }) => kind !== "failed").length;
     const sent = rows.reduce((sum, row) => sum + row.sent, 0);
-    return atMost({
+    return figureWithLimit({
       name: `dropped in ${scenario === "stop" ? "" : `${changes} `}${NAMES[scenario]}, compiled`,
       how:
         `of ${sent} requests, messages and streams from ${rows.length - 1} kinds of long-lived clients and a load of ` +

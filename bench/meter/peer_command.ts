@@ -4,7 +4,7 @@
  * @module
  */
 
-export interface PeerPlace {
+export interface PlaceholderValues {
   readonly envoyPath: string;
   readonly bootstrapPath: string;
   readonly baseId: number;
@@ -20,7 +20,7 @@ type Placeholder = typeof PLACEHOLDERS[number];
  * Returns an error message if the `--peer` command is empty or has an unknown placeholder, and undefined if it is
  * valid.
  */
-export function peerProblem(command: string): string | undefined {
+export function validatePeerCommand(command: string): string | undefined {
   if (command.trim() === "") return "an empty command";
   const known: readonly string[] = PLACEHOLDERS;
   const unknown = [...command.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!).find((name) => !known.includes(name));
@@ -32,22 +32,22 @@ export function peerProblem(command: string): string | undefined {
  * supervisors that run a start script: METER_ENVOY, METER_BOOTSTRAP, METER_BASE_ID, METER_DRAIN_S and
  * METER_PARENT_SHUTDOWN_S.
  */
-export function peerCommand(
+export function expandPeerCommand(
   command: string,
-  place: PeerPlace,
+  inputs: PlaceholderValues,
 ): { readonly line: string; readonly environment: Readonly<Record<string, string>> } {
   const values: Readonly<Record<Placeholder, string>> = {
-    envoy: place.envoyPath,
-    bootstrap: place.bootstrapPath,
-    base_id: String(place.baseId),
-    drain_s: String(place.drainTimeMs / 1000),
-    parent_shutdown_s: String(place.parentShutdownTimeMs / 1000),
+    envoy: inputs.envoyPath,
+    bootstrap: inputs.bootstrapPath,
+    base_id: String(inputs.baseId),
+    drain_s: String(inputs.drainTimeMs / 1000),
+    parent_shutdown_s: String(inputs.parentShutdownTimeMs / 1000),
   };
-  const line = command.replaceAll(/\{(\w+)\}/g, (_, name: Placeholder) => quoted(values[name]));
+  const line = command.replaceAll(/\{(\w+)\}/g, (_, name: Placeholder) => shellQuote(values[name]));
   const environment = Object.entries(values).map(([name, value]) => [`METER_${name.toUpperCase()}`, value]);
   return { line, environment: Object.fromEntries(environment) };
 }
 
-function quoted(text: string): string {
+function shellQuote(text: string): string {
   return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }

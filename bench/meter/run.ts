@@ -1,26 +1,33 @@
 import { compile } from "../../tools/compile.ts";
-import { obstacles } from "./crowd.ts";
+import { unavailableProtocols } from "./crowd.ts";
 import type { MeterReport, ScenarioReport } from "./results/meter_report.ts";
 import { DEFAULTS, type MeterOptions } from "./options.ts";
 import { PROTOCOLS } from "./protocols.ts";
-import { restart, roll, type ScenarioOptions, sessionMsOf, stop, upgrade } from "./scenarios.ts";
+import {
+  runRestartScenario,
+  runRollScenario,
+  runStopScenario,
+  runUpgradeScenario,
+  type ScenarioOptions,
+  sessionLengthMs,
+} from "./scenarios.ts";
 import { epochdSubject, peerSubject } from "./subject.ts";
 
 /**
  * Runs the selected scenarios in sequence, for epochd and for the `--peer` supervisor if there is one. Aborting `over`
  * stops all processes and rejects the promise with the abort reason.
  */
-export async function meterFigures(
+export async function runMeter(
   options: Partial<MeterOptions>,
-  tell: (text: string) => void,
+  progress: (text: string) => void,
   over: AbortSignal = new AbortController().signal,
 ): Promise<MeterReport> {
-  const asked = { ...DEFAULTS, ...options };
-  const { scenarios, envoy, peer, peerOnly, handoffs, rolls, requestsPerSecond, program } = asked;
-  const { drainTimeMs, parentShutdownTimeMs } = asked;
+  const resolved = { ...DEFAULTS, ...options };
+  const { scenarios, envoy, peer, peerOnly, handoffs, rolls, requestsPerSecond, program } = resolved;
+  const { drainTimeMs, parentShutdownTimeMs } = resolved;
   if (program === "dist" && !peerOnly) await compile();
   const bounds = { drainTimeMs, parentShutdownTimeMs };
-  const each: ScenarioOptions = { envoy, handoffs, rolls, bounds, requestsPerSecond, program, over, tell };
+  const each: ScenarioOptions = { envoy, handoffs, rolls, bounds, requestsPerSecond, program, over, progress };
   const subjects = [
     ...(peerOnly ? [] : [await epochdSubject(program)]),
     ...(peer === undefined ? [] : [peerSubject(peer)]),
@@ -30,17 +37,17 @@ export async function meterFigures(
     for (const subject of subjects) {
       switch (scenario) {
         case "restart":
-          reports.push(await restart(subject, each));
+          reports.push(await runRestartScenario(subject, each));
           break;
         case "upgrade":
-          reports.push(await upgrade(subject, each));
+          reports.push(await runUpgradeScenario(subject, each));
           break;
         case "roll":
           // Only epochd can roll, because a `--peer` command line does not describe how two instances would coordinate.
-          if (subject.key === "epochd") reports.push(await roll(subject, each));
+          if (subject.key === "epochd") reports.push(await runRollScenario(subject, each));
           break;
         case "stop":
-          reports.push(await stop(subject, each));
+          reports.push(await runStopScenario(subject, each));
           break;
       }
     }
@@ -50,8 +57,8 @@ export async function meterFigures(
     bounds,
     peer,
     requestsPerSecond,
-    sessionMs: sessionMsOf(bounds),
-    missing: [...obstacles()].map(([protocol, why]) => ({ title: PROTOCOLS[protocol].title, why })),
+    sessionMs: sessionLengthMs(bounds),
+    missing: [...unavailableProtocols()].map(([protocol, why]) => ({ title: PROTOCOLS[protocol].title, why })),
     scenarios: reports,
   };
 }

@@ -10,12 +10,12 @@ import { freePorts } from "../../tests/support/ports.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
 import { startUpstream } from "../../tests/support/traffic/upstream.ts";
 import { type MeterPorts, writeMeterBootstrap } from "./bootstrap.ts";
-import type { Site } from "./held.ts";
+import type { Endpoints } from "./held.ts";
 import { startGrpcUpstream, startTcpEcho, startUdpEcho } from "./upstreams.ts";
 
-export interface Stage extends AsyncDisposable {
+export interface MeterFixture extends AsyncDisposable {
   readonly directory: TempDir;
-  readonly site: Site;
+  readonly endpoints: Endpoints;
   readonly adminPort: number;
   readonly baseId: number;
   readonly bootstrapPath: string;
@@ -37,7 +37,7 @@ const NAMES = [
   "udpUpstream",
 ] as const satisfies readonly (keyof MeterPorts)[];
 
-export async function openStage(version: EnvoyVersion): Promise<Stage> {
+export async function createMeterFixture(version: EnvoyVersion): Promise<MeterFixture> {
   const free = freePorts(NAMES.length);
   const ports = Object.fromEntries(NAMES.map((name, at) => [name, free[at]!])) as Record<keyof MeterPorts, number>;
   const baseId = freeBaseId();
@@ -59,11 +59,11 @@ export async function openStage(version: EnvoyVersion): Promise<Stage> {
   install(version);
   const { http, tls, quic, tcp, udp } = ports;
   const authority = Deno.readTextFileSync(authorityPath);
-  const site = { hostname: "127.0.0.1", http, tls, quic, tcp, udp, authority, authorityPath };
+  const endpoints = { hostname: "127.0.0.1", http, tls, quic, tcp, udp, authority, authorityPath };
   const everything = opened.move();
   return {
     directory,
-    site,
+    endpoints,
     adminPort: ports.admin,
     baseId,
     bootstrapPath,

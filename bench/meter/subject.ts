@@ -6,44 +6,49 @@
 import { type Epochd, type Program, runEpochd, startEpochd } from "../../tests/support/epochd.ts";
 import { isAlive } from "../../tests/support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
-import type { Bounds } from "./results/blame.ts";
-import { envoysOf } from "./observer.ts";
-import { peerCommand } from "./peer_command.ts";
-import type { Stage } from "./stage.ts";
+import type { DrainTimes } from "./results/blame.ts";
+import { findEnvoyPids } from "./observer.ts";
+import { expandPeerCommand } from "./peer_command.ts";
+import type { MeterFixture } from "./stage.ts";
 
 /** A running supervisor. Disposing of it terminates the supervisor and every Envoy with its base id. */
-export interface Supervised extends AsyncDisposable {
+export interface RunningSupervisor extends AsyncDisposable {
   signal(signal: Deno.Signal): void;
   readonly exit: Promise<unknown>;
   /** Returns the supervisor's exit status and last log lines, or undefined while it is running. */
-  readonly ended: () => string | undefined;
+  readonly exitReason: () => string | undefined;
 }
 
-export interface Subject {
+export interface SupervisorUnderTest {
   readonly name: string;
   /** Short identifier of the supervisor in reports and file names. */
   readonly key: string;
-  start(stage: Stage, bounds: Bounds): Supervised;
+  start(fixture: MeterFixture, bounds: DrainTimes): RunningSupervisor;
 }
 
-export async function epochdSubject(program: Program): Promise<Subject> {
+export async function epochdSubject(program: Program): Promise<SupervisorUnderTest> {
   const name = (await runEpochd(["--version"], program)).stdout.trim();
   return {
     name,
     key: "epochd",
-    start: (stage, bounds) => asSupervised(startOne(stage, bounds, program, stage.directory, ["--no-watch-config"])),
+    start: (fixture, bounds) =>
+      toRunningSupervisor(startEpochdInstance(fixture, bounds, program, fixture.directory, ["--no-watch-config"])),
   };
 }
 
 /**
  * Starts an epochd in cross-pod mode. All such instances share a state directory and base id, like pods on one node.
  */
-export function startPod(stage: Stage, bounds: Bounds, program: Program): Supervised & { readonly log: Epochd["log"] } {
+export function startPod(
+  fixture: MeterFixture,
+  bounds: DrainTimes,
+  program: Program,
+): RunningSupervisor & { readonly log: Epochd["log"] } {
   const directory = tempDir();
-  const state = stage.directory.at("state");
+  const state = fixture.directory.at("state");
   const flags = ["--cross-pod", "--state-dir", state, "--when-superseded", "wait", "--no-watch-config"];
-  const epochd = startOne(stage, bounds, program, directory, flags);
-  const supervised = asSupervised(epochd);
+  const epochd = startEpochdInstance(fixture, bounds, program, directory, flags);
+  const supervised = toRunningSupervisor(epochd);
   return {
     ...supervised,
     log: epochd.log,
@@ -54,11 +59,17 @@ export function startPod(stage: Stage, bounds: Bounds, program: Program): Superv
   };
 }
 
-function startOne(stage: Stage, bounds: Bounds, program: Program, directory: TempDir, flags: string[]): Epochd {
+function startEpochdInstance(
+  fixture: MeterFixture,
+  bounds: DrainTimes,
+  program: Program,
+  directory: TempDir,
+  flags: string[],
+): Epochd {
   return startEpochd({
-    envoyPath: stage.envoyPath,
-    bootstrapPath: stage.bootstrapPath,
-    baseId: stage.baseId,
+    envoyPath: fixture.envoyPath,
+    bootstrapPath: fixture.bootstrapPath,
+    baseId: fixture.baseId,
     directory,
     program,
     // Use the default concurrency, as the `--peer` supervisor does, so that the results are comparable.
@@ -68,26 +79,26 @@ function startOne(stage: Stage, bounds: Bounds, program: Program, directory: Tem
   });
 }
 
-function asSupervised(epochd: Epochd): Supervised {
-  let why: string | undefined;
-  epochd.exit.then(({ code }) => why = `exit code ${code}\n${epochd.log.tail(20)}`);
+function toRunningSupervisor(epochd: Epochd): RunningSupervisor {
+  let reason: string | undefined;
+  epochd.exit.then(({ code }) => reason = `exit code ${code}\n${epochd.log.tail(20)}`);
   return {
     signal: (signal) => epochd.signal(signal),
     exit: epochd.exit,
-    ended: () => why,
+    exitReason: () => reason,
     [Symbol.asyncDispose]: () => epochd[Symbol.asyncDispose](),
   };
 }
 
 /** Describes the supervisor that `command` starts. See peer_command.ts for the placeholders that it may contain. */
-export function peerSubject(command: string): Subject {
+export function peerSubject(command: string): SupervisorUnderTest {
   return {
     name: "peer",
     key: "peer",
-    start(stage, bounds) {
-      const { baseId, envoyPath, bootstrapPath } = stage;
-      const { line, environment } = peerCommand(command, { baseId, envoyPath, bootstrapPath, ...bounds });
-      const log = stage.directory.at("peer.log");
+    start(fixture, bounds) {
+      const { baseId, envoyPath, bootstrapPath } = fixture;
+      const { line, environment } = expandPeerCommand(command, { baseId, envoyPath, bootstrapPath, ...bounds });
+      const log = fixture.directory.at("peer.log");
       // Use `exec` so that signals reach the supervisor rather than the shell. Log to a file, because a pipe could
       // block.
       const child = new Deno.Command("/bin/sh", {
@@ -98,24 +109,24 @@ export function peerSubject(command: string): Subject {
         stderr: "null",
         detached: true,
       }).spawn();
-      let why: string | undefined;
+      let reason: string | undefined;
       const exit = child.status.then(({ code, signal }) => {
         const tail = Deno.readTextFileSync(log).trimEnd().split("\n").slice(-10).join("\n");
-        why = `${signal ?? `exit code ${code}`}\n${tail}`;
+        reason = `${signal ?? `exit code ${code}`}\n${tail}`;
       });
       const signal = (name: Deno.Signal) => {
-        if (why === undefined) child.kill(name);
+        if (reason === undefined) child.kill(name);
       };
       return {
         signal,
         exit,
-        ended: () => why,
+        exitReason: () => reason,
         async [Symbol.asyncDispose]() {
           signal("SIGTERM");
           const timer = setTimeout(() => signal("SIGKILL"), 10_000);
           await exit;
           clearTimeout(timer);
-          await endEnvoys(stage.baseId);
+          await killLeftoverEnvoys(fixture.baseId);
         },
       };
     },
@@ -123,12 +134,12 @@ export function peerSubject(command: string): Subject {
 }
 
 /** Waits for Envoys that another supervisor left behind to exit, and kills them after 2 s. */
-async function endEnvoys(baseId: number): Promise<void> {
-  for (let looks = 0; looks < 200; looks++) {
-    const left = envoysOf(baseId).filter(isAlive);
+async function killLeftoverEnvoys(baseId: number): Promise<void> {
+  for (let polls = 0; polls < 200; polls++) {
+    const left = findEnvoyPids(baseId).filter(isAlive);
     if (left.length === 0) return;
     // Wait first, because they may already be exiting on a signal from the supervisor.
-    if (looks > 40) { for (const pid of left) Deno.kill(pid, "SIGKILL"); }
+    if (polls > 40) { for (const pid of left) Deno.kill(pid, "SIGKILL"); }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }

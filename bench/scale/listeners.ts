@@ -11,10 +11,10 @@ import type { LogEvent } from "../../tests/support/log_lines.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
-import { bareEnvoy } from "../handoffs.ts";
-import { atMost, type Figure } from "../support/report.ts";
+import { startBareRunner } from "../handoffs.ts";
+import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
-import { heldBy } from "./seen.ts";
+import { readResourceUsage } from "./seen.ts";
 
 const SCALES = [
   { count: 1, form: "yaml" },
@@ -28,7 +28,7 @@ const ROUNDS = 3;
 const RATIO = 1.15;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-interface Seen {
+interface ScaleResult {
   readonly scale: Scale;
   readonly bytes: number;
   readonly bareMs: number;
@@ -40,13 +40,13 @@ interface Seen {
   readonly failed: number;
 }
 
-export async function listenerFigures(tell: (text: string) => void): Promise<Figure[]> {
-  const seen: Seen[] = [];
-  for (const scale of SCALES) seen.push(await measure(scale, tell));
-  const most = seen.find(({ scale }) => scale.count === 1_000 && scale.form === "yaml")!;
-  const failed = seen.reduce((sum, one) => sum + one.failed, 0);
+export async function listenerFigures(progress: (text: string) => void): Promise<Figure[]> {
+  const results: ScaleResult[] = [];
+  for (const scale of SCALES) results.push(await measureScale(scale, progress));
+  const most = results.find(({ scale }) => scale.count === 1_000 && scale.form === "yaml")!;
+  const failed = results.reduce((sum, one) => sum + one.failed, 0);
   return [
-    atMost({
+    figureWithLimit({
       name: `SIGHUP to LIVE with ${most.scale.count} listeners, compiled`,
       how:
         "from the signal until epochd logs LIVE, compared with interleaved hot restarts of a bare Envoy with as many listeners; " +
@@ -69,7 +69,7 @@ export async function listenerFigures(tell: (text: string) => void): Promise<Fig
           "requests",
           "failed",
         ],
-        ...seen.map((one) => [
+        ...results.map((one) => [
           one.scale.count,
           `${one.scale.form}, ${round(one.bytes / 1000)} kB`,
           `${round(one.bareMs)} ms`,
@@ -82,7 +82,7 @@ export async function listenerFigures(tell: (text: string) => void): Promise<Fig
         ]),
       ],
     }, RATIO),
-    atMost({
+    figureWithLimit({
       name: "failed requests with 1, 100 and 1,000 listeners",
       how: `200 requests a second across ${2 * ROUNDS} handoffs of each`,
       unit: "requests",
@@ -92,19 +92,19 @@ export async function listenerFigures(tell: (text: string) => void): Promise<Fig
   ];
 }
 
-async function measure(scale: Scale, tell: (text: string) => void): Promise<Seen> {
+async function measureScale(scale: Scale, progress: (text: string) => void): Promise<ScaleResult> {
   await using directory = tempDir();
   const { count, form } = scale;
-  const options = many(count);
+  const options = optionsWithListeners(count);
   const bootstrapPath = writeBootstrap(directory.at(`envoy.${form}`), options);
-  await using bare = await bareEnvoy(many(count), TIMES);
+  await using bare = await startBareRunner(optionsWithListeners(count), TIMES);
   await using epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory, program: "dist", ...TIMES });
   await epochd.waitForEvent("epoch_live", undefined, { timeoutMs: 60_000 });
   await using traffic = startTraffic({ port: options.listenPort, requestsPerSecond: 200 });
   const took = { bare: [] as number[], hup: [] as number[], preflight: [] as number[], edit: [] as number[] };
   let rssAnonMb = 0;
   for (let number = 1; number <= 2 * ROUNDS; number++) {
-    tell(`${count} listeners (${form}), handoff ${number} of ${2 * ROUNDS}`);
+    progress(`${count} listeners (${form}), handoff ${number} of ${2 * ROUNDS}`);
     const isEdit = number % 2 === 0;
     if (!isEdit) took.bare.push(await bare.next());
     const beganMs = performance.now();
@@ -117,7 +117,7 @@ async function measure(scale: Scale, tell: (text: string) => void): Promise<Seen
     if (isEdit) {
       took.preflight.push(Number(epochd.log.events.findLast(({ event }) => event === "preflight_passed")?.tookMs));
     }
-    rssAnonMb = Math.max(rssAnonMb, heldBy(epochd.pid).rssAnonMb);
+    rssAnonMb = Math.max(rssAnonMb, readResourceUsage(epochd.pid).rssAnonMb);
     await epochd.waitForEvent("handoff_done", same, { timeoutMs: 60_000 });
   }
   const { requests, failed } = await traffic.stop();
@@ -135,7 +135,7 @@ async function measure(scale: Scale, tell: (text: string) => void): Promise<Seen
 }
 
 /** Returns bootstrap options with `count` listeners. They are deep-copied so that the YAML contains no aliases. */
-function many(count: number): BootstrapOptions {
+function optionsWithListeners(count: number): BootstrapOptions {
   const [listenPort, adminPort, ...extraListenPorts] = freePorts(count + 1) as [number, number, ...number[]];
   const change = (bootstrap: Json) => {
     bootstrap.static_resources = JSON.parse(JSON.stringify(bootstrap.static_resources));

@@ -29,7 +29,7 @@ export interface Phases {
 export const PHASES = ["turn", "preflight", "fork", "exec", "initialising", "live", "drain", "end"] as const;
 
 /** Returns the phase durations of a handoff, or undefined if a required log line is missing. */
-export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number): Phases | undefined {
+export function readHandoffPhases(epochd: Epochd, handoff: number, triggeredAtMs: number): Phases | undefined {
   const { events, envoyLines } = epochd.log;
   const began = events.find((event) => event.event === "handoff_began" && event.handoff === handoff);
   if (began === undefined) return undefined;
@@ -39,7 +39,7 @@ export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number)
     return found === undefined ? NaN : Date.parse(String(found.time));
   };
   const [from, to] = [Number(began.from), Number(began.to)];
-  const envoy = envoyWords(envoyLines.filter((line) => line.includes(`[epoch ${to}]`)));
+  const envoy = envoyStartupTimes(envoyLines.filter((line) => line.includes(`[epoch ${to}]`)));
   const parent = envoyLines.findLast((line) =>
     line.includes(`[epoch ${from}]`) && line.includes("caught ENVOY_SIGTERM")
   );
@@ -51,7 +51,7 @@ export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number)
     envoy.firstAtMs,
     envoy.loopAtMs,
     at("epoch_live", ({ epoch }) => epoch === to),
-    timeOf(parent ?? ""),
+    parseEnvoyLogTime(parent ?? ""),
     at("epoch_exited", ({ epoch }) => epoch === from),
   ];
   if (times.some(Number.isNaN)) return undefined;
@@ -61,20 +61,20 @@ export function phasesOf(epochd: Epochd, handoff: number, triggeredAtMs: number)
 }
 
 /** Returns the Unix times in milliseconds of Envoy's first log line and of the start of its main loop. */
-export function envoyWords(lines: readonly string[]): { readonly firstAtMs: number; readonly loopAtMs: number } {
+export function envoyStartupTimes(lines: readonly string[]): { readonly firstAtMs: number; readonly loopAtMs: number } {
   return {
-    firstAtMs: timeOf(lines.find((line) => line.includes("initializing epoch")) ?? ""),
-    loopAtMs: timeOf(lines.find((line) => line.includes("starting main dispatch loop")) ?? ""),
+    firstAtMs: parseEnvoyLogTime(lines.find((line) => line.includes("initializing epoch")) ?? ""),
+    loopAtMs: parseEnvoyLogTime(lines.find((line) => line.includes("starting main dispatch loop")) ?? ""),
   };
 }
 
 /** Parses the timestamp of an Envoy log line, which is in local time without a zone. Returns NaN if there is none. */
-function timeOf(line: string): number {
+function parseEnvoyLogTime(line: string): number {
   const match = /^\[(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3})\]/.exec(line);
   return match === null ? NaN : new Date(`${match[1]}T${match[2]}`).getTime();
 }
 
-export interface Held {
+export interface ResourceUsage {
   readonly rssAnonMb: number;
   /** Proportional set size from /proc/PID/smaps_rollup, which includes the process's share of shared pages. */
   readonly pssMb: number;
@@ -82,7 +82,7 @@ export interface Held {
 }
 
 /** Reads a process's memory and CPU use. Returns zeros if it has exited. */
-export function heldBy(pid: number): Held {
+export function readResourceUsage(pid: number): ResourceUsage {
   try {
     const pss = /^Pss:\s+(\d+) kB/m.exec(Deno.readTextFileSync(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0;
     return { rssAnonMb: rssAnonBytes(pid) / 1e6, pssMb: Number(pss) * 1024 / 1e6, cpuMs: cpuMs(pid) };

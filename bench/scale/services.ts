@@ -11,11 +11,11 @@ import { startEpochd } from "../../tests/support/epochd.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
-import { bareEnvoy } from "../handoffs.ts";
+import { startBareRunner } from "../handoffs.ts";
 import { pause } from "../support/observe.ts";
-import { atMost, type Figure } from "../support/report.ts";
+import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round, spread } from "../support/sample.ts";
-import { heldBy } from "./seen.ts";
+import { readResourceUsage } from "./seen.ts";
 
 const SERVICES = 10;
 const ROUNDS = 3;
@@ -25,7 +25,7 @@ const IDLE_MS = 6_000;
 /** Memory limit: the allowance for one service plus that for each additional service. */
 const RSS_MB = 32 + 3 * (SERVICES - 1);
 
-export async function serviceFigures(tell: (text: string) => void): Promise<Figure[]> {
+export async function serviceFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const services = Array.from({ length: SERVICES }, (_, at) => {
     const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -46,7 +46,7 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
   }]);
   const configPath = directory.write("epochd.yaml", stringify({ services: Object.fromEntries(fields) }));
   await using bares = new AsyncDisposableStack();
-  const bare = await Promise.all(services.map(async () => bares.use(await bareEnvoy())));
+  const bare = await Promise.all(services.map(async () => bares.use(await startBareRunner())));
   const [first] = services as [typeof services[number]];
   await using epochd = startEpochd({
     envoyPath: envoyPath(),
@@ -57,11 +57,11 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
     program: "dist",
   });
   for (const { name } of services) await epochd.waitForEvent("epoch_live", ({ service }) => service === name);
-  tell(`${SERVICES} services, idle`);
+  progress(`${SERVICES} services, idle`);
   await pause(SETTLE_MS);
-  const before = heldBy(epochd.pid);
+  const before = readResourceUsage(epochd.pid);
   await pause(IDLE_MS);
-  const idle = heldBy(epochd.pid);
+  const idle = readResourceUsage(epochd.pid);
   const idlePercent = 100 * (idle.cpuMs - before.cpuMs) / IDLE_MS;
   await using flowing = new AsyncDisposableStack();
   const traffics = services.map(({ listenPort }) =>
@@ -69,7 +69,7 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
   );
   const took = { own: [] as number[], bare: [] as number[], least: [] as number[] };
   for (let number = 1; number <= ROUNDS; number++) {
-    tell(`${SERVICES} services in parallel, round ${number} of ${ROUNDS}`);
+    progress(`${SERVICES} services in parallel, round ${number} of ${ROUNDS}`);
     took.bare.push(Math.max(...await Promise.all(bare.map((one) => one.next()))));
     const beganMs = Date.now();
     epochd.signal("SIGHUP");
@@ -92,9 +92,9 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
   const reports = await Promise.all(traffics.map((traffic) => traffic.stop()));
   const failed = reports.reduce((sum, report) => sum + report.failed, 0);
   const requests = reports.reduce((sum, report) => sum + report.requests, 0);
-  const most = heldBy(epochd.pid);
+  const most = readResourceUsage(epochd.pid);
   return [
-    atMost({
+    figureWithLimit({
       name: `SIGHUP to the last LIVE of ${SERVICES} services in one supervisor, compiled`,
       how: `compared with interleaved parallel hot restarts of as many bare Envoys: ${round(median(took.bare))} ms`,
       unit: "x",
@@ -106,14 +106,14 @@ export async function serviceFigures(tell: (text: string) => void): Promise<Figu
         } ms; bare ${took.bare.map((ms) => round(ms, 0)).join(", ")} ms`,
       ],
     }, RATIO),
-    atMost({
+    figureWithLimit({
       name: `failed requests in ${ROUNDS} parallel hot restarts of ${SERVICES} services`,
       how: `${requests} requests across all services`,
       unit: "requests",
       value: failed,
       bound: "0",
     }, 0),
-    atMost({
+    figureWithLimit({
       name: `RssAnon of epochd with ${SERVICES} services, compiled`,
       how: `when idle, and after ${ROUNDS} hot restarts of all services`,
       unit: "MB",

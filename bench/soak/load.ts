@@ -8,17 +8,17 @@ import { LatencyHistogram, type LatencySummary } from "../../tests/support/traff
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 import { startTraffic, type TrafficReport } from "../../tests/support/traffic/traffic.ts";
 import { pause } from "../../tests/support/until.ts";
-import { requestExcuse, streamExcuse } from "./excuse.ts";
+import { requestExemption, streamExemption } from "./excuse.ts";
 import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./stage.ts";
-import { watchStandstills } from "./standstill.ts";
+import { monitorStalls } from "./standstill.ts";
 
 /** Stream length. Streams often span a handoff, but finish well before parent-shutdown-time would close them. */
 const STREAM = { chunks: 12, everyMs: 100 };
 const STREAMS = 3;
 /** Request timeout. It is long, so that a machine that stalls for several seconds does not cause failures. */
-const PATIENCE_MS = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 const TIMES = { drainMs: DRAIN_MS, parentShutdownMs: PARENT_SHUTDOWN_MS };
-const KEPT = 20;
+const KEPT_FAILURES = 20;
 
 export interface LoadReport {
   readonly traffic: TrafficReport;
@@ -42,10 +42,10 @@ export interface Load extends AsyncDisposable {
 }
 
 export function startLoad(port: number, requestsPerSecond: number): Load {
-  const standstills = watchStandstills();
+  const standstills = monitorStalls();
   const counts = { requestsFailed: 0, streamsComplete: 0, streamsBroken: 0, excused: 0 };
   const [failures, excuses]: [string[], string[]] = [[], []];
-  const keep = (list: string[], text: string) => void (list.length < KEPT && list.push(text));
+  const keep = (list: string[], text: string) => void (list.length < KEPT_FAILURES && list.push(text));
   const count = (what: "requestsFailed" | "streamsBroken", text: string, excuse: string | undefined) => {
     counts[excuse === undefined ? what : "excused"]++;
     if (excuse === undefined) keep(failures, text);
@@ -58,10 +58,10 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
     requestsPerSecond,
     newConnectionClients: 4,
     keepAliveClients: 4,
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: REQUEST_TIMEOUT_MS,
     onResponse: (ms) => latest.add(ms),
     onFailure: (failure) =>
-      count("requestsFailed", textOf(failure), requestExcuse(failure, standstills.recentMs(), TIMES)),
+      count("requestsFailed", formatFailure(failure), requestExemption(failure, standstills.recentMs(), TIMES)),
   });
 
   const held = new Set<HeldStream>();
@@ -69,7 +69,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
   const runStream = async () => {
     while (!stopping) {
       const openedMs = performance.now();
-      const stream = holdStream({ target: { port }, ...STREAM, stallMs: PATIENCE_MS });
+      const stream = holdStream({ target: { port }, ...STREAM, stallMs: REQUEST_TIMEOUT_MS });
       held.add(stream);
       const outcome = await stream.outcome;
       held.delete(stream);
@@ -77,13 +77,13 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
       if (outcome.kind !== "broken") continue;
       const lastedMs = performance.now() - openedMs;
       const text = `stream after ${Math.round(lastedMs)} ms: ${outcome.detail}`;
-      count("streamsBroken", text, streamExcuse(outcome.detail, lastedMs, TIMES));
+      count("streamsBroken", text, streamExemption(outcome.detail, lastedMs, TIMES));
       await pause(100);
     }
   };
   const streams = Array.from({ length: STREAMS }, runStream);
 
-  const reportOf = (of: TrafficReport): LoadReport => ({
+  const toLoadReport = (of: TrafficReport): LoadReport => ({
     traffic: of,
     ...counts,
     failures: [...failures],
@@ -98,10 +98,10 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
       const report = await traffic.stop();
       await Promise.all(streams);
       standstills[Symbol.dispose]();
-      return reportOf(report);
+      return toLoadReport(report);
     })();
   return {
-    report: () => reportOf(traffic.snapshot()),
+    report: () => toLoadReport(traffic.snapshot()),
     window() {
       const summary = latest.summary();
       latest = new LatencyHistogram();
@@ -112,6 +112,6 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
   };
 }
 
-function textOf({ atMs, client, detail }: TrafficFailure): string {
+function formatFailure({ atMs, client, detail }: TrafficFailure): string {
   return `${client} at ${atMs} ms: ${detail}`;
 }

@@ -9,7 +9,7 @@ import { round } from "../support/sample.ts";
 import type { LoadReport } from "./load.ts";
 import type { SoakOptions } from "./options.ts";
 import { plot } from "./plot.ts";
-import { type HandoffRecord, type Sample, tallyByTrigger, thin, type Trend, trend } from "./tally.ts";
+import { downsample, type HandoffRecord, type Sample, tallyByTrigger, type Trend, trend } from "./tally.ts";
 
 export interface Soak {
   readonly options: Omit<SoakOptions, "output">;
@@ -31,7 +31,7 @@ export interface Soak {
 const KEPT_SAMPLES = 400;
 
 /** Returns the reasons why the soak test failed, or an empty list if it passed. */
-export function faults({ load, handoffs, exit, partial }: Soak): string[] {
+export function failureReasons({ load, handoffs, exit, partial }: Soak): string[] {
   const bad = handoffs.filter(({ outcome }) => outcome !== "done").length;
   return [
     ...(load.requestsFailed > 0 ? [`${load.requestsFailed} requests failed`] : []),
@@ -46,7 +46,7 @@ export async function writeSoak(directory: string, soak: Soak): Promise<void> {
   await Deno.mkdir(directory, { recursive: true });
   const { samples, handoffs, load, ...rest } = soak;
   const { durationMs, requests, reconnects, idleCloses, latency, longestGapMs, epochs, failuresByKind } = load.traffic;
-  const kept = thin(samples, KEPT_SAMPLES, ({ maxMs }) => maxMs);
+  const kept = downsample(samples, KEPT_SAMPLES, ({ maxMs }) => maxMs);
   const columns = Object.keys(kept[0] ?? {}) as (keyof Sample)[];
   const json = {
     ...rest,
@@ -57,24 +57,24 @@ export async function writeSoak(directory: string, soak: Soak): Promise<void> {
         epochsAnswered: epochs.length,
       },
     },
-    faults: faults(soak),
+    faults: failureReasons(soak),
     byTrigger: tallyByTrigger(handoffs),
     notDone: handoffs.filter(({ outcome }) => outcome !== "done"),
-    held: Object.fromEntries(HELD.map(({ key, value }) => [key, trend(samples, value)])),
+    held: Object.fromEntries(RESOURCES.map(({ key, value }) => [key, trend(samples, value)])),
     series: { columns, rows: kept.map((sample) => columns.map((column) => sample[column])) },
   };
-  await replace(join(directory, "soak.json"), JSON.stringify(json, null, 1).replaceAll(/\n {3,}/g, " ") + "\n");
-  await replace(join(directory, "soak.svg"), picture(kept));
-  await replace(join(directory, "soak.md"), toMarkdown(soak));
+  await writeAtomically(join(directory, "soak.json"), JSON.stringify(json, null, 1).replaceAll(/\n {3,}/g, " ") + "\n");
+  await writeAtomically(join(directory, "soak.svg"), plotSamples(kept));
+  await writeAtomically(join(directory, "soak.md"), toMarkdown(soak));
 }
 
 /** Writes a file atomically, because the reports are rewritten repeatedly while the soak test runs. */
-async function replace(path: string, text: string): Promise<void> {
+async function writeAtomically(path: string, text: string): Promise<void> {
   await Deno.writeTextFile(`${path}.new`, text);
   await Deno.rename(`${path}.new`, path);
 }
 
-const HELD: readonly { key: string; name: string; unit: string; value: (sample: Sample) => number }[] = [
+const RESOURCES: readonly { key: string; name: string; unit: string; value: (sample: Sample) => number }[] = [
   { key: "rssAnonMb", name: "RssAnon of epochd", unit: "MB", value: ({ rssAnonKb }) => rssAnonKb * 1024 / 1e6 },
   { key: "openFiles", name: "open files of epochd", unit: "", value: ({ openFiles }) => openFiles },
   { key: "threads", name: "threads of epochd", unit: "", value: ({ threads }) => threads },
@@ -95,7 +95,7 @@ export function toMarkdown(soak: Soak): string {
   const { options, environment: at, load, handoffs, samples, partial } = soak;
   const { traffic } = load;
   const { latency } = traffic;
-  const found = faults(soak);
+  const found = failureReasons(soak);
   const done = handoffs.filter(({ outcome }) => outcome === "done").length;
   const cpuMs = (samples.at(-1)?.cpuMs ?? 0) - (samples[0]?.cpuMs ?? 0);
   const sampledMs = 1000 * ((samples.at(-1)?.atS ?? 0) - (samples[0]?.atS ?? 0));
@@ -139,7 +139,9 @@ export function toMarkdown(soak: Soak): string {
     "",
     "| resource | first | last | min | max | median early | median late | per 1,000 handoffs |",
     "|---|--:|--:|--:|--:|--:|--:|--:|",
-    ...HELD.map(({ name, unit, value }) => heldRow(unit === "" ? name : `${name}, ${unit}`, trend(samples, value))),
+    ...RESOURCES.map(({ name, unit, value }) =>
+      resourceRow(unit === "" ? name : `${name}, ${unit}`, trend(samples, value))
+    ),
     "",
     "Sampled every second. Early is the second fifth of the samples and late is the last fifth. " +
     "The last column is the least-squares slope, excluding the first fifth.",
@@ -158,29 +160,32 @@ export function toMarkdown(soak: Soak): string {
     }.`,
     "",
     "![anonymous memory, open files and latency over time](soak.svg)",
-    ...list("Failures", load.failures),
-    ...list("Handoffs that did not complete", handoffs.filter(({ outcome }) => outcome !== "done").map(textOf)),
-    ...list("Failures not caused by Envoy or epochd", load.excuses),
+    ...listSection("Failures", load.failures),
+    ...listSection(
+      "Handoffs that did not complete",
+      handoffs.filter(({ outcome }) => outcome !== "done").map(formatHandoff),
+    ),
+    ...listSection("Failures not caused by Envoy or epochd", load.excuses),
     "",
   ].join("\n");
 }
 
-function heldRow(name: string, { first, last, least, most, early, late, perThousandHandoffs }: Trend): string {
+function resourceRow(name: string, { first, last, least, most, early, late, perThousandHandoffs }: Trend): string {
   const slope = perThousandHandoffs === undefined ? "too few handoffs" : round(perThousandHandoffs);
   const cells = [...[first, last, least, most, early, late].map((value) => round(value)), slope];
   return `| ${name} | ${cells.join(" | ")} |`;
 }
 
-function textOf({ number, trigger, atMs, outcome, detail }: HandoffRecord): string {
+function formatHandoff({ number, trigger, atMs, outcome, detail }: HandoffRecord): string {
   return `${number} (${trigger}) at ${atMs} ms, ${outcome}: ${detail}`;
 }
 
-function list(title: string, texts: readonly string[]): string[] {
+function listSection(title: string, texts: readonly string[]): string[] {
   if (texts.length === 0) return [];
   return ["", `## ${title}`, "", ...texts.flatMap((text) => ["```", text.trimEnd(), "```"])];
 }
 
-function picture(samples: readonly Sample[]): string {
+function plotSamples(samples: readonly Sample[]): string {
   const line = (name: string, value: (sample: Sample) => number) => ({
     name,
     points: samples.map((sample) => [sample.atS / 60, value(sample)] as const),

@@ -10,7 +10,7 @@ import { childPids, cpuMs } from "../support/observe.ts";
 import type { Load } from "./load.ts";
 import type { Sample } from "./tally.ts";
 
-const LEDGER = ["handoffs.jsonl", "handoffs.1.jsonl"];
+const HISTORY_FILES = ["handoffs.jsonl", "handoffs.1.jsonl"];
 
 /** Takes one sample of epochd's resource usage and of the load. Returns undefined if epochd has exited. */
 export function takeSample(
@@ -34,10 +34,10 @@ export function takeSample(
     cpuMs: Math.round(cpuMs(epochd.pid)),
     envoys: children.filter(({ name, state }) => name.startsWith("envoy") && state !== "Z").length,
     zombies: children.filter(({ state }) => state === "Z").length,
-    segmentBytes: segments(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
+    segmentBytes: segmentFiles(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
     stateFiles: stateFiles.length,
     stateBytes: stateFiles.reduce((sum, path) => sum + sizeOf(path), 0),
-    ledgerBytes: LEDGER.reduce((sum, name) => sum + sizeOf(`${epochd.stateDir}/${name}`), 0),
+    ledgerBytes: HISTORY_FILES.reduce((sum, name) => sum + sizeOf(`${epochd.stateDir}/${name}`), 0),
     p50Ms,
     p99Ms,
     maxMs,
@@ -45,7 +45,7 @@ export function takeSample(
 }
 
 /** Lists the files in /dev/shm that belong to this base id. */
-function segments(baseId: number): string[] {
+function segmentFiles(baseId: number): string[] {
   return filesUnder("/dev/shm").filter((path) => path.startsWith(segmentPath(baseId)));
 }
 

@@ -14,16 +14,16 @@ import { distDir } from "../../tools/compile.ts";
 export const DRAIN_MS = 1_000;
 export const PARENT_SHUTDOWN_MS = 2_000;
 /** The parent shutdown time with `drain: until_empty`, where it is only an upper limit. */
-const UPPER_BOUND_MS = 900_000;
+const UNTIL_EMPTY_PARENT_SHUTDOWN_MS = 900_000;
 
-export interface Stage extends AsyncDisposable {
+export interface SoakFixture extends AsyncDisposable {
   readonly directory: TempDir;
   readonly listenPort: number;
   readonly epochd: Epochd;
   readonly program: Program;
   readonly envoyVersion: EnvoyVersion;
   /** Atomically replaces the bootstrap with one that has a new `x-generation` header. */
-  edit(generation: string): void;
+  editBootstrap(generation: string): void;
   /** Atomically replaces the Envoy binary with another version. */
   install(version: EnvoyVersion): void;
 }
@@ -32,7 +32,7 @@ export interface Stage extends AsyncDisposable {
  * Starts epochd from private copies of all executables, so that a rebuild during the run cannot affect it. Envoy
  * versions are hard-linked from their copies to the Envoy path, which epochd sees as a new file each time.
  */
-export async function openStage(untilEmpty: boolean): Promise<Stage> {
+export async function createSoakFixture(untilEmpty: boolean): Promise<SoakFixture> {
   await using opened = new AsyncDisposableStack();
   const directory = opened.use(tempDir());
   const programs = directory.at("bin");
@@ -65,7 +65,7 @@ export async function openStage(untilEmpty: boolean): Promise<Stage> {
     directory,
     program,
     drainTimeMs: DRAIN_MS,
-    parentShutdownTimeMs: untilEmpty ? UPPER_BOUND_MS : PARENT_SHUTDOWN_MS,
+    parentShutdownTimeMs: untilEmpty ? UNTIL_EMPTY_PARENT_SHUTDOWN_MS : PARENT_SHUTDOWN_MS,
     extraArguments: ["--watch-binary", "--debounce", "100ms", "--drain", untilEmpty ? "until_empty" : "full_time"],
     // Detach epochd from the terminal, so that Ctrl-C reaches only the soak test, which then stops it gracefully.
     detached: true,
@@ -81,7 +81,7 @@ export async function openStage(untilEmpty: boolean): Promise<Stage> {
     get envoyVersion() {
       return installed;
     },
-    edit,
+    editBootstrap: edit,
     install,
     [Symbol.asyncDispose]: () => all.disposeAsync(),
   };

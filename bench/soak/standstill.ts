@@ -8,26 +8,26 @@ const EVERY_MS = 50;
 /** How long a stall is remembered. Failures caused by a stall are reported within this time. */
 const RECENT_MS = 500;
 
-export interface Standstills extends Disposable {
+export interface StallMonitor extends Disposable {
   /** Returns the duration of the longest stall that ended in the last 500 ms. */
   recentMs(): number;
   longestMs(): number;
 }
 
-export function watchStandstills(now: () => number = () => performance.now()): Standstills {
+export function monitorStalls(now: () => number = () => performance.now()): StallMonitor {
   let lastMs = now();
   let [longestMs, recentMs, recentAtMs] = [0, 0, -Infinity];
-  const look = () => {
+  const tick = () => {
     const nowMs = now();
-    const stoodMs = nowMs - lastMs;
+    const gapMs = nowMs - lastMs;
     lastMs = nowMs;
-    if (stoodMs > longestMs) longestMs = stoodMs;
-    if (stoodMs >= recentMs || nowMs - recentAtMs > RECENT_MS) [recentMs, recentAtMs] = [stoodMs, nowMs];
+    if (gapMs > longestMs) longestMs = gapMs;
+    if (gapMs >= recentMs || nowMs - recentAtMs > RECENT_MS) [recentMs, recentAtMs] = [gapMs, nowMs];
   };
-  const timer = setInterval(look, EVERY_MS);
+  const timer = setInterval(tick, EVERY_MS);
   return {
     recentMs() {
-      look();
+      tick();
       return recentMs;
     },
     longestMs: () => longestMs,

@@ -137,7 +137,7 @@ export function slope(points: readonly (readonly [number, number])[]): number {
 /**
  * Reduces `items` to at most `most`, keeping the one with the greatest `height` in each bucket so that peaks survive.
  */
-export function thin<T>(items: readonly T[], most: number, height: (item: T) => number): T[] {
+export function downsample<T>(items: readonly T[], most: number, height: (item: T) => number): T[] {
   const stretch = Math.max(1, Math.ceil(items.length / most));
   const kept: T[] = [];
   for (let from = 0; from < items.length; from += stretch) {

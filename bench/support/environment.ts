@@ -9,10 +9,10 @@ import type { Environment } from "./report.ts";
 
 export type Machine = Pick<Environment, "date" | "cores" | "cpu" | "kernel" | "memoryMb" | "scheduling">;
 
-export async function environment(loadBefore: number): Promise<Environment> {
+export async function describeEnvironment(loadBefore: number): Promise<Environment> {
   const version = async (program: "source" | "dist") => (await runEpochd(["--version"], program)).stdout.trim();
   return {
-    ...machine(),
+    ...describeMachine(),
     load: [loadBefore, loadAverage()],
     epochd: await version("source"),
     compiled: await version("dist"),
@@ -20,7 +20,7 @@ export async function environment(loadBefore: number): Promise<Environment> {
   };
 }
 
-export function machine(): Machine {
+export function describeMachine(): Machine {
   const read = (path: string) => Deno.readTextFileSync(path);
   return {
     date: new Date().toISOString().slice(0, 16).replace("T", " ") + " UTC",

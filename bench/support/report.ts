@@ -50,7 +50,7 @@ export interface Part {
   readonly section: string;
 }
 
-export function atMost(figure: Omit<Figure, "passed" | "limit">, limit: number): Figure {
+export function figureWithLimit(figure: Omit<Figure, "passed" | "limit">, limit: number): Figure {
   return { ...figure, limit, passed: figure.value <= limit };
 }
 
@@ -64,7 +64,9 @@ export function toMarkdown({ environment, figures, sections }: Report): string {
   const details = figures.map((
     { name, how, notes = [] },
   ) => [`- **${name}**: ${how}`, ...notes.map((note) => `  - ${note}`)]);
-  const tables = figures.map(({ name, table }) => table === undefined ? [] : ["", `### ${name}`, "", ...rowsOf(table)]);
+  const tables = figures.map(({ name, table }) =>
+    table === undefined ? [] : ["", `### ${name}`, "", ...formatTable(table)]
+  );
   return [
     "# Figures",
     "",
@@ -90,7 +92,7 @@ export function toMarkdown({ environment, figures, sections }: Report): string {
   ].join("\n");
 }
 
-function rowsOf([head = [], ...rows]: NonNullable<Figure["table"]>): string[] {
+function formatTable([head = [], ...rows]: NonNullable<Figure["table"]>): string[] {
   const line = (cells: readonly (string | number)[]) => `| ${cells.join(" | ")} |`;
   return [line(head), line(head.map((_, at) => at === 0 ? "---" : "--:")), ...rows.map(line)];
 }

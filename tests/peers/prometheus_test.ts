@@ -1,7 +1,7 @@
 // Owns: that bench/continuity/promql.ts computes what a real Prometheus does, on what it scraped from an Envoy across handoffs.
 // Must not: judge the figures.
 import assert from "node:assert/strict";
-import { increase, type Point, rate, resets } from "../../bench/continuity/promql.ts";
+import { findResets, increase, type Point, rate } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
@@ -38,7 +38,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
   for (const number of [1, 2]) {
     await until("it has scraped this epoch twice", async () => {
       const points = await server.samples(FROM_ENVOY);
-      return resets(points).length === number - 1 && points.length >= 3 * number;
+      return findResets(points).length === number - 1 && points.length >= 3 * number;
     });
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, number);
@@ -49,7 +49,9 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
   }
   const samples = await until("both resets are scraped, and what follows", async () => {
     const points = await server.samples(FROM_ENVOY);
-    return resets(points).length === 2 && points.at(-1)!.atMs - resets(points)[1]!.atMs > 1_000 ? points : undefined;
+    return findResets(points).length === 2 && points.at(-1)!.atMs - findResets(points)[1]!.atMs > 1_000
+      ? points
+      : undefined;
   });
   let compared = 0;
   for (const rangeMs of [2_000, 5_000, 60_000]) {
@@ -67,7 +69,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
     const points = await server.samples(FROM_EPOCHD);
     return points.length > 5 && points.at(-1)!.value > samples.at(-1)!.value ? points : undefined;
   });
-  assert.deepEqual(resets(continued), []);
+  assert.deepEqual(findResets(continued), []);
 });
 
 function assertSame(own: number | undefined, theirs: number | undefined): void {

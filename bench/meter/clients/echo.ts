@@ -5,28 +5,35 @@
  */
 import dgram from "node:dgram";
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type Asking, type Desk, inTime, keepAsking, type Line, TIMEOUT_MS } from "../held.ts";
+import {
+  type ClientConnection,
+  type ClientContext,
+  type RequestLoopOptions,
+  runRequestLoop,
+  TIMEOUT_MS,
+  withTimeout,
+} from "../held.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 /** Timeout for a UDP echo. It is generous so that a busy machine is not mistaken for packet loss. */
-const DATAGRAM_MS = 2_000;
+const DATAGRAM_TIMEOUT_MS = 2_000;
 
-export function tcp(desk: Desk): Promise<void> {
-  return rawTcp(desk, { sessionMs: desk.sessionMs });
+export function runTcpClient(context: ClientContext): Promise<void> {
+  return runTcpEchoLoop(context, { sessionMs: context.sessionMs });
 }
 
-export function tcpForEver(desk: Desk): Promise<void> {
-  return rawTcp(desk, {});
+export function runNeverClosingTcpClient(context: ClientContext): Promise<void> {
+  return runTcpEchoLoop(context, {});
 }
 
-function rawTcp(desk: Desk, asking: Asking): Promise<void> {
+function runTcpEchoLoop(context: ClientContext, options: RequestLoopOptions): Promise<void> {
   let number = 0;
-  return keepAsking(desk, async () => {
-    const reader = await connect(desk, desk.site.tcp);
+  return runRequestLoop(context, async () => {
+    const reader = await connect(context, context.endpoints.tcp);
     return {
-      gone: undefined,
-      async ask() {
+      closeReason: undefined,
+      async request() {
         const text = `${++number}\n`;
         await reader.write(encoder.encode(text));
         const answer = decoder.decode(await reader.take(text.length));
@@ -34,14 +41,14 @@ function rawTcp(desk: Desk, asking: Asking): Promise<void> {
       },
       close: () => reader.close(),
     };
-  }, asking);
+  }, options);
 }
 
-export function webSocket(desk: Desk): Promise<void> {
+export function runWebSocketClient(context: ClientContext): Promise<void> {
   let number = 0;
-  const { hostname, http } = desk.site;
-  return keepAsking(desk, async () => {
-    const reader = await connect(desk, http);
+  const { hostname, http } = context.endpoints;
+  return runRequestLoop(context, async () => {
+    const reader = await connect(context, http);
     try {
       await reader.write(encoder.encode(
         `GET /ws HTTP/1.1\r\nhost: ${hostname}\r\nconnection: upgrade\r\nupgrade: websocket\r\n` +
@@ -54,8 +61,8 @@ export function webSocket(desk: Desk): Promise<void> {
       throw error;
     }
     return {
-      gone: undefined,
-      async ask() {
+      closeReason: undefined,
+      async request() {
         const text = encoder.encode(String(++number));
         // Send one final text frame with an all-zero mask. Masking is mandatory but only protects intermediaries.
         await reader.write(Uint8Array.of(0x81, 0x80 | text.length, 0, 0, 0, 0, ...text));
@@ -66,16 +73,16 @@ export function webSocket(desk: Desk): Promise<void> {
       },
       close: () => reader.close(),
     };
-  }, { sessionMs: desk.sessionMs });
+  }, { sessionMs: context.sessionMs });
 }
 
-export function udp(desk: Desk): Promise<void> {
+export function runUdpClient(context: ClientContext): Promise<void> {
   let number = 0;
-  const { hostname, udp: port } = desk.site;
-  const open = (): Promise<Line> => {
+  const { hostname, udp: port } = context.endpoints;
+  const open = (): Promise<ClientConnection> => {
     const socket = dgram.createSocket("udp4");
-    let taken: (text: string) => void = () => {};
-    socket.on("message", (data) => taken(data.toString()));
+    let onMessage: (text: string) => void = () => {};
+    socket.on("message", (data) => onMessage(data.toString()));
     socket.on("error", () => {});
     let closed = false;
     const close = () => {
@@ -83,32 +90,32 @@ export function udp(desk: Desk): Promise<void> {
       closed = true;
     };
     return Promise.resolve({
-      gone: undefined,
-      async ask() {
+      closeReason: undefined,
+      async request() {
         const text = String(++number);
         const answer = new Promise<void>((resolve) => {
           // Ignore late echoes of earlier datagrams.
-          taken = (got) => got === text && resolve();
+          onMessage = (got) => got === text && resolve();
         });
         socket.send(text, port, hostname);
-        await inTime("datagram", answer, DATAGRAM_MS, () => {});
+        await withTimeout("datagram", answer, DATAGRAM_TIMEOUT_MS, () => {});
       },
       close,
     });
   };
-  return keepAsking(desk, open, { sessionMs: desk.sessionMs });
+  return runRequestLoop(context, open, { sessionMs: context.sessionMs });
 }
 
-interface Reader {
+interface BufferedConnection {
   write(bytes: Uint8Array): Promise<void>;
   take(count: number): Promise<Uint8Array>;
   takeUntil(mark: string): Promise<string>;
   close(): void;
 }
 
-async function connect({ site }: Desk, port: number): Promise<Reader> {
-  const opening = Deno.connect({ hostname: site.hostname, port });
-  const conn = await inTime("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
+async function connect({ endpoints }: ClientContext, port: number): Promise<BufferedConnection> {
+  const opening = Deno.connect({ hostname: endpoints.hostname, port });
+  const conn = await withTimeout("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
   const scratch = new Uint8Array(4_096);
   let buffer = new Uint8Array(0);
   let closed = false;
@@ -117,7 +124,7 @@ async function connect({ site }: Desk, port: number): Promise<Reader> {
     closed = true;
   };
   const fill = async () => {
-    const count = await inTime("answer", conn.read(scratch), TIMEOUT_MS, close);
+    const count = await withTimeout("answer", conn.read(scratch), TIMEOUT_MS, close);
     if (count === null) throw new HttpFailure("closed_early", "the server closed the connection");
     const grown = new Uint8Array(buffer.length + count);
     grown.set(buffer);

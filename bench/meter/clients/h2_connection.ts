@@ -5,7 +5,7 @@
  * @module
  */
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { inTime, TIMEOUT_MS, ToldToGo } from "../held.ts";
+import { TIMEOUT_MS, UnprocessedRequestError, withTimeout } from "../held.ts";
 
 const DATA = 0;
 const HEADERS = 1;
@@ -38,7 +38,7 @@ interface Stream {
   readonly request: H2Request;
   headed: boolean;
   readonly ended: { resolve(): void; reject(error: Error): void };
-  readonly stalled: () => void;
+  readonly resetStallTimer: () => void;
 }
 
 export class H2Connection {
@@ -47,41 +47,46 @@ export class H2Connection {
   closed = false;
   readonly #streams = new Map<number, Stream>();
   #nextId = 1;
-  #why: HttpFailure | undefined;
+  #closeReason: HttpFailure | undefined;
 
   private constructor(private readonly conn: Deno.Conn) {}
 
   static async open(hostname: string, port: number): Promise<H2Connection> {
     const opening = Deno.connect({ hostname, port });
-    const conn = await inTime("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
+    const conn = await withTimeout(
+      "connect",
+      opening,
+      TIMEOUT_MS,
+      () => opening.then((late) => late.close(), () => {}),
+    );
     conn.setNoDelay(true);
     const connection = new H2Connection(conn);
     // Set SETTINGS_HEADER_TABLE_SIZE to 0, so that the server cannot encode the status as a dynamic table entry.
     const noTable = Uint8Array.of(0, 1, 0, 0, 0, 0);
-    connection.#write(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), frame(SETTINGS, 0, 0, noTable));
-    connection.#read().catch((error) => connection.#end(HttpFailure.from(error, "read")));
+    connection.#write(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), encodeFrame(SETTINGS, 0, 0, noTable));
+    connection.#read().catch((error) => connection.#closeWith(HttpFailure.from(error, "read")));
     return connection;
   }
 
   /** Sends a request and resolves when the response is complete. */
   async request(request: H2Request): Promise<void> {
-    if (this.closed) throw this.#why ?? new HttpFailure("closed_early", "before the request");
-    if (this.goneAway) throw new ToldToGo();
+    if (this.closed) throw this.#closeReason ?? new HttpFailure("closed_early", "before the request");
+    if (this.goneAway) throw new UnprocessedRequestError();
     const id = this.#nextId;
     this.#nextId += 2;
     const { stallMs = TIMEOUT_MS } = request;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const ended = Promise.withResolvers<void>();
-    const stalled = () => {
+    const resetStallTimer = () => {
       clearTimeout(timer);
       timer = setTimeout(
         () => ended.reject(new HttpFailure("timeout", `no frame received for ${stallMs} ms`)),
         stallMs,
       );
     };
-    this.#streams.set(id, { request, headed: false, ended, stalled });
-    stalled();
-    const block = headerBlock({
+    this.#streams.set(id, { request, headed: false, ended, resetStallTimer });
+    resetStallTimer();
+    const block = encodeHeaderBlock({
       ":method": request.method ?? "GET",
       ":scheme": "http",
       ":path": request.path,
@@ -89,8 +94,8 @@ export class H2Connection {
       ...request.headers,
     });
     const flags = END_HEADERS | (request.body === undefined ? END_STREAM : 0);
-    const body = request.body === undefined ? [] : [frame(DATA, END_STREAM, id, request.body)];
-    this.#write(frame(HEADERS, flags, id, block), ...body);
+    const body = request.body === undefined ? [] : [encodeFrame(DATA, END_STREAM, id, request.body)];
+    this.#write(encodeFrame(HEADERS, flags, id, block), ...body);
     try {
       await ended.promise;
     } finally {
@@ -100,16 +105,16 @@ export class H2Connection {
   }
 
   close(): void {
-    if (!this.closed) this.#end(new HttpFailure("closed_early", "closed by the client"));
+    if (!this.closed) this.#closeWith(new HttpFailure("closed_early", "closed by the client"));
   }
 
   #write(...frames: Uint8Array[]): void {
     // Serialise the writes, because concurrent partial writes would interleave their bytes.
-    const bytes = joined(frames);
+    const bytes = concatBytes(frames);
     const run = async () => {
       for (let sent = 0; sent < bytes.length;) sent += await this.conn.write(bytes.subarray(sent));
     };
-    this.#writing = this.#writing.then(run).catch((error) => this.#end(HttpFailure.from(error, "write")));
+    this.#writing = this.#writing.then(run).catch((error) => this.#closeWith(HttpFailure.from(error, "write")));
   }
   #writing: Promise<void> = Promise.resolve();
 
@@ -118,39 +123,43 @@ export class H2Connection {
     const scratch = new Uint8Array(16_384);
     while (true) {
       const count = await this.conn.read(scratch);
-      if (count === null) return this.#end(new HttpFailure("closed_early", "the server closed the connection"));
-      buffer = joined([buffer, scratch.subarray(0, count)]);
+      if (count === null) return this.#closeWith(new HttpFailure("closed_early", "the server closed the connection"));
+      buffer = concatBytes([buffer, scratch.subarray(0, count)]);
       while (buffer.length >= 9) {
         const length = buffer[0]! * 65_536 + buffer[1]! * 256 + buffer[2]!;
         if (buffer.length < 9 + length) break;
-        this.#take(buffer[3]!, buffer[4]!, uint32(buffer, 5), buffer.slice(9, 9 + length));
+        this.#onFrame(buffer[3]!, buffer[4]!, readUint32(buffer, 5), buffer.slice(9, 9 + length));
         buffer = buffer.slice(9 + length);
       }
     }
   }
 
-  #take(type: number, flags: number, id: number, payload: Uint8Array): void {
+  #onFrame(type: number, flags: number, id: number, payload: Uint8Array): void {
     const stream = this.#streams.get(id);
-    stream?.stalled();
+    stream?.resetStallTimer();
     switch (type) {
       case SETTINGS:
-        if ((flags & ACK) === 0) this.#write(frame(SETTINGS, ACK, 0, new Uint8Array(0)));
+        if ((flags & ACK) === 0) this.#write(encodeFrame(SETTINGS, ACK, 0, new Uint8Array(0)));
         break;
       case PING:
-        if ((flags & ACK) === 0) this.#write(frame(PING, ACK, 0, payload));
+        if ((flags & ACK) === 0) this.#write(encodeFrame(PING, ACK, 0, payload));
         break;
       case GOAWAY: {
         this.goneAway = true;
-        const lastId = uint32(payload, 0) & 0x7fff_ffff;
+        const lastId = readUint32(payload, 0) & 0x7fff_ffff;
         // HTTP/2 guarantees that streams above the last id were not processed, so they can be retried on a new
         // connection.
-        for (const [streamId, { ended }] of this.#streams) if (streamId > lastId) ended.reject(new ToldToGo());
+        for (const [streamId, { ended }] of this.#streams) {
+          if (streamId > lastId) ended.reject(new UnprocessedRequestError());
+        }
         break;
       }
       case RST_STREAM: {
-        const code = uint32(payload, 0);
+        const code = readUint32(payload, 0);
         stream?.ended.reject(
-          code === REFUSED_STREAM ? new ToldToGo() : new HttpFailure("reset", `stream reset with code ${code}`),
+          code === REFUSED_STREAM
+            ? new UnprocessedRequestError()
+            : new HttpFailure("reset", `stream reset with code ${code}`),
         );
         break;
       }
@@ -166,8 +175,8 @@ export class H2Connection {
         break;
       case DATA:
         if (payload.length > 0) {
-          this.#write(frame(WINDOW_UPDATE, 0, 0, number32(payload.length)));
-          if ((flags & END_STREAM) === 0) this.#write(frame(WINDOW_UPDATE, 0, id, number32(payload.length)));
+          this.#write(encodeFrame(WINDOW_UPDATE, 0, 0, encodeUint32(payload.length)));
+          if ((flags & END_STREAM) === 0) this.#write(encodeFrame(WINDOW_UPDATE, 0, id, encodeUint32(payload.length)));
           try {
             stream?.request.onData?.(payload);
           } catch (error) {
@@ -179,43 +188,43 @@ export class H2Connection {
     if ((type === DATA || type === HEADERS) && (flags & END_STREAM) !== 0) stream?.ended.resolve();
   }
 
-  #end(why: HttpFailure): void {
+  #closeWith(reason: HttpFailure): void {
     if (this.closed) return;
     this.closed = true;
-    this.#why = why;
+    this.#closeReason = reason;
     this.conn.close();
-    for (const { ended } of this.#streams.values()) ended.reject(why);
+    for (const { ended } of this.#streams.values()) ended.reject(reason);
   }
 }
 
-function frame(type: number, flags: number, id: number, payload: Uint8Array): Uint8Array {
+function encodeFrame(type: number, flags: number, id: number, payload: Uint8Array): Uint8Array {
   const { length } = payload;
-  return joined([Uint8Array.of(length >> 16, length >> 8, length, type, flags), number32(id), payload]);
+  return concatBytes([Uint8Array.of(length >> 16, length >> 8, length, type, flags), encodeUint32(id), payload]);
 }
 
 /** Encodes headers as HPACK literals without indexing and without Huffman coding. */
-function headerBlock(fields: Readonly<Record<string, string>>): Uint8Array {
+function encodeHeaderBlock(fields: Readonly<Record<string, string>>): Uint8Array {
   const text = (value: string) => {
     const bytes = encoder.encode(value);
     if (bytes.length > 126) {
       throw new Error(`a header name or value has ${bytes.length} bytes, but this client supports at most 126`);
     }
-    return joined([Uint8Array.of(bytes.length), bytes]);
+    return concatBytes([Uint8Array.of(bytes.length), bytes]);
   };
-  return joined(
-    Object.entries(fields).map(([name, value]) => joined([Uint8Array.of(0), text(name), text(value)])),
+  return concatBytes(
+    Object.entries(fields).map(([name, value]) => concatBytes([Uint8Array.of(0), text(name), text(value)])),
   );
 }
 
-function number32(value: number): Uint8Array {
+function encodeUint32(value: number): Uint8Array {
   return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
 }
 
-function uint32(bytes: Uint8Array, at: number): number {
+function readUint32(bytes: Uint8Array, at: number): number {
   return new DataView(bytes.buffer, bytes.byteOffset).getUint32(at);
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+function concatBytes(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {

@@ -4,51 +4,60 @@
  * @module
  */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type Desk, inTime, keepAsking, type Line, TIMEOUT_MS } from "../held.ts";
+import { type ClientConnection, type ClientContext, runRequestLoop, TIMEOUT_MS, withTimeout } from "../held.ts";
 
-export function keepAlive(desk: Desk): Promise<void> {
-  return keepAsking(desk, async () => line(await HttpConnection.open(address(desk), TIMEOUT_MS), {}));
+export function runKeepAliveClient(context: ClientContext): Promise<void> {
+  return runRequestLoop(
+    context,
+    async () => toClientConnection(await HttpConnection.open(address(context), TIMEOUT_MS), {}),
+  );
 }
 
-export function newEachTime(desk: Desk): Promise<void> {
-  const open = async () => line(await HttpConnection.open(address(desk), TIMEOUT_MS), { connection: "close" });
-  return keepAsking(desk, open, { sessionMs: 0, staysOn: true });
+export function runNewConnectionClient(context: ClientContext): Promise<void> {
+  const open = async () =>
+    toClientConnection(await HttpConnection.open(address(context), TIMEOUT_MS), { connection: "close" });
+  return runRequestLoop(context, open, { sessionMs: 0, reconnectDuringStop: true });
 }
 
-export function overTls(desk: Desk): Promise<void> {
-  const { hostname, tls, authority } = desk.site;
-  return keepAsking(desk, async () => {
+export function runTlsClient(context: ClientContext): Promise<void> {
+  const { hostname, tls, authority } = context.endpoints;
+  return runRequestLoop(context, async () => {
     const opening = Deno.connectTls({ hostname, port: tls, caCerts: [authority] });
-    const conn = await inTime("connect", opening, TIMEOUT_MS, () => opening.then((late) => late.close(), () => {}));
+    const conn = await withTimeout(
+      "connect",
+      opening,
+      TIMEOUT_MS,
+      () => opening.then((late) => late.close(), () => {}),
+    );
     try {
       // Run the handshake explicitly, or a failure would only surface at the first read.
-      await inTime("TLS handshake", conn.handshake(), TIMEOUT_MS, () => {});
+      await withTimeout("TLS handshake", conn.handshake(), TIMEOUT_MS, () => {});
     } catch (error) {
       conn.close();
       throw error;
     }
-    return line(HttpConnection.wrap(conn, hostname), {});
+    return toClientConnection(HttpConnection.wrap(conn, hostname), {});
   });
 }
 
-function address({ site }: Desk) {
-  return { hostname: site.hostname, port: site.http };
+function address({ endpoints }: ClientContext) {
+  return { hostname: endpoints.hostname, port: endpoints.http };
 }
 
-function line(connection: HttpConnection, headers: Record<string, string>): Line {
-  let asked = false;
-  let said = false;
+function toClientConnection(connection: HttpConnection, headers: Record<string, string>): ClientConnection {
+  let wasUsed = false;
+  let closeAnnounced = false;
   return {
-    async ask() {
+    async request() {
       const { status, body, headers: answer } = await connection.request({ path: "/", headers, timeoutMs: TIMEOUT_MS });
       if (status !== 200) throw new HttpFailure("bad_status", `${status} ${body.slice(0, 100)}`);
       if (body !== "ok\n") throw new HttpFailure("malformed", `body ${JSON.stringify(body.slice(0, 60))}`);
-      asked = true;
-      said = /\bclose\b/i.test(answer.get("connection") ?? "");
+      wasUsed = true;
+      closeAnnounced = /\bclose\b/i.test(answer.get("connection") ?? "");
     },
-    get gone() {
-      if (!asked || connection.reusable) return undefined;
-      return said ? "announced" : "idle";
+    get closeReason() {
+      if (!wasUsed || connection.reusable) return undefined;
+      return closeAnnounced ? "announced" : "idle";
     },
     close: () => connection.close(),
   };

@@ -11,19 +11,19 @@ import {
   encodeMessage as grpcMessage,
   FrameDecoder,
 } from "../../../tests/support/xds/wire.ts";
-import { type Desk, keepAsking, now, ToldToGo } from "../held.ts";
+import { type ClientContext, now, runRequestLoop, UnprocessedRequestError } from "../held.ts";
 import { H2Connection } from "./h2_connection.ts";
-import { oneAfterTheOther } from "./streams.ts";
+import { runStreamLoop } from "./streams.ts";
 
 const STREAM_EVERY_MS = 100;
 const decoder = new TextDecoder();
 
-export function requests(desk: Desk): Promise<void> {
-  const { hostname, http } = desk.site;
-  return keepAsking(desk, async () => {
+export function runHttp2Client(context: ClientContext): Promise<void> {
+  const { hostname, http } = context.endpoints;
+  return runRequestLoop(context, async () => {
     const connection = await H2Connection.open(hostname, http);
     return {
-      async ask() {
+      async request() {
         let body = "";
         const onData = (piece: Uint8Array) => {
           body += decoder.decode(piece);
@@ -31,7 +31,7 @@ export function requests(desk: Desk): Promise<void> {
         await connection.request({ path: "/", authority: hostname, onData });
         if (body !== "ok\n") throw new HttpFailure("malformed", `body ${JSON.stringify(body.slice(0, 60))}`);
       },
-      get gone() {
+      get closeReason() {
         if (connection.goneAway) return "announced";
         return connection.closed ? "idle" : undefined;
       },
@@ -43,24 +43,24 @@ export function requests(desk: Desk): Promise<void> {
 /**
  * Makes server-streaming gRPC calls in sequence. A call succeeds if all messages arrive in order, followed by trailers.
  */
-export function serverStreaming(desk: Desk): Promise<void> {
-  const { site, tally, phase, sessionMs } = desk;
+export function runGrpcStreamingClient(context: ClientContext): Promise<void> {
+  const { endpoints, tally, runState, sessionMs } = context;
   const count = Math.max(2, Math.ceil(sessionMs / STREAM_EVERY_MS));
-  return oneAfterTheOther(desk, async (sentAtMs) => {
-    const connection = await H2Connection.open(site.hostname, site.http);
+  return runStreamLoop(context, async (sentAtMs) => {
+    const connection = await H2Connection.open(endpoints.hostname, endpoints.http);
     let abandoned = false;
-    const giveUp = () => {
+    const abandon = () => {
       abandoned = true;
       connection.close();
     };
-    phase.over.addEventListener("abort", giveUp);
+    runState.signal.addEventListener("abort", abandon);
     const frames = new FrameDecoder();
     let [received, lastMs] = [0, sentAtMs];
     try {
       await connection.request({
         method: "POST",
         path: `/meter.Meter/Count`,
-        authority: site.hostname,
+        authority: endpoints.hostname,
         headers: { "content-type": "application/grpc", te: "trailers" },
         body: grpcFrame(grpcMessage({ 1: String(count), 2: String(STREAM_EVERY_MS) })),
         onData: (piece) => {
@@ -70,20 +70,22 @@ export function serverStreaming(desk: Desk): Promise<void> {
               throw new HttpFailure("malformed", `expected message ${received}, got ${got}`);
             }
             received++;
-            tally.piece(now() - lastMs, now());
+            tally.recordChunk(now() - lastMs, now());
             lastMs = now();
           }
         },
       });
       if (received !== count) throw new HttpFailure("closed_early", `${received} of ${count} messages`);
-      if (connection.goneAway) tally.toldToGo();
+      if (connection.goneAway) tally.recordGracefulClose();
       return "complete";
     } catch (error) {
       if (abandoned) return "abandoned";
-      if (error instanceof ToldToGo) throw new HttpFailure("reset", "a newly opened call was refused with GOAWAY");
+      if (error instanceof UnprocessedRequestError) {
+        throw new HttpFailure("reset", "a newly opened call was refused with GOAWAY");
+      }
       throw error;
     } finally {
-      phase.over.removeEventListener("abort", giveUp);
+      runState.signal.removeEventListener("abort", abandon);
       connection.close();
     }
   });

@@ -5,21 +5,21 @@
  */
 import { existsSync } from "node:fs";
 import { toolsDir } from "../../../tests/support/envoy/envoys.ts";
-import type { Desk } from "../held.ts";
+import type { ClientContext } from "../held.ts";
 import type { LossKind } from "../results/tally.ts";
 
 const program = decodeURIComponent(new URL("h3_client.py", import.meta.url).pathname);
 
 /** Returns why HTTP/3 cannot be measured on this machine, or undefined if it can. */
-export function http3Obstacle(): string | undefined {
-  return existsSync(python()) ? undefined : "aioquic is missing (install it with tools/setup.py --bench)";
+export function http3SkipReason(): string | undefined {
+  return existsSync(pythonPath()) ? undefined : "aioquic is missing (install it with tools/setup.py --bench)";
 }
 
-function python(): string {
+function pythonPath(): string {
   return `${toolsDir()}/aioquic/bin/python`;
 }
 
-interface Told {
+interface ClientEvent {
   readonly event: "ready" | "sent" | "answered" | "toldToGo" | "lost" | "session";
   readonly atMs: number;
   readonly tookMs: number;
@@ -30,17 +30,17 @@ interface Told {
   readonly detail: string;
 }
 
-export async function http3(desk: Desk, connections: number): Promise<void> {
-  const { site, phase, everyMs, sessionMs, tally } = desk;
+export async function runHttp3Clients(context: ClientContext, connections: number): Promise<void> {
+  const { endpoints, runState, everyMs, sessionMs, tally } = context;
   const flags = {
-    "--host": site.hostname,
-    "--port": site.quic,
-    "--authority": site.authorityPath,
+    "--host": endpoints.hostname,
+    "--port": endpoints.quic,
+    "--authority": endpoints.authorityPath,
     "--connections": connections,
     "--every-ms": everyMs,
     "--session-ms": sessionMs,
   };
-  const child = new Deno.Command(python(), {
+  const child = new Deno.Command(pythonPath(), {
     args: ["-u", program, ...Object.entries(flags).flat().map(String)],
     stdin: "piped",
     stdout: "piped",
@@ -51,44 +51,52 @@ export async function http3(desk: Desk, connections: number): Promise<void> {
   const errors = new Response(child.stderr).text();
   const writer = child.stdin.getWriter();
   const watch = setInterval(() => {
-    if (!phase.leaving) return;
+    if (!runState.stopping) return;
     clearInterval(watch);
     writer.write(new TextEncoder().encode("leave\n")).catch(() => {});
   }, 20);
   const close = () => void writer.close().catch(() => {});
-  phase.over.addEventListener("abort", close);
+  runState.signal.addEventListener("abort", close);
   let open = 0;
   try {
     let rest = "";
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines) take(JSON.parse(line));
+      for (const line of lines) onClientEvent(JSON.parse(line));
     }
   } finally {
     clearInterval(watch);
-    phase.over.removeEventListener("abort", close);
+    runState.signal.removeEventListener("abort", close);
   }
   // Requests still in flight at the end of the measurement do not count as lost.
-  for (; open > 0; open--) tally.unsent();
+  for (; open > 0; open--) tally.undoSent();
   const { code } = await child.status;
   if (code !== 0) throw new Error(`the HTTP/3 client exited with ${code}: ${(await errors).trim().split("\n").at(-1)}`);
 
-  function take(told: Told): void {
-    switch (told.event) {
+  function onClientEvent(message: ClientEvent): void {
+    switch (message.event) {
       case "sent":
         open++;
-        return tally.sent();
+        return tally.recordSent();
       case "answered":
         open--;
-        return tally.answered(told.tookMs, told.atMs);
+        return tally.recordResponse(message.tookMs, message.atMs);
       case "toldToGo":
-        return tally.toldToGo();
+        return tally.recordGracefulClose();
       case "lost":
         open--;
-        return tally.lost({ kind: told.kind, sentAtMs: told.atMs - told.agoMs, atMs: told.atMs, detail: told.detail });
+        return tally.recordLoss({
+          kind: message.kind,
+          sentAtMs: message.atMs - message.agoMs,
+          atMs: message.atMs,
+          detail: message.detail,
+        });
       case "session":
-        return tally.session({ openedAtMs: told.atMs - told.openedAgoMs, lastAtMs: told.atMs - told.lastAgoMs });
+        return tally.recordSession({
+          openedAtMs: message.atMs - message.openedAgoMs,
+          lastAtMs: message.atMs - message.lastAgoMs,
+        });
       case "ready":
         return;
     }

@@ -5,47 +5,47 @@
  */
 import { holdStream } from "../../../tests/support/traffic/held_stream.ts";
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type Desk, lossOf, now, sleep } from "../held.ts";
+import { type ClientContext, now, sleep, toLoss } from "../held.ts";
 
 const PIECE_MS = 100;
 const PIECE = new Uint8Array(1_000);
 const STALL_MS = 5_000;
 
-export function download(desk: Desk): Promise<void> {
-  const { site, tally, phase, sessionMs } = desk;
-  return oneAfterTheOther(desk, async (sentAtMs) => {
+export function runDownloadClient(context: ClientContext): Promise<void> {
+  const { endpoints, tally, runState, sessionMs } = context;
+  return runStreamLoop(context, async (sentAtMs) => {
     let lastMs = sentAtMs;
     const stream = holdStream({
-      target: { hostname: site.hostname, port: site.http },
+      target: { hostname: endpoints.hostname, port: endpoints.http },
       chunks: Math.max(2, Math.ceil(sessionMs / PIECE_MS)),
       everyMs: PIECE_MS,
       onChunk: () => {
-        tally.piece(now() - lastMs, now());
+        tally.recordChunk(now() - lastMs, now());
         lastMs = now();
       },
     });
-    phase.over.addEventListener("abort", stream.abandon);
+    runState.signal.addEventListener("abort", stream.abandon);
     const outcome = await stream.outcome;
-    phase.over.removeEventListener("abort", stream.abandon);
+    runState.signal.removeEventListener("abort", stream.abandon);
     if (outcome.kind === "broken") throw new HttpFailure(outcome.failure, outcome.detail);
     return outcome.kind;
   });
 }
 
-export function upload(desk: Desk): Promise<void> {
-  const { site, phase, sessionMs } = desk;
+export function runUploadClient(context: ClientContext): Promise<void> {
+  const { endpoints, runState, sessionMs } = context;
   const pieces = Math.max(2, Math.ceil(sessionMs / PIECE_MS));
-  return oneAfterTheOther(desk, async () => {
-    const address = { hostname: site.hostname, port: site.http };
+  return runStreamLoop(context, async () => {
+    const address = { hostname: endpoints.hostname, port: endpoints.http };
     using connection = await HttpConnection.open(address, STALL_MS);
     let abandoned = false;
     const body = async function* () {
       for (let sent = 0; sent < pieces && !abandoned; sent++) {
         yield PIECE;
-        await sleep(PIECE_MS, phase.over);
+        await sleep(PIECE_MS, runState.signal);
         // When the measurement is over, finish the body early but cleanly. A truncated body would cause an upstream
         // error.
-        abandoned = phase.over.aborted && sent < pieces - 1;
+        abandoned = runState.signal.aborted && sent < pieces - 1;
       }
     };
     try {
@@ -69,24 +69,24 @@ export function upload(desk: Desk): Promise<void> {
  * Runs one stream after another until the measurement is over. `run` resolves if its stream completed or was abandoned
  * at the end of the measurement. Any exception counts as a lost stream.
  */
-export async function oneAfterTheOther(
-  desk: Desk,
+export async function runStreamLoop(
+  context: ClientContext,
   run: (sentAtMs: number) => Promise<"complete" | "abandoned">,
 ): Promise<void> {
-  const { tally, phase, sessionMs } = desk;
+  const { tally, runState, sessionMs } = context;
   // Start at a random offset, so that the streams do not all finish at the same time.
-  await sleep(Math.random() * sessionMs / 2, phase.over);
-  while (!phase.over.aborted && !phase.leaving) {
+  await sleep(Math.random() * sessionMs / 2, runState.signal);
+  while (!runState.signal.aborted && !runState.stopping) {
     const sentAtMs = now();
-    tally.sent();
+    tally.recordSent();
     try {
-      if (await run(sentAtMs) === "abandoned") return tally.unsent();
+      if (await run(sentAtMs) === "abandoned") return tally.undoSent();
       // A stream is meant to last `sessionMs`, so record only the extra time as latency.
-      tally.answered(Math.max(0, now() - sentAtMs - sessionMs), now());
-      tally.session({ openedAtMs: sentAtMs, lastAtMs: now() });
+      tally.recordResponse(Math.max(0, now() - sentAtMs - sessionMs), now());
+      tally.recordSession({ openedAtMs: sentAtMs, lastAtMs: now() });
     } catch (error) {
-      tally.lost(lossOf(error, sentAtMs));
-      await sleep(PIECE_MS, phase.over);
+      tally.recordLoss(toLoss(error, sentAtMs));
+      await sleep(PIECE_MS, runState.signal);
     }
   }
 }

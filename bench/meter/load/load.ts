@@ -37,9 +37,9 @@ const WRK = "/usr/bin/wrk";
 const HEADROOM = 1.2;
 /** Estimated time per request in addition to the configured pause: the request itself plus timer lateness. */
 const OVERHEAD_MS = 0.4;
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** Duration passed to wrk. It only takes effect if the meter fails to stop wrk. */
-const FOR_EVER = "3600s";
+const WRK_DURATION = "3600s";
 
 export function loadTool(): "wrk" | "deno" {
   return existsSync(WRK) ? "wrk" : "deno";
@@ -52,10 +52,10 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
   const restartsAtMs: number[] = [];
   const errors = { refused: 0, reset: 0, unanswered: 0 };
   let runs = 0;
-  const one = () => {
+  const startGenerator = () => {
     const logs = directory.at(`run-${runs++}`);
     Deno.mkdirSync(logs);
-    return runOne(tool, options, logs);
+    return spawnGenerator(tool, options, logs);
   };
   const add = (more: LoadErrors) => {
     for (const name of ["refused", "reset", "unanswered"] as const) errors[name] += more[name];
@@ -63,24 +63,24 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
   // Restarts the generator after an outage. In the stop scenario, connections are expected to close, so it is not
   // restarted.
   const supervise = async () => {
-    let running = one();
+    let running = startGenerator();
     for (let atMs = now(), seen = 0; !stopping.signal.aborted;) {
-      await Promise.race([sleep(LOOK_MS, stopping.signal), options.leave ? running.ended : never]);
+      await Promise.race([sleep(POLL_MS, stopping.signal), options.leave ? running.ended : never]);
       if (stopping.signal.aborted || options.leave) break;
       const size = bytesIn(directory.path);
       // Neither generator recovers from refused connections, so treat a rate below a quarter of the target as an
       // outage.
-      const isDown = now() - atMs > LOOK_MS && (size - seen) / LINE_BYTES < options.requestsPerSecond / 4;
+      const isDown = now() - atMs > POLL_MS && (size - seen) / LINE_BYTES < options.requestsPerSecond / 4;
       [seen, atMs] = [size, now()];
       if (!isDown) continue;
       add(await running.stop());
       restartsAtMs.push(now());
-      running = one();
+      running = startGenerator();
       // Allow for the new generator buffering its first log lines.
-      await sleep(LOOK_MS, stopping.signal);
+      await sleep(POLL_MS, stopping.signal);
       [seen, atMs] = [bytesIn(directory.path), now()];
     }
-    if (options.leave) await Promise.race([running.ended, aborted(stopping.signal)]);
+    if (options.leave) await Promise.race([running.ended, untilAborted(stopping.signal)]);
     add(await running.stop());
   };
   const supervised = supervise();
@@ -101,7 +101,7 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
   return { stop, [Symbol.asyncDispose]: async () => void await stop() };
 }
 
-function aborted(signal: AbortSignal): Promise<void> {
+function untilAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.aborted ? resolve() : signal.addEventListener("abort", () => resolve()));
 }
 
@@ -109,18 +109,22 @@ function aborted(signal: AbortSignal): Promise<void> {
 const LINE_BYTES = 26;
 const never = new Promise<never>(() => {});
 
-interface Running {
+interface GeneratorProcess {
   readonly ended: Promise<unknown>;
   stop(): Promise<LoadErrors>;
 }
 
-function runOne(tool: "wrk" | "deno", { url, requestsPerSecond, leave }: LoadOptions, logs: string): Running {
+function spawnGenerator(
+  tool: "wrk" | "deno",
+  { url, requestsPerSecond, leave }: LoadOptions,
+  logs: string,
+): GeneratorProcess {
   const here = (name: string) => decodeURIComponent(new URL(name, import.meta.url).pathname);
   const periodMs = 1000 * CONNECTIONS / (HEADROOM * requestsPerSecond);
   const last = leave ? ["leave"] : [];
   const [path, args] = tool === "wrk"
     ? [WRK, [
-      ...[`-t${CONNECTIONS}`, `-c${CONNECTIONS}`, `-d${FOR_EVER}`, "--timeout", "5s", "-s", here("wrk.lua"), url],
+      ...[`-t${CONNECTIONS}`, `-c${CONNECTIONS}`, `-d${WRK_DURATION}`, "--timeout", "5s", "-s", here("wrk.lua"), url],
       ...["--", logs, String(Math.max(2, Math.floor(periodMs - OVERHEAD_MS))), ...last],
     ]]
     : [Deno.execPath(), ["run", "-A", "--quiet", here("load_client.ts"), url, logs, String(periodMs), ...last]];

@@ -7,7 +7,7 @@
  * @module
  */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { lossOf, now, sleep, TIMEOUT_MS } from "../held.ts";
+import { now, sleep, TIMEOUT_MS, toLoss } from "../held.ts";
 
 const CONNECTIONS = 16;
 const FLUSH_MS = 200;
@@ -31,13 +31,13 @@ const flushing = setInterval(() => {
   // Stop if the parent process has changed, which means that the meter was killed.
   if (Deno.ppid !== parent) over.abort();
 }, FLUSH_MS);
-await Promise.all(Array.from({ length: CONNECTIONS }, client));
+await Promise.all(Array.from({ length: CONNECTIONS }, runClient));
 clearInterval(flushing);
 flush();
 Deno.stdout.writeSync(new TextEncoder().encode(JSON.stringify(errors)));
 Deno.exit(0);
 
-async function client(): Promise<void> {
+async function runClient(): Promise<void> {
   const periodMs = Number(period);
   let connection: HttpConnection | undefined;
   let dueAtMs = now() + Math.random() * periodMs;
@@ -52,14 +52,14 @@ async function client(): Promise<void> {
         connection = await HttpConnection.open(target, TIMEOUT_MS);
       }
       const { status, headers } = await connection.request({ path: pathname, timeoutMs: TIMEOUT_MS });
-      const told = /\bclose\b/i.test(headers.get("connection") ?? "");
+      const closing = /\bclose\b/i.test(headers.get("connection") ?? "");
       const took = Math.round(1000 * (now() - sentAtMs));
-      lines += `${Math.round(1000 * sentAtMs)}\t${status}\t${took}\t${told ? 1 : 0}\n`;
-      if (told && leave === "leave") break;
+      lines += `${Math.round(1000 * sentAtMs)}\t${status}\t${took}\t${closing ? 1 : 0}\n`;
+      if (closing && leave === "leave") break;
     } catch (error) {
       connection?.close();
       connection = undefined;
-      const { kind } = lossOf(error, sentAtMs);
+      const { kind } = toLoss(error, sentAtMs);
       if (kind === "refused" || kind === "unanswered") errors[kind]++;
       else if (kind === "reset") errors.reset++;
       else throw error instanceof HttpFailure ? error : new Error(String(error));

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { Answer } from "../results/timeline.ts";
+import type { TimedResponse } from "../results/timeline.ts";
 
 export interface LoadLog {
-  readonly answers: readonly Answer[];
+  readonly responses: readonly TimedResponse[];
   readonly wrong: readonly { readonly sentAtMs: number; readonly atMs: number; readonly status: number }[];
   readonly toldToGo: number;
 }
@@ -16,20 +16,20 @@ export interface LoadLog {
  * `connection: close`. Truncated lines are skipped.
  */
 export function parseLog(text: string): LoadLog {
-  const answers: Answer[] = [];
+  const responses: TimedResponse[] = [];
   const wrong: { sentAtMs: number; atMs: number; status: number }[] = [];
   let toldToGo = 0;
   for (const line of text.split("\n")) {
     const fields = line.split("\t").map(Number);
     if (fields.length !== 4 || fields.some(Number.isNaN)) continue;
-    const [sentUs, status, tookUs, told] = fields as [number, number, number, number];
+    const [sentUs, status, tookUs, closing] = fields as [number, number, number, number];
     const [sentAtMs, tookMs] = [sentUs / 1000, tookUs / 1000];
     const atMs = sentAtMs + tookMs;
-    if (status === 200) answers.push({ atMs, tookMs });
+    if (status === 200) responses.push({ atMs, tookMs });
     else wrong.push({ sentAtMs, atMs, status });
-    toldToGo += told;
+    toldToGo += closing;
   }
-  return { answers, wrong, toldToGo };
+  return { responses, wrong, toldToGo };
 }
 
 export interface LoadErrors {

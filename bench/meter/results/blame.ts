@@ -7,7 +7,7 @@ import type { Protocol } from "../protocols.ts";
 import type { Loss } from "./tally.ts";
 
 /** One restart or stop of Envoy, as observed from outside. Times are Unix milliseconds. */
-export interface Mark {
+export interface RestartRecord {
   readonly number: number;
   /**
    * - `handoff`: the new Envoy became LIVE while the old one was still running.
@@ -28,7 +28,7 @@ export interface Mark {
 }
 
 /** A kind of loss that Envoy itself causes and that no supervisor can prevent. */
-export type Limit =
+export type EnvoyLimitation =
   /** With a parent older than Envoy 1.40, raw UDP is not read between the child's start and the parent's exit. */
   | "udp_dark"
   /** The parent had read a datagram but exited before responding to it. */
@@ -38,7 +38,7 @@ export type Limit =
   /** Envoy was stopped without a successor, and the listener has closed or the drain time has expired. */
   | "stopped";
 
-export const LIMITS: Readonly<Record<Limit, string>> = {
+export const LIMITATION_DESCRIPTIONS: Readonly<Record<EnvoyLimitation, string>> = {
   udp_dark:
     "with a parent older than Envoy 1.40, non-QUIC UDP is not read until the parent exits, whatever the child's version: " +
     "datagrams that fit in the socket buffer are answered afterwards and the rest are lost; the clients here wait 2 s",
@@ -49,7 +49,7 @@ export const LIMITS: Readonly<Record<Limit, string>> = {
 };
 
 /** The drain time and parent shutdown time that the Envoys were started with. */
-export interface Bounds {
+export interface DrainTimes {
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
 }
@@ -57,34 +57,39 @@ export interface Bounds {
 /** Tolerance between when Envoy acts and when the meter observes it, covering timer and /proc polling delays. */
 const SLACK_MS = 500;
 /** How long before its exit is observed a parent may stop responding. Unsupervised Envoys show 10 to 60 ms. */
-const ENDING_MS = 250;
+const EXITING_MS = 250;
 /** The longest delay before the meter observes that a parent has exited. */
-const LOOK_MS = 50;
+const OBSERVATION_DELAY_MS = 50;
 /** How long after the parent's exit a loss is still attributed to it. */
-const AFTER_DARK_MS = 1_000;
+const AFTER_EXIT_MS = 1_000;
 
-export interface Excuse {
-  readonly limit: Limit;
+export interface ExplainedLoss {
+  readonly limit: EnvoyLimitation;
   /** The restart or stop during which the loss happened. */
-  readonly mark: Mark;
+  readonly mark: RestartRecord;
 }
 
 /** Returns the Envoy limitation that explains a loss, or undefined if the loss counts as a drop by the supervisor. */
-export function excuseOf(
+export function explainLoss(
   protocol: Protocol | "load",
   loss: Loss,
-  marks: readonly Mark[],
-  bounds: Bounds,
-): Excuse | undefined {
+  marks: readonly RestartRecord[],
+  bounds: DrainTimes,
+): ExplainedLoss | undefined {
   // Check the latest restart first, because it may start within the tolerance window of the previous one.
   for (const mark of marks.toReversed()) {
-    const limit = limitAt(protocol, loss, mark, bounds);
+    const limit = limitationDuring(protocol, loss, mark, bounds);
     if (limit !== undefined) return { limit, mark };
   }
   return undefined;
 }
 
-function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bounds): Limit | undefined {
+function limitationDuring(
+  protocol: Protocol | "load",
+  loss: Loss,
+  mark: RestartRecord,
+  bounds: DrainTimes,
+): EnvoyLimitation | undefined {
   const { kind, triggeredAtMs, liveAtMs, notLiveAtMs = triggeredAtMs, goneAtMs } = mark;
   switch (kind) {
     case "failed":
@@ -105,12 +110,12 @@ function limitAt(protocol: Protocol | "load", loss: Loss, mark: Mark, bounds: Bo
       // exits much later than it stops serving, so `goneAtMs` gives no lower limit.
       const shutdownFromMs = notLiveAtMs + bounds.parentShutdownTimeMs - SLACK_MS;
       if (protocol === "udp" && loss.kind === "unanswered") {
-        const isDark = isBefore140(mark.from) && isWithin(loss.sentAtMs, triggeredAtMs, goneAtMs + AFTER_DARK_MS);
-        if (isDark) return "udp_dark";
-        const exitingFromMs = Math.min(shutdownFromMs, goneAtMs - ENDING_MS);
-        return isWithin(loss.sentAtMs, exitingFromMs, goneAtMs + LOOK_MS) ? "udp_end" : undefined;
+        const isUnread = isBefore140(mark.from) && isWithin(loss.sentAtMs, triggeredAtMs, goneAtMs + AFTER_EXIT_MS);
+        if (isUnread) return "udp_dark";
+        const exitingFromMs = Math.min(shutdownFromMs, goneAtMs - EXITING_MS);
+        return isWithin(loss.sentAtMs, exitingFromMs, goneAtMs + OBSERVATION_DELAY_MS) ? "udp_end" : undefined;
       }
-      const isCut = isWithin(loss.atMs, shutdownFromMs, goneAtMs + AFTER_DARK_MS);
+      const isCut = isWithin(loss.atMs, shutdownFromMs, goneAtMs + AFTER_EXIT_MS);
       // Only the client that never closes its connection is exempt. All others finish in time, so a reset is a real
       // drop.
       return protocol === "tcp-for-ever" && loss.kind === "reset" && isCut ? "parent_shutdown" : undefined;

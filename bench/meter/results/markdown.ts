@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Limit, LIMITS } from "./blame.ts";
+import { type EnvoyLimitation, LIMITATION_DESCRIPTIONS } from "./blame.ts";
 import type { MeterReport, Row, Scenario, ScenarioReport } from "./meter_report.ts";
 import { type Plot, plotSvg } from "./plot.ts";
 import type { LossKind } from "./tally.ts";
@@ -36,38 +36,38 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
     "",
     ...(peer === undefined ? [] : [`The other supervisor ("peer") is \`${peer}\`.`, ""]),
     ...missing.map(({ title, why }) => `**${title} was not measured**: ${why}.\n`),
-    ...summary(scenarios),
-    ...sideBySide(scenarios),
+    ...summaryTable(scenarios),
+    ...comparisonTables(scenarios),
     ...scenarios.flatMap((scenario) => [
-      `${heading}# ${titleOf(scenario)}`,
+      `${heading}# ${scenarioTitle(scenario)}`,
       "",
-      ...ofScenario(scenario, requestsPerSecond, options.plots ?? ""),
+      ...scenarioSection(scenario, requestsPerSecond, options.plots ?? ""),
     ]),
     `${heading}# Losses caused by Envoy limitations`,
     "",
-    ...ownLimits(scenarios),
+    ...limitationsTable(scenarios),
     `${heading}# How losses are counted`,
     "",
-    ...HOW,
+    ...COUNTING_NOTES,
     "",
   ].join("\n");
 }
 
-const HOW = [
+const COUNTING_NOTES = [
   "- A **drop** is a request, message or stream that was reset, refused, answered incorrectly, or not answered within 5 s (2 s for a datagram).",
   "- A **graceful close** (GOAWAY or `connection: close`) makes the client reconnect and is not a loss. Neither is the closing of an idle connection before the next request (**idle closed**).",
   "- Losses that no supervisor can prevent are listed under **Envoy limitation**, and above by version. They are recognised by protocol and timing; any other loss is a drop:",
-  ...Object.values(LIMITS).map((text) => `  - ${text}`),
+  ...Object.values(LIMITATION_DESCRIPTIONS).map((text) => `  - ${text}`),
   "- **Held across** counts connections that were open when a successor became LIVE and got a response afterwards. The number in brackets counts those that kept getting responses for the whole drain time.",
   "- **p50**, **p99** and **slowest** are request latencies. For streams they are the time between chunks, which are sent 100 ms apart; for uploads, the time beyond the planned duration. **Longest gap** is the longest time in which no client of that protocol received anything; each client sends a request every 100 ms.",
   "- wrk retries a refused connection without pausing, so at most one refusal is counted per connection and restart.",
 ];
 
-function titleOf({ scenario, subject }: ScenarioReport): string {
+function scenarioTitle({ scenario, subject }: ScenarioReport): string {
   return `${TITLES[scenario]}: ${subject}`;
 }
 
-function summary(scenarios: readonly ScenarioReport[]): string[] {
+function summaryTable(scenarios: readonly ScenarioReport[]): string[] {
   return table(
     [
       "scenario",
@@ -100,7 +100,7 @@ function summary(scenarios: readonly ScenarioReport[]): string[] {
 }
 
 /** Returns comparison tables for the scenarios that were run with both epochd and another supervisor. */
-function sideBySide(scenarios: readonly ScenarioReport[]): string[] {
+function comparisonTables(scenarios: readonly ScenarioReport[]): string[] {
   const names = [...new Set(scenarios.map(({ scenario }) => scenario))];
   return names.flatMap((name) => {
     const both = scenarios.filter(({ scenario }) => scenario === name);
@@ -127,7 +127,7 @@ function sideBySide(scenarios: readonly ScenarioReport[]): string[] {
 
 const KINDS = ["reset", "refused", "unanswered", "wrong", "local"] as const satisfies readonly LossKind[];
 
-function ofScenario(report: ScenarioReport, wanted: number, plots: string): string[] {
+function scenarioSection(report: ScenarioReport, targetRate: number, plots: string): string[] {
   const { rows, marks, load, durationMs, problem, losses } = report;
   const live = marks.flatMap(({ liveAtMs, triggeredAtMs }) => liveAtMs === undefined ? [] : [liveAtMs - triggeredAtMs]);
   const replaced = marks.filter(({ kind }) => kind === "replaced").length;
@@ -138,8 +138,8 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
     `${(durationMs / 1000).toFixed(0)} s, load of ${load.perSecond} requests/s from ${
       load.tool === "wrk" ? "wrk" : "a Deno process (wrk is not installed)"
     }` +
-    (load.perSecond >= wanted ? "" : ` (**below the target of ${wanted} because the machine was busy**)`) +
-    (live.length === 0 ? "" : `; from the trigger to LIVE ${range(live)} ms`) +
+    (load.perSecond >= targetRate ? "" : ` (**below the target of ${targetRate} because the machine was busy**)`) +
+    (live.length === 0 ? "" : `; from the trigger to LIVE ${formatRange(live)} ms`) +
     (replaced === 0 ? "" : `; **${replaced} times the old Envoy was gone before the new one was LIVE**`) +
     (load.restarts === 0 ? "" : `; the load generator was restarted ${load.restarts} times`) + ".",
     "",
@@ -183,9 +183,9 @@ function ofScenario(report: ScenarioReport, wanted: number, plots: string): stri
   ];
 }
 
-function ownLimits(scenarios: readonly ScenarioReport[]): string[] {
-  const limits = Object.keys(LIMITS) as Limit[];
-  const names: Readonly<Record<Limit, string>> = {
+function limitationsTable(scenarios: readonly ScenarioReport[]): string[] {
+  const limits = Object.keys(LIMITATION_DESCRIPTIONS) as EnvoyLimitation[];
+  const names: Readonly<Record<EnvoyLimitation, string>> = {
     udp_dark: "UDP unanswered until the parent exited",
     udp_end: "UDP lost at the parent's exit",
     parent_shutdown: "cut at parent-shutdown",
@@ -206,12 +206,12 @@ export function plotName({ scenario, key }: ScenarioReport): string {
   return `report-${scenario}-${key}.svg`;
 }
 
-export function plotOf(report: ScenarioReport): string {
+export function plotScenario(report: ScenarioReport): string {
   const { startMs, durationMs, windows, marks, dropsAtMs } = report;
   const at = (kind: "live" | "gone", ms: number | undefined) => ms === undefined ? [] : [{ kind, atMs: ms - startMs }];
   const drops = dropsAtMs.map((atMs) => ({ kind: "drop" as const, atMs }));
   const plot: Plot = {
-    title: titleOf(report),
+    title: scenarioTitle(report),
     durationMs,
     windows,
     marks: [...marks.flatMap(({ liveAtMs, goneAtMs }) => [...at("live", liveAtMs), ...at("gone", goneAtMs)]), ...drops],
@@ -223,7 +223,7 @@ function total(counts: Readonly<Record<string, number>>): number {
   return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
-function range(values: readonly number[]): string {
+function formatRange(values: readonly number[]): string {
   const sorted = values.toSorted((a, b) => a - b);
   return `${sorted[0]!.toFixed(0)} to ${sorted.at(-1)!.toFixed(0)} (median ${sorted[sorted.length >> 1]!.toFixed(0)})`;
 }

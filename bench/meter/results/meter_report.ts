@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Bounds, excuseOf, type Limit, type Mark } from "./blame.ts";
+import { type DrainTimes, type EnvoyLimitation, explainLoss, type RestartRecord } from "./blame.ts";
 import { CONNECTIONS, type LoadReport } from "../load/load.ts";
 import { type Protocol, PROTOCOLS } from "../protocols.ts";
 import type { Counts, Loss, LossKind } from "./tally.ts";
@@ -20,7 +20,7 @@ export interface Row {
   /** Losses that count against the supervisor, by kind. */
   readonly drops: Readonly<Partial<Record<LossKind, number>>>;
   /** Losses caused by Envoy's own limitations. */
-  readonly limits: Readonly<Partial<Record<Limit, number>>>;
+  readonly limits: Readonly<Partial<Record<EnvoyLimitation, number>>>;
   readonly toldToGo: number;
   readonly idleClosed: number;
   /**
@@ -36,7 +36,7 @@ export interface Row {
   readonly longestGapMs?: number;
 }
 
-export interface SeenLoss {
+export interface ReportedLoss {
   readonly protocol: Protocol | "load";
   readonly kind: LossKind;
   /** Time of the loss, relative to the start of the scenario. */
@@ -45,16 +45,16 @@ export interface SeenLoss {
   /**
    * The Envoy limitation that caused the loss, if any. `mark` is then the number of the restart in which it happened.
    */
-  readonly limit?: Limit;
+  readonly limit?: EnvoyLimitation;
   readonly mark?: number;
 }
 
 /** Losses caused by Envoy's limitations in handoffs from one Envoy version to another. */
-export interface OwnLimit {
+export interface LimitationCounts {
   readonly from: string;
   readonly to: string;
   readonly handoffs: number;
-  readonly counts: Readonly<Partial<Record<Limit, number>>>;
+  readonly counts: Readonly<Partial<Record<EnvoyLimitation, number>>>;
 }
 
 export interface ScenarioReport {
@@ -64,14 +64,14 @@ export interface ScenarioReport {
   readonly envoy: string;
   readonly startMs: number;
   readonly durationMs: number;
-  readonly marks: readonly Mark[];
+  readonly marks: readonly RestartRecord[];
   readonly rows: readonly Row[];
   readonly drops: number;
   /** Times of the drops of long-lived clients. Drops of the background load are not included. */
   readonly dropsAtMs: readonly number[];
   /** The first few drops, followed by the first few losses caused by Envoy's limitations. */
-  readonly losses: readonly SeenLoss[];
-  readonly ownLimits: readonly OwnLimit[];
+  readonly losses: readonly ReportedLoss[];
+  readonly ownLimits: readonly LimitationCounts[];
   readonly load: { readonly tool: "wrk" | "deno"; readonly perSecond: number; readonly restarts: number };
   readonly windows: readonly Window[];
   /** Why the scenario was aborted, if it was. */
@@ -80,7 +80,7 @@ export interface ScenarioReport {
 
 export interface MeterReport {
   readonly date: string;
-  readonly bounds: Bounds;
+  readonly bounds: DrainTimes;
   /** Command line of the other supervisor, with its placeholders unexpanded. */
   readonly peer?: string;
   readonly requestsPerSecond: number;
@@ -91,13 +91,13 @@ export interface MeterReport {
   readonly scenarios: readonly ScenarioReport[];
 }
 
-export interface Measured {
+export interface Measurements {
   readonly scenario: Scenario;
   readonly subject: string;
   readonly key: string;
   readonly envoy: string;
-  readonly marks: readonly Mark[];
-  readonly bounds: Bounds;
+  readonly marks: readonly RestartRecord[];
+  readonly bounds: DrainTimes;
   readonly counts: ReadonlyMap<Protocol, Counts>;
   readonly load: LoadReport;
   readonly problem?: string;
@@ -106,26 +106,30 @@ export interface Measured {
 export const WINDOW_MS = 250;
 const KEPT_LOSSES = 20;
 
-export function scenarioReport(measured: Measured): ScenarioReport {
+export function scenarioReport(measured: Measurements): ScenarioReport {
   const { marks, bounds, counts, load, problem, scenario, subject, key, envoy } = measured;
   const { startMs, endMs } = load;
-  const judge = (protocol: Protocol | "load", losses: readonly Loss[]) =>
-    losses.map((loss): SeenLoss => {
-      const excuse = excuseOf(protocol, loss, marks, bounds);
+  const classify = (protocol: Protocol | "load", losses: readonly Loss[]) =>
+    losses.map((loss): ReportedLoss => {
+      const excuse = explainLoss(protocol, loss, marks, bounds);
       const atMs = Math.round(loss.atMs - startMs);
       const seen = { protocol, kind: loss.kind, atMs, detail: loss.detail };
       return excuse === undefined ? seen : { ...seen, limit: excuse.limit, mark: excuse.mark.number };
     });
-  const judged = [...counts].map(([protocol, counts]) => ({ protocol, counts, seen: judge(protocol, counts.losses) }));
-  const loadSeen = judge("load", lossesOf(load, marks));
+  const judged = [...counts].map(([protocol, counts]) => ({
+    protocol,
+    counts,
+    seen: classify(protocol, counts.losses),
+  }));
+  const loadSeen = classify("load", loadLosses(load, marks));
   const rows = [
-    ...judged.map(({ protocol, counts, seen }) => rowOf(protocol, counts, seen, measured)),
+    ...judged.map(({ protocol, counts, seen }) => protocolRow(protocol, counts, seen, measured)),
     loadRow(load, loadSeen),
   ];
   const all = [...judged.flatMap(({ seen }) => seen), ...loadSeen].sort((a, b) => a.atMs - b.atMs);
   const drops = all.filter(({ limit }) => limit === undefined);
   // The load generator reports most errors without a time, so list one summary entry for each kind of error.
-  const listed = [...drops.filter(({ protocol }) => protocol !== "load"), ...oneOfAKind(drops)];
+  const listed = [...drops.filter(({ protocol }) => protocol !== "load"), ...summarizeLoadDrops(drops)];
   return {
     scenario,
     subject,
@@ -136,20 +140,25 @@ export function scenarioReport(measured: Measured): ScenarioReport {
     marks,
     rows,
     drops: drops.length,
-    ownLimits: ownLimits(marks, all),
+    ownLimits: limitationsByVersion(marks, all),
     dropsAtMs: [...new Set(listed.flatMap(({ protocol, atMs }) => protocol === "load" ? [] : [atMs]))],
     losses: [...listed.slice(0, KEPT_LOSSES), ...all.filter(({ limit }) => limit !== undefined).slice(0, KEPT_LOSSES)],
     load: {
       tool: load.tool,
-      perSecond: Math.round(load.answers.length * 1000 / (lastAnswerMs(load) - startMs)),
+      perSecond: Math.round(load.responses.length * 1000 / (lastAnswerMs(load) - startMs)),
       restarts: load.restartsAtMs.length,
     },
-    windows: timeline(load.answers, startMs, endMs, WINDOW_MS),
+    windows: timeline(load.responses, startMs, endMs, WINDOW_MS),
     problem,
   };
 }
 
-function rowOf(protocol: Protocol, counts: Counts, seen: readonly SeenLoss[], { marks, bounds }: Measured): Row {
+function protocolRow(
+  protocol: Protocol,
+  counts: Counts,
+  seen: readonly ReportedLoss[],
+  { marks, bounds }: Measurements,
+): Row {
   const { title, unit } = PROTOCOLS[protocol];
   const { sent, answered, toldToGo, idleClosed, latency, longestGapMs, sessions } = counts;
   const live = marks.flatMap(({ kind, liveAtMs }) => kind === "handoff" && liveAtMs !== undefined ? [liveAtMs] : []);
@@ -161,7 +170,7 @@ function rowOf(protocol: Protocol, counts: Counts, seen: readonly SeenLoss[], { 
     unit,
     sent,
     answered,
-    ...added(seen),
+    ...countLosses(seen),
     toldToGo,
     idleClosed,
     heldAcross: sessionsOver(0),
@@ -174,8 +183,8 @@ function rowOf(protocol: Protocol, counts: Counts, seen: readonly SeenLoss[], { 
   };
 }
 
-function loadRow(load: LoadReport, seen: readonly SeenLoss[]): Row {
-  const took = load.answers.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
+function loadRow(load: LoadReport, seen: readonly ReportedLoss[]): Row {
+  const took = load.responses.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
   const round = (ms: number) => Math.round(ms * 100) / 100;
   return {
     protocol: "load",
@@ -183,7 +192,7 @@ function loadRow(load: LoadReport, seen: readonly SeenLoss[]): Row {
     unit: "requests",
     sent: took.length + seen.length,
     answered: took.length,
-    ...added(seen),
+    ...countLosses(seen),
     toldToGo: load.toldToGo,
     idleClosed: 0,
     heldAcross: 0,
@@ -191,12 +200,12 @@ function loadRow(load: LoadReport, seen: readonly SeenLoss[]): Row {
     p50Ms: round(percentile(took, 0.5)),
     p99Ms: round(percentile(took, 0.99)),
     slowestMs: round(percentile(took, 1)),
-    longestGapMs: Math.round(longestGap(load.answers, load.answers[0]?.atMs ?? load.startMs, lastAnswerMs(load))),
+    longestGapMs: Math.round(longestGap(load.responses, load.responses[0]?.atMs ?? load.startMs, lastAnswerMs(load))),
   };
 }
 
 /** Returns when the background load ended. In the stop scenario, that is before the end of the measurement. */
-function lastAnswerMs({ answers, endMs }: LoadReport): number {
+function lastAnswerMs({ responses: answers, endMs }: LoadReport): number {
   const last = answers.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
   return last === 0 || endMs - last < 1_000 ? endMs : last;
 }
@@ -205,7 +214,7 @@ function lastAnswerMs({ answers, endMs }: LoadReport): number {
  * Converts the load generator's errors to losses. They have no timestamps, so they are dated at the start of the load,
  * where no handoff can explain them. In the stop scenario they are dated at the stop, which can.
  */
-function lossesOf(load: LoadReport, marks: readonly Mark[]): Loss[] {
+function loadLosses(load: LoadReport, marks: readonly RestartRecord[]): Loss[] {
   const stop = marks.find(({ kind }) => kind === "stop");
   const atMs = stop?.triggeredAtMs ?? load.startMs;
   const kinds = ["refused", "reset", "unanswered"] as const;
@@ -227,7 +236,7 @@ function lossesOf(load: LoadReport, marks: readonly Mark[]): Loss[] {
   ];
 }
 
-function oneOfAKind(drops: readonly SeenLoss[]): SeenLoss[] {
+function summarizeLoadDrops(drops: readonly ReportedLoss[]): ReportedLoss[] {
   const of = (kind: LossKind) => drops.filter((loss) => loss.protocol === "load" && loss.kind === kind);
   return (["reset", "refused", "unanswered", "wrong"] as const).flatMap((kind) => {
     const [first, ...rest] = of(kind);
@@ -235,10 +244,10 @@ function oneOfAKind(drops: readonly SeenLoss[]): SeenLoss[] {
   });
 }
 
-function ownLimits(marks: readonly Mark[], seen: readonly SeenLoss[]): OwnLimit[] {
+function limitationsByVersion(marks: readonly RestartRecord[], seen: readonly ReportedLoss[]): LimitationCounts[] {
   const found = new Map<
     string,
-    { from: string; to: string; handoffs: number; counts: Partial<Record<Limit, number>> }
+    { from: string; to: string; handoffs: number; counts: Partial<Record<EnvoyLimitation, number>> }
   >();
   for (const { kind, number, from, to = "none" } of marks) {
     if (kind !== "handoff" && kind !== "stop") continue;
@@ -252,9 +261,9 @@ function ownLimits(marks: readonly Mark[], seen: readonly SeenLoss[]): OwnLimit[
   return [...found.values()];
 }
 
-function added(seen: readonly SeenLoss[]): Pick<Row, "drops" | "limits"> {
+function countLosses(seen: readonly ReportedLoss[]): Pick<Row, "drops" | "limits"> {
   const drops: Partial<Record<LossKind, number>> = {};
-  const limits: Partial<Record<Limit, number>> = {};
+  const limits: Partial<Record<EnvoyLimitation, number>> = {};
   for (const { kind, limit } of seen) {
     if (limit === undefined) drops[kind] = (drops[kind] ?? 0) + 1;
     else limits[limit] = (limits[limit] ?? 0) + 1;

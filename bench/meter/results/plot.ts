@@ -54,9 +54,9 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
     LATENCY.top + LATENCY.height * (1 - Math.log10(Math.max(ms, low) / low) / Math.max(1, Math.log10(high / low)));
   const middle = (window: Window) => x(window.fromMs + (windows[1]?.fromMs ?? 0) / 2);
   const line = (name: string, value: (window: Window) => number | undefined, y: (value: number) => number) =>
-    `<path class="${name}" d="${pathOf(windows, middle, value, y)}"/>`;
+    `<path class="${name}" d="${seriesPath(windows, middle, value, y)}"/>`;
   const parts = [
-    `<text class="title" x="${LEFT}" y="22">${escaped(title)}</text>`,
+    `<text class="title" x="${LEFT}" y="22">${escapeXml(title)}</text>`,
     ...legend([["rate", "requests/s"], ["p50", "p50"], ["p99", "p99"], ["max", "slowest"]], [
       ["live", "new Envoy LIVE"],
       ["gone", "old Envoy gone"],
@@ -64,11 +64,11 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
     ]),
     ...[0, rateTop / 2, rateTop].map((value) => gridLine(rate(value), String(value))),
     ...decades(low, high).map((ms) => gridLine(latency(ms), `${ms} ms`)),
-    ...seconds(durationMs).map((s) =>
-      `<text x="${fixed(x(s * 1000))}" y="${DROPS_TOP + 34}" text-anchor="middle">${s} s</text>`
+    ...timeTicksS(durationMs).map((s) =>
+      `<text x="${formatCoordinate(x(s * 1000))}" y="${DROPS_TOP + 34}" text-anchor="middle">${s} s</text>`
     ),
     ...marks.filter(({ kind }) => kind !== "drop").map(({ atMs, kind }) =>
-      upright(kind, x(atMs), RATE.top, LATENCY.top + LATENCY.height)
+      verticalLine(kind, x(atMs), RATE.top, LATENCY.top + LATENCY.height)
     ),
     line("rate", ({ perSecond }) => perSecond, rate),
     line("max", ({ maxMs }) => maxMs, latency),
@@ -80,12 +80,12 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
     ),
   ];
   const box = `width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}"`;
-  const open = `<svg xmlns="http://www.w3.org/2000/svg" ${box} role="img" aria-label="${escaped(title)}">`;
+  const open = `<svg xmlns="http://www.w3.org/2000/svg" ${box} role="img" aria-label="${escapeXml(title)}">`;
   return `${open}\n<style>${STYLE}\n</style>\n${parts.join("\n")}\n</svg>\n`;
 }
 
 /** Builds the SVG path data for a series. The line has a gap for each window without responses. */
-function pathOf(
+function seriesPath(
   windows: readonly Window[],
   x: (window: Window) => number,
   value: (window: Window) => number | undefined,
@@ -95,7 +95,7 @@ function pathOf(
   let pen: "M" | "L" = "M";
   for (const window of windows) {
     const at = value(window);
-    if (at !== undefined) path += `${pen}${fixed(x(window))} ${fixed(y(at))}`;
+    if (at !== undefined) path += `${pen}${formatCoordinate(x(window))} ${formatCoordinate(y(at))}`;
     pen = at === undefined ? "M" : "L";
   }
   return path;
@@ -118,19 +118,21 @@ function legend(
 }
 
 /** Draws the drop markers, merging those that have the same x coordinate. */
-function dropTicks(places: readonly number[]): string[] {
-  return [...new Set(places.map((place) => fixed(place)))].map((place) =>
-    upright("drop", Number(place), DROPS_TOP, DROPS_TOP + 14)
+function dropTicks(positions: readonly number[]): string[] {
+  return [...new Set(positions.map((position) => formatCoordinate(position)))].map((position) =>
+    verticalLine("drop", Number(position), DROPS_TOP, DROPS_TOP + 14)
   );
 }
 
-function upright(name: string, x: number, top: number, bottom: number): string {
-  return `<line class="${name}" x1="${fixed(x)}" x2="${fixed(x)}" y1="${top}" y2="${bottom}"/>`;
+function verticalLine(name: string, x: number, top: number, bottom: number): string {
+  return `<line class="${name}" x1="${formatCoordinate(x)}" x2="${formatCoordinate(x)}" y1="${top}" y2="${bottom}"/>`;
 }
 
 function gridLine(y: number, label: string): string {
-  return `<line class="grid" x1="${LEFT}" x2="${WIDTH - RIGHT}" y1="${fixed(y)}" y2="${fixed(y)}"/>` +
-    `<text x="${LEFT - 8}" y="${fixed(y + 4)}" text-anchor="end">${label}</text>`;
+  return `<line class="grid" x1="${LEFT}" x2="${WIDTH - RIGHT}" y1="${formatCoordinate(y)}" y2="${
+    formatCoordinate(y)
+  }"/>` +
+    `<text x="${LEFT - 8}" y="${formatCoordinate(y + 4)}" text-anchor="end">${label}</text>`;
 }
 
 function niceCeiling(value: number): number {
@@ -147,15 +149,15 @@ function decades(low: number, high: number): number[] {
   return Array.from({ length: count + 1 }, (_, at) => Number((low * 10 ** at).toPrecision(1)));
 }
 
-function seconds(durationMs: number): number[] {
+function timeTicksS(durationMs: number): number[] {
   const step = [1, 2, 5, 10, 20, 60, 120, 300].find((step) => durationMs / 1000 / step <= 14) ?? 600;
   return Array.from({ length: Math.floor(durationMs / 1000 / step) + 1 }, (_, at) => at * step);
 }
 
-function fixed(value: number): string {
+function formatCoordinate(value: number): string {
   return String(Number(value.toFixed(1)));
 }
 
-function escaped(text: string): string {
+function escapeXml(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll('"', "&quot;");
 }

@@ -61,39 +61,39 @@ export class Tally {
   #lastGoodMs: number | undefined;
   #ended = false;
 
-  sent(): void {
+  recordSent(): void {
     this.#sent++;
   }
 
   /** Undoes `recordSent` for a request that the client abandoned, or that the server refused without processing it. */
-  unsent(): void {
+  undoSent(): void {
     this.#sent--;
   }
 
-  answered(tookMs: number, atMs: number): void {
+  recordResponse(tookMs: number, atMs: number): void {
     this.#answered++;
-    this.piece(tookMs, atMs);
+    this.recordChunk(tookMs, atMs);
   }
 
   /** Records one chunk of an unfinished stream. It counts towards latency and ends a gap, but is not a response. */
-  piece(tookMs: number, atMs: number): void {
+  recordChunk(tookMs: number, atMs: number): void {
     this.#latency.add(tookMs);
     this.#closeGap(atMs);
   }
 
-  toldToGo(): void {
+  recordGracefulClose(): void {
     this.#toldToGo++;
   }
 
-  idleClosed(): void {
+  recordIdleClose(): void {
     this.#idleClosed++;
   }
 
-  session(session: Session): void {
+  recordSession(session: Session): void {
     this.#sessions.push(session);
   }
 
-  lost(loss: Loss): void {
+  recordLoss(loss: Loss): void {
     this.#losses.push(loss);
   }
 

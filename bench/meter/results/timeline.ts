@@ -4,7 +4,7 @@
  * @module
  */
 
-export interface Answer {
+export interface TimedResponse {
   /** Unix time in milliseconds at which the response was complete. */
   readonly atMs: number;
   readonly tookMs: number;
@@ -23,10 +23,15 @@ export interface Window {
 /**
  * Groups responses into windows of equal length. A partial last window is dropped, because it would look like a dip.
  */
-export function timeline(answers: readonly Answer[], startMs: number, endMs: number, windowMs: number): Window[] {
+export function timeline(
+  responses: readonly TimedResponse[],
+  startMs: number,
+  endMs: number,
+  windowMs: number,
+): Window[] {
   const count = Math.max(0, Math.floor((endMs - startMs) / windowMs));
   const took: number[][] = Array.from({ length: count }, () => []);
-  for (const { atMs, tookMs } of answers) took[Math.floor((atMs - startMs) / windowMs)]?.push(tookMs);
+  for (const { atMs, tookMs } of responses) took[Math.floor((atMs - startMs) / windowMs)]?.push(tookMs);
   return took.map((values, at) => {
     const fromMs = at * windowMs;
     const perSecond = values.length * 1000 / windowMs;
@@ -50,8 +55,8 @@ export function percentile(sorted: readonly number[], share: number): number {
 }
 
 /** Returns the longest interval without a response, including the intervals after `startMs` and before `endMs`. */
-export function longestGap(answers: readonly Answer[], startMs: number, endMs: number): number {
-  const times = [...answers.map(({ atMs }) => atMs), endMs].sort((a, b) => a - b);
+export function longestGap(responses: readonly TimedResponse[], startMs: number, endMs: number): number {
+  const times = [...responses.map(({ atMs }) => atMs), endMs].sort((a, b) => a - b);
   let [longest, last] = [0, startMs];
   for (const atMs of times) {
     longest = Math.max(longest, atMs - last);

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { http3Obstacle } from "../../../bench/meter/clients/http3.ts";
+import { http3SkipReason } from "../../../bench/meter/clients/http3.ts";
 import type { Row, ScenarioReport } from "../../../bench/meter/results/meter_report.ts";
 import type { MeterOptions } from "../../../bench/meter/options.ts";
 import { type Protocol, PROTOCOL_NAMES } from "../../../bench/meter/protocols.ts";
@@ -20,7 +20,7 @@ export const SHORT_RUN: Partial<MeterOptions> = {
   program: "source",
 };
 export const ignoreProgress = () => {};
-export const TESTED_PROTOCOLS = PROTOCOL_NAMES.filter((name) => name !== "h3" || http3Obstacle() === undefined);
+export const TESTED_PROTOCOLS = PROTOCOL_NAMES.filter((name) => name !== "h3" || http3SkipReason() === undefined);
 
 export function findProtocolRow(report: ScenarioReport, protocol: Protocol | "load"): Row {
   const row = report.rows.find((row) => row.protocol === protocol);

@@ -5,15 +5,15 @@
  */
 import assert from "node:assert/strict";
 import { loadTool, startLoad } from "../../../bench/meter/load/load.ts";
-import { meterMarkdown, plotOf } from "../../../bench/meter/results/markdown.ts";
-import { meterFigures } from "../../../bench/meter/run.ts";
+import { meterMarkdown, plotScenario } from "../../../bench/meter/results/markdown.ts";
+import { runMeter } from "../../../bench/meter/run.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 import { findProtocolRow, ignoreProgress, SHORT_RUN, TESTED_PROTOCOLS } from "./helpers.ts";
 
 Deno.test("epochd-bench finds no drops in any protocol during handoffs, and counts graceful closes separately", async () => {
-  const report = await meterFigures(SHORT_RUN, ignoreProgress);
+  const report = await runMeter(SHORT_RUN, ignoreProgress);
   const [restart] = report.scenarios;
   assert.ok(restart !== undefined && report.scenarios.length === 1);
   assert.equal(restart.problem, undefined);
@@ -43,11 +43,11 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
     "an endless TCP connection must be cut at parent shutdown",
   );
   assert.match(meterMarkdown(report), /in-place restarts \(SIGHUP\)/);
-  assert.doesNotMatch(plotOf(restart), /NaN|undefined/);
+  assert.doesNotMatch(plotScenario(restart), /NaN|undefined/);
 });
 
 Deno.test("epochd-bench finds no drops when one supervisor hands off to another", async () => {
-  const [roll] = (await meterFigures({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
+  const [roll] = (await runMeter({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
   assert.deepEqual(roll?.marks.map(({ kind }) => kind), ["handoff", "handoff"]);
   assert.deepEqual([roll?.drops, roll?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });
@@ -68,7 +68,7 @@ for (const tool of new Set(["deno", loadTool()] as const)) {
       const report = await load.stop();
       await servers.at(-1)![Symbol.asyncDispose]();
       assert.equal(report.tool, tool);
-      assert.ok(report.answers.length > 600, `only ${report.answers.length} responses`);
+      assert.ok(report.responses.length > 600, `only ${report.responses.length} responses`);
       assert.deepEqual(report.wrong, []);
     }
   });

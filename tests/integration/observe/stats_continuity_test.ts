@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { total } from "../../../bench/continuity/promql.ts";
+import { totalIncrease } from "../../../bench/continuity/promql.ts";
 import {
   CONNECTIONS,
   HANDOFFS,
@@ -37,7 +37,7 @@ for (const version of ENVOY_VERSIONS) {
     assert.equal(run.counted, run.sent);
     const getLastValue = (name: string) => run.envoy.series.get(name)?.at(-1)?.value;
     assert.deepEqual([getLastValue(CONNECTIONS), getLastValue(SINK_CONNECTIONS), getLastValue(HELD)], [25, 25, 25]);
-    assert.equal(total(run.epochd.series.get(HANDOFFS) ?? []), HANDOFF_COUNT);
+    assert.equal(totalIncrease(run.epochd.series.get(HANDOFFS) ?? []), HANDOFF_COUNT);
     assert.ok(
       (run.continued.series.get(REQUESTS)?.length ?? 0) > 0,
       "Envoy's metrics must have been scraped through epochd",

@@ -1,9 +1,9 @@
 // Owns: that what is said of Envoy's stats is computed as Prometheus would. Must not: run an Envoy.
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
-import { increase, type Point, rate, resets, total } from "../../../bench/continuity/promql.ts";
-import { take } from "../../../bench/continuity/statsd.ts";
-import { differing, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/verdict.ts";
+import { findResets, increase, type Point, rate, totalIncrease } from "../../../bench/continuity/promql.ts";
+import { applyStatsdLine } from "../../../bench/continuity/statsd.ts";
+import { countMismatches, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/verdict.ts";
 
 /** Each `stepMs` from `fromMs` on. */
 function points(values: readonly number[], stepMs = 1_000, fromMs = 0): Point[] {
@@ -36,8 +36,8 @@ Deno.test("increase does not go on below zero: there the counter began", () => {
 
 Deno.test("a counter reset counts what is seen after it, and what was lost between shows as a dip", () => {
   const reset = points([100, 110, 120, 5, 15]);
-  assert.deepEqual(resets(reset), [{ atMs: 3_000, before: 120, after: 5 }]);
-  assert.equal(total(reset), 35);
+  assert.deepEqual(findResets(reset), [{ atMs: 3_000, before: 120, after: 5 }]);
+  assert.equal(totalIncrease(reset), 35);
   close(increase(reset, 4_500, 5_000), 35 * 5 / 4);
 });
 
@@ -45,7 +45,7 @@ Deno.test("without two samples there is no rate; a sample at the beginning of th
   assert.equal(rate([], 1_000, 5_000), undefined);
   assert.equal(rate(points([1]), 1_000, 5_000), undefined);
   assert.equal(rate(points([1, 2]), 1_000, 1_000), undefined);
-  assert.deepEqual([total([]), resets([])], [0, []]);
+  assert.deepEqual([totalIncrease([]), findResets([])], [0, []]);
 });
 
 Deno.test("deviation: none of what is the same, a dip and its depth where a scrape missed something", () => {
@@ -70,8 +70,8 @@ Deno.test("what a reset lost is told in time of the load; what is counted twice 
 });
 
 Deno.test("a gauge's samples are compared with the truth of the same moment", () => {
-  assert.equal(differing(points([25, 25, 26]), points([25, 25, 25])), 1);
-  assert.equal(differing(points([25], 1_000, 7_000), points([25])), 1);
+  assert.equal(countMismatches(points([25, 25, 26]), points([25, 25, 25])), 1);
+  assert.equal(countMismatches(points([25], 1_000, 7_000), points([25])), 1);
 });
 
 Deno.test("the text format is read by series, comments and what is no number left out", () => {
@@ -92,7 +92,7 @@ Deno.test("the text format is read by series, comments and what is no number lef
 Deno.test("statsd: counters add up, gauges replace, timings are passed over", () => {
   const values = new Map<string, number>();
   for (const line of ["a.b:2|c", "a.b:3|c", "g:7|g", "g:4|g", "t:12|ms", "listener.127.0.0.1_80.x:1|g", "nonsense"]) {
-    take(values, line);
+    applyStatsdLine(values, line);
   }
   assert.deepEqual([...values], [["a.b", 5], ["g", 4], ["listener.127.0.0.1_80.x", 1]]);
 });

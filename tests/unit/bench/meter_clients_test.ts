@@ -1,11 +1,11 @@
 // Owns: that the meter's clients tell what befalls them by its right name: told to go, idle closed, reset, refused, unanswered, wrong.
 // The servers are sockets with a script; real Envoys are in integration/meter_test.ts.
 import assert from "node:assert/strict";
-import { tcp, udp, webSocket } from "../../../bench/meter/clients/echo.ts";
-import { keepAlive, newEachTime } from "../../../bench/meter/clients/http1.ts";
-import { requests } from "../../../bench/meter/clients/http2.ts";
-import { upload } from "../../../bench/meter/clients/streams.ts";
-import type { Desk } from "../../../bench/meter/held.ts";
+import { runTcpClient, runUdpClient, runWebSocketClient } from "../../../bench/meter/clients/echo.ts";
+import { runKeepAliveClient, runNewConnectionClient } from "../../../bench/meter/clients/http1.ts";
+import { runHttp2Client } from "../../../bench/meter/clients/http2.ts";
+import { runUploadClient } from "../../../bench/meter/clients/streams.ts";
+import type { ClientContext } from "../../../bench/meter/held.ts";
 import { type Counts, Tally } from "../../../bench/meter/results/tally.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
@@ -18,7 +18,7 @@ const OK_AND_GO = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnec
 type Script = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
 
 async function meet(
-  client: (desk: Desk) => Promise<void>,
+  client: (desk: ClientContext) => Promise<void>,
   script: Script | undefined,
   enough: (tally: Tally) => boolean,
 ): Promise<Counts> {
@@ -43,7 +43,7 @@ async function meet(
   })();
   const over = new AbortController();
   const tally = new Tally();
-  const site = {
+  const endpoints = {
     hostname: "127.0.0.1",
     http: port,
     tls: port,
@@ -53,8 +53,8 @@ async function meet(
     authority: "",
     authorityPath: "",
   };
-  const phase = { leaving: false, over: over.signal };
-  const running = client({ site, tally, phase, everyMs: 5, sessionMs: 200 });
+  const runState = { stopping: false, signal: over.signal };
+  const running = client({ endpoints, tally, runState, everyMs: 5, sessionMs: 200 });
   try {
     await until("enough was met", () => enough(tally), { everyMs: 5 });
   } finally {
@@ -74,7 +74,7 @@ const hasLoss = (tally: Tally) => tally.counts().losses.length > 0;
 const answered = (count: number) => (tally: Tally) => tally.counts().answered >= count;
 
 Deno.test("HTTP/1.1 client + connection: close is told to go, and nothing is lost", async () => {
-  const counts = await meet(keepAlive, (conn) => write(conn, OK_AND_GO), answered(5));
+  const counts = await meet(runKeepAliveClient, (conn) => write(conn, OK_AND_GO), answered(5));
   assert.deepEqual(counts.losses, []);
   assert.ok(counts.toldToGo >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
 });
@@ -84,41 +84,59 @@ Deno.test("HTTP/1.1 client + an idle connection that ends without a word is coun
     await write(conn, OK);
     conn.close();
   };
-  const counts = await meet(keepAlive, script, (tally) => tally.counts().idleClosed >= 3);
+  const counts = await meet(runKeepAliveClient, script, (tally) => tally.counts().idleClosed >= 3);
   assert.deepEqual([counts.losses, counts.toldToGo], [[], 0]);
 });
 
 Deno.test("HTTP/1.1 client + a connection that ends before the answer is a reset", async () => {
-  assert.deepEqual(kindsOf(await meet(keepAlive, (conn) => conn.close(), hasLoss)), ["reset"]);
+  assert.deepEqual(kindsOf(await meet(runKeepAliveClient, (conn) => conn.close(), hasLoss)), ["reset"]);
 });
 
 Deno.test("HTTP/1.1 client + a 503 and a body of something else are wrong answers", async () => {
   const bad = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 3\r\n\r\nno\n";
   const other = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nno\n";
   for (const text of [bad, other]) {
-    assert.deepEqual(kindsOf(await meet(keepAlive, (conn) => write(conn, encoder.encode(text)), hasLoss)), ["wrong"]);
+    assert.deepEqual(kindsOf(await meet(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss)), [
+      "wrong",
+    ]);
   }
 });
 
-for (const [name, client] of Object.entries({ keepAlive, newEachTime, requests, tcp, webSocket, upload })) {
+for (
+  const [name, client] of Object.entries({
+    keepAlive: runKeepAliveClient,
+    newEachTime: runNewConnectionClient,
+    requests: runHttp2Client,
+    tcp: runTcpClient,
+    webSocket: runWebSocketClient,
+    upload: runUploadClient,
+  })
+) {
   Deno.test(`client ${name} + a port where no process listens is refused`, async () => {
     const counts = await meet(client, undefined, hasLoss);
     assert.deepEqual([kindsOf(counts), counts.answered], [["refused"], 0]);
   });
 }
 
-for (const [name, client] of Object.entries({ requests, tcp, webSocket, upload })) {
+for (
+  const [name, client] of Object.entries({
+    requests: runHttp2Client,
+    tcp: runTcpClient,
+    webSocket: runWebSocketClient,
+    upload: runUploadClient,
+  })
+) {
   Deno.test(`client ${name} + a connection that ends in the middle is a reset`, async () => {
     assert.deepEqual(kindsOf(await meet(client, (conn) => conn.close(), hasLoss)), ["reset"]);
   });
 }
 
 Deno.test("UDP client + a datagram without an answer is unanswered", async () => {
-  assert.deepEqual(kindsOf(await meet(udp, undefined, hasLoss)), ["unanswered"]);
+  assert.deepEqual(kindsOf(await meet(runUdpClient, undefined, hasLoss)), ["unanswered"]);
 });
 
 Deno.test("TCP client + an echo of something else is a wrong answer", async () => {
-  const counts = await meet(tcp, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
+  const counts = await meet(runTcpClient, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
   assert.deepEqual(kindsOf(counts), ["wrong"]);
 });
 
@@ -132,7 +150,7 @@ const goAway = (lastId: number) => frame(7, 0, 0, 0, 0, 0, lastId, 0, 0, 0, 0);
 const ONE_ANSWER = [...headers(1), ...body(1), ...goAway(1)];
 
 Deno.test("HTTP/2 client + a GOAWAY after the answer is told to go, and nothing is lost", async () => {
-  const counts = await meet(requests, async (conn, _, reads) => {
+  const counts = await meet(runHttp2Client, async (conn, _, reads) => {
     if (reads > 0) return;
     await write(conn, Uint8Array.of(...SETTINGS, ...ONE_ANSWER));
   }, answered(4));
@@ -141,7 +159,7 @@ Deno.test("HTTP/2 client + a GOAWAY after the answer is told to go, and nothing 
 });
 
 Deno.test("HTTP/2 client + a GOAWAY that says the request was not processed is told to go, and the request is asked again", async () => {
-  const counts = await meet(requests, async (conn, connection, reads) => {
+  const counts = await meet(runHttp2Client, async (conn, connection, reads) => {
     if (reads > 0) return;
     const answer = connection === 0 ? goAway(0) : ONE_ANSWER;
     await write(conn, Uint8Array.of(...SETTINGS, ...answer));
@@ -156,15 +174,15 @@ Deno.test("HTTP/2 client + a refused stream is told to go, any other reset of a 
     const answer = connection === 0 ? frame(3, 0, 1, 0, 0, 0, code) : ONE_ANSWER;
     await write(conn, Uint8Array.of(...SETTINGS, ...answer));
   };
-  const refused = await meet(requests, reset(7), answered(1));
+  const refused = await meet(runHttp2Client, reset(7), answered(1));
   assert.deepEqual([refused.losses, refused.sent], [[], refused.answered]);
   assert.ok(refused.toldToGo >= 1, JSON.stringify(refused));
-  assert.deepEqual(kindsOf(await meet(requests, reset(2), hasLoss)), ["reset"]);
+  assert.deepEqual(kindsOf(await meet(runHttp2Client, reset(2), hasLoss)), ["reset"]);
 });
 
 Deno.test("HTTP/2 client + a status that is not 200 is a wrong answer", async () => {
   const notFound = frame(1, 5, 1, 0x8d);
-  const counts = await meet(requests, async (conn, _, reads) => {
+  const counts = await meet(runHttp2Client, async (conn, _, reads) => {
     if (reads === 0) await write(conn, Uint8Array.of(...SETTINGS, ...notFound));
   }, hasLoss);
   assert.deepEqual(kindsOf(counts), ["wrong"]);

@@ -1,6 +1,6 @@
 // Owns: how the drop meter counts, and whose fault a loss is: drops, Envoy's own limits, clients told to go. No process, no clock.
 import assert from "node:assert/strict";
-import { excuseOf, type Limit, type Mark } from "../../../bench/meter/results/blame.ts";
+import { type EnvoyLimitation, explainLoss, type RestartRecord } from "../../../bench/meter/results/blame.ts";
 import type { LoadReport } from "../../../bench/meter/load/load.ts";
 import { parseLog, parseWrkErrors } from "../../../bench/meter/load/load_log.ts";
 import { scenarioReport } from "../../../bench/meter/results/meter_report.ts";
@@ -8,7 +8,7 @@ import type { Protocol } from "../../../bench/meter/protocols.ts";
 import { type Loss, type LossKind, type Session, Tally } from "../../../bench/meter/results/tally.ts";
 
 const BOUNDS = { drainTimeMs: 3_000, parentShutdownTimeMs: 5_000 };
-const HANDOFF: Mark = {
+const HANDOFF: RestartRecord = {
   number: 1,
   kind: "handoff",
   triggeredAtMs: 10_000,
@@ -18,17 +18,17 @@ const HANDOFF: Mark = {
   from: "1.40.0",
   to: "1.40.0",
 };
-const OLD: Mark = { ...HANDOFF, from: "1.39.3" };
-const SEEN_LATE: Mark = { ...HANDOFF, liveAtMs: 11_900 };
-const SLOW_EXIT: Mark = { ...HANDOFF, goneAtMs: 16_400 };
-const REPLACED: Mark = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
-const STOP: Mark = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
+const OLD: RestartRecord = { ...HANDOFF, from: "1.39.3" };
+const SEEN_LATE: RestartRecord = { ...HANDOFF, liveAtMs: 11_900 };
+const SLOW_EXIT: RestartRecord = { ...HANDOFF, goneAtMs: 16_400 };
+const REPLACED: RestartRecord = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
+const STOP: RestartRecord = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
 function loss(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
   return { kind, atMs, sentAtMs, detail: "as told" };
 }
 
-const CASES: readonly [string, Protocol | "load", Loss, Mark, Limit | undefined][] = [
+const CASES: readonly [string, Protocol | "load", Loss, RestartRecord, EnvoyLimitation | undefined][] = [
   ["a reset in the middle of a handoff", "h1-keep-alive", loss("reset", 12_000), HANDOFF, undefined],
   ["a refused connection in a handoff", "h1-new", loss("refused", 10_210), HANDOFF, undefined],
   [
@@ -63,28 +63,28 @@ const CASES: readonly [string, Protocol | "load", Loss, Mark, Limit | undefined]
 
 for (const [what, protocol, seen, mark, limit] of CASES) {
   Deno.test(`drop meter + ${what} is ${limit === undefined ? "a drop" : `Envoy's own (${limit})`}`, () => {
-    assert.equal(excuseOf(protocol, seen, [mark], BOUNDS)?.limit, limit);
+    assert.equal(explainLoss(protocol, seen, [mark], BOUNDS)?.limit, limit);
   });
 }
 
 Deno.test("drop meter + what two handoffs could explain belongs to the later one", () => {
-  const next: Mark = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
-  const excuse = excuseOf("udp", loss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
+  const next: RestartRecord = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
+  const excuse = explainLoss("udp", loss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
   assert.deepEqual([excuse?.limit, excuse?.mark.number], ["udp_dark", 2]);
 });
 
 Deno.test("tally + told to go and idle closes are no losses; what is taken back was never sent", () => {
   const tally = new Tally();
   for (const atMs of [100, 200, 450]) {
-    tally.sent();
-    tally.answered(5, atMs);
+    tally.recordSent();
+    tally.recordResponse(5, atMs);
   }
-  tally.toldToGo();
-  tally.idleClosed();
-  tally.sent();
-  tally.unsent();
-  tally.sent();
-  tally.lost(loss("reset", 500));
+  tally.recordGracefulClose();
+  tally.recordIdleClose();
+  tally.recordSent();
+  tally.undoSent();
+  tally.recordSent();
+  tally.recordLoss(loss("reset", 500));
   tally.finish(900);
   const { sent, answered, toldToGo, idleClosed, losses, longestGapMs } = tally.counts();
   assert.deepEqual([sent, answered, toldToGo, idleClosed, losses.length], [4, 3, 1, 1, 1]);
@@ -93,10 +93,10 @@ Deno.test("tally + told to go and idle closes are no losses; what is taken back 
 
 Deno.test("tally + the wait for the first answer is no gap, and pieces of a stream end one", () => {
   const tally = new Tally();
-  tally.sent();
-  tally.piece(90, 5_000);
-  tally.piece(100, 5_100);
-  tally.answered(0, 5_300);
+  tally.recordSent();
+  tally.recordChunk(90, 5_000);
+  tally.recordChunk(100, 5_100);
+  tally.recordResponse(0, 5_300);
   tally.finish(5_300);
   tally.finish(99_000);
   assert.deepEqual([tally.counts().answered, tally.counts().longestGapMs], [1, 200]);
@@ -106,19 +106,24 @@ const LOAD: LoadReport = {
   tool: "wrk",
   startMs: 9_000,
   endMs: 20_000,
-  answers: Array.from({ length: 1_100 }, (_, at) => ({ atMs: 9_005 + 10 * at, tookMs: 1 })),
+  responses: Array.from({ length: 1_100 }, (_, at) => ({ atMs: 9_005 + 10 * at, tookMs: 1 })),
   wrong: [{ sentAtMs: 12_000, atMs: 12_001, status: 503 }],
   toldToGo: 16,
   errors: { refused: 40_000, reset: 2, unanswered: 0 },
   restartsAtMs: [],
 };
 
-function reportOf(marks: readonly Mark[], losses: readonly Loss[], load = LOAD, sessions: readonly Session[] = []) {
+function reportOf(
+  marks: readonly RestartRecord[],
+  losses: readonly Loss[],
+  load = LOAD,
+  sessions: readonly Session[] = [],
+) {
   const tally = new Tally();
-  for (const session of sessions) tally.session(session);
+  for (const session of sessions) tally.recordSession(session);
   for (const one of losses) {
-    tally.sent();
-    tally.lost(one);
+    tally.recordSent();
+    tally.recordLoss(one);
   }
   const counts = new Map([["udp", tally.counts()]] as const);
   const about = { scenario: "restart", subject: "s", key: "k", envoy: "1.40.0" } as const;
@@ -162,7 +167,7 @@ Deno.test("scenario report + connections that the load finds refused after a sto
 
 Deno.test("load log + answers, wrong ones and those told to go are read; a line cut in the middle is not counted", () => {
   const log = parseLog("1000000\t200\t1500\t0\n1002000\t503\t700\t0\n1003000\t200\t100\t1\n1004000\t20");
-  assert.deepEqual(log.answers, [{ atMs: 1_001.5, tookMs: 1.5 }, { atMs: 1_003.1, tookMs: 0.1 }]);
+  assert.deepEqual(log.responses, [{ atMs: 1_001.5, tookMs: 1.5 }, { atMs: 1_003.1, tookMs: 0.1 }]);
   assert.deepEqual(log.wrong, [{ sentAtMs: 1_002, atMs: 1_002.7, status: 503 }]);
   assert.equal(log.toldToGo, 1);
 });

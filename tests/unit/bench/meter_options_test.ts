@@ -1,7 +1,7 @@
 // Owns: the drop meter's command line: what it takes, and that bad input gets one message.
 import assert from "node:assert/strict";
 import { parseCommandLine } from "../../../bench/meter/options.ts";
-import { peerCommand, peerProblem } from "../../../bench/meter/peer_command.ts";
+import { expandPeerCommand, validatePeerCommand } from "../../../bench/meter/peer_command.ts";
 
 const REFUSED: readonly [string, RegExp][] = [
   ["--envoy 1.2.3", /^--envoy 1\.2\.3: expected 1\.38\.3, 1\.39\.3, 1\.40\.0$/],
@@ -28,8 +28,8 @@ for (const [line, message] of REFUSED) {
 }
 
 Deno.test("epochd-bench + a peer with an unknown placeholder is refused, an empty one too", () => {
-  assert.equal(peerProblem("restarter {envoy} {config}"), "unknown placeholder {config}");
-  assert.equal(peerProblem("  "), "an empty command");
+  assert.equal(validatePeerCommand("restarter {envoy} {config}"), "unknown placeholder {config}");
+  assert.equal(validatePeerCommand("  "), "an empty command");
   const asked = parseCommandLine(["--peer", "restarter {config}"]);
   assert.ok(typeof asked === "object" && "error" in asked);
   assert.match(asked.error, /^--peer 'restarter \{config\}': unknown placeholder \{config\}, known are \{envoy\}, /);
@@ -44,7 +44,7 @@ Deno.test("epochd-bench + scenarios in their own order, defaults for the rest", 
 });
 
 Deno.test("peer command + placeholders are quoted for the shell, and stand in the environment", () => {
-  const { line, environment } = peerCommand(
+  const { line, environment } = expandPeerCommand(
     "run {envoy} -c {bootstrap} --base-id {base_id} {drain_s} {parent_shutdown_s}",
     {
       envoyPath: "/a b/envoy",

@@ -1,7 +1,7 @@
 // Owns: that the phases of a handoff are read right from the words of epochd and Envoy, and tables are written whole. Must not: run any.
 import assert from "node:assert/strict";
 import { toMarkdown } from "../../../bench/support/report.ts";
-import { envoyWords, phasesOf } from "../../../bench/scale/seen.ts";
+import { envoyStartupTimes, readHandoffPhases } from "../../../bench/scale/seen.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { LogLines } from "../../support/log_lines.ts";
 
@@ -31,7 +31,7 @@ const LINES = [
 ];
 
 Deno.test("phases of a handoff follow one another, from the trigger to the end", async () => {
-  const phases = phasesOf(await logged(LINES), 2, local("10:00:00.000").getTime());
+  const phases = readHandoffPhases(await logged(LINES), 2, local("10:00:00.000").getTime());
   assert.deepEqual(phases, {
     turn: 5,
     preflight: 2,
@@ -46,17 +46,17 @@ Deno.test("phases of a handoff follow one another, from the trigger to the end",
 
 Deno.test("phases of a handoff that lacks a word are none", async () => {
   for (const at of LINES.keys()) {
-    assert.equal(phasesOf(await logged(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
+    assert.equal(readHandoffPhases(await logged(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
   }
 });
 
 Deno.test("a bare Envoy's words: that it initialises, and its main loop", () => {
-  const words = envoyWords(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
+  const words = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
   assert.deepEqual(words, {
     firstAtMs: local("10:00:00.030").getTime(),
     loopAtMs: local("10:00:00.055").getTime(),
   });
-  assert.ok(Number.isNaN(envoyWords([]).firstAtMs));
+  assert.ok(Number.isNaN(envoyStartupTimes([]).firstAtMs));
 });
 
 Deno.test("a figure's table comes after all figures, head first", () => {

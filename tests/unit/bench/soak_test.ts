@@ -1,17 +1,17 @@
 // Owns: that the soak counts what it should, and nothing else. Must not: run one.
 import assert from "node:assert/strict";
-import { requestExcuse, streamExcuse } from "../../../bench/soak/excuse.ts";
+import { requestExemption, streamExemption } from "../../../bench/soak/excuse.ts";
 import { readOptions } from "../../../bench/soak/options.ts";
 import { plot, roundUp } from "../../../bench/soak/plot.ts";
-import { faults, type Soak, toMarkdown } from "../../../bench/soak/report.ts";
-import { watchStandstills } from "../../../bench/soak/standstill.ts";
+import { failureReasons, type Soak, toMarkdown } from "../../../bench/soak/report.ts";
+import { monitorStalls } from "../../../bench/soak/standstill.ts";
 import {
+  downsample,
   type HandoffRecord,
   quantiles,
   type Sample,
   slope,
   tallyByTrigger,
-  thin,
   trend,
 } from "../../../bench/soak/tally.ts";
 
@@ -126,22 +126,22 @@ Deno.test("a failure is excused only where the bench itself, or the promise, exp
     detail: "closed_early: before the answer",
     client: "keep-1",
   } as const;
-  assert.match(requestExcuse(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
-  assert.equal(requestExcuse(failed, 900, TIMES), undefined);
-  assert.equal(requestExcuse({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
-  assert.equal(requestExcuse({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
-  assert.equal(requestExcuse({ ...failed, kind: "timeout" }, 1_700, TIMES), undefined);
+  assert.match(requestExemption(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
+  assert.equal(requestExemption(failed, 900, TIMES), undefined);
+  assert.equal(requestExemption({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
+  assert.equal(requestExemption({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
+  assert.equal(requestExemption({ ...failed, kind: "timeout" }, 1_700, TIMES), undefined);
   const local = { ...failed, kind: "local", client: "new-1" } as const;
-  assert.equal(requestExcuse({ ...local, detail: "connect: who knows" }, 0, TIMES), undefined);
-  assert.ok(requestExcuse({ ...local, detail: "connect: Cannot assign requested address (os error 99)" }, 0, TIMES));
-  assert.equal(streamExcuse("closed_early: 11 of 12 chunks", 1_990, TIMES), undefined);
-  assert.ok(streamExcuse("closed_early: 11 of 12 chunks", 2_010, TIMES));
-  assert.equal(streamExcuse("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
+  assert.equal(requestExemption({ ...local, detail: "connect: who knows" }, 0, TIMES), undefined);
+  assert.ok(requestExemption({ ...local, detail: "connect: Cannot assign requested address (os error 99)" }, 0, TIMES));
+  assert.equal(streamExemption("closed_early: 11 of 12 chunks", 1_990, TIMES), undefined);
+  assert.ok(streamExemption("closed_early: 11 of 12 chunks", 2_010, TIMES));
+  assert.equal(streamExemption("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
 });
 
 Deno.test("a standstill is seen in the moment in which it ends, and forgotten soon", () => {
   let nowMs = 0;
-  using standstills = watchStandstills(() => nowMs);
+  using standstills = monitorStalls(() => nowMs);
   nowMs = 1_500;
   assert.equal(standstills.recentMs(), 1_500);
   nowMs = 1_600;
@@ -180,20 +180,20 @@ Deno.test("a leak shows in the slope, a steady saw-tooth does not", () => {
 
 Deno.test("thinning keeps the peaks", () => {
   const items = Array.from({ length: 1_000 }, (_, at) => at === 501 ? 99 : 1);
-  const kept = thin(items, 100, (item) => item);
+  const kept = downsample(items, 100, (item) => item);
   assert.ok(kept.length <= 100 && kept.includes(99));
-  assert.deepEqual(thin([1, 2], 100, (item) => item), [1, 2]);
+  assert.deepEqual(downsample([1, 2], 100, (item) => item), [1, 2]);
 });
 
 Deno.test("each kind of failure makes the soak fail, by name", () => {
-  assert.deepEqual(faults(soak()), []);
-  assert.deepEqual(faults(soak({ load: { ...LOAD, requestsFailed: 2 } })), ["2 requests failed"]);
-  assert.deepEqual(faults(soak({ load: { ...LOAD, streamsBroken: 1 } })), ["1 streams broke"]);
-  assert.deepEqual(faults(soak({ load: { ...LOAD, excused: 3 } })), []);
+  assert.deepEqual(failureReasons(soak()), []);
+  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, requestsFailed: 2 } })), ["2 requests failed"]);
+  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, streamsBroken: 1 } })), ["1 streams broke"]);
+  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, excused: 3 } })), []);
   const failed: HandoffRecord = { number: 1, trigger: "edit", atMs: 0, outcome: "failed", detail: "child_died: why" };
-  assert.deepEqual(faults(soak({ handoffs: [failed] })), ["1 handoffs failed or were lost"]);
+  assert.deepEqual(failureReasons(soak({ handoffs: [failed] })), ["1 handoffs failed or were lost"]);
   assert.match(toMarkdown(soak({ handoffs: [failed] })), /1 \(edit\) at 0 ms, failed: child_died: why/);
-  assert.deepEqual(faults(soak({ exit: { code: 70, signal: null, envoysLeft: 1 } })), [
+  assert.deepEqual(failureReasons(soak({ exit: { code: 70, signal: null, envoysLeft: 1 } })), [
     "epochd exited with 70",
     "1 Envoys were left behind",
   ]);
