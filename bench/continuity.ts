@@ -19,7 +19,7 @@ import {
   SINK_REQUESTS,
 } from "./continuity/run.ts";
 import type { ScrapeResults } from "./continuity/scraper.ts";
-import { countMismatches, type Deviation, lostAtResetsMs, rateDeviation } from "./continuity/verdict.ts";
+import { countMismatches, type Deviation, lostAtResetsMs, rateDeviation } from "./continuity/deviation.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
 import { round, spread } from "./support/sample.ts";
 

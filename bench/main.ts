@@ -14,7 +14,7 @@ import { describeEnvironment, loadAverage } from "./support/environment.ts";
 import { continuityFigures } from "./continuity.ts";
 import { handoffFigures } from "./handoffs.ts";
 import { loadFigures } from "./load.ts";
-import { runMeterBenchmark } from "./meter/part.ts";
+import { runMeterBenchmark } from "./meter/figures.ts";
 import { validatePeerCommand } from "./meter/peer_command.ts";
 import { podFigures } from "./pods.ts";
 import { type Figure, toMarkdown, writeReport } from "./support/report.ts";

@@ -13,7 +13,7 @@ import { type LoadReport, startLoad } from "./soak/load.ts";
 import { readOptions, type SoakOptions, USAGE } from "./soak/options.ts";
 import { failureReasons, type Soak, writeSoak } from "./soak/report.ts";
 import { takeSample } from "./soak/sampler.ts";
-import { createSoakFixture } from "./soak/stage.ts";
+import { createSoakFixture } from "./soak/fixture.ts";
 import type { HandoffRecord, Sample } from "./soak/tally.ts";
 import { runHandoff } from "./soak/triggers.ts";
 

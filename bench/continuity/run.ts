@@ -11,7 +11,7 @@ import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { pause, until } from "../../tests/support/until.ts";
-import { holdConnections } from "./held.ts";
+import { holdConnections } from "./idle_connections.ts";
 import { receiveStatsd } from "./statsd.ts";
 import { type ScrapeResults, startScraper } from "./scraper.ts";
 

@@ -5,8 +5,8 @@
  */
 import { serverInfo } from "../../tests/support/envoy/admin.ts";
 import { argvOf, isAlive, processesWithArgument } from "../../tests/support/system/procfs.ts";
-import type { RestartRecord } from "./results/blame.ts";
-import { now } from "./held.ts";
+import type { RestartRecord } from "./results/envoy_limitations.ts";
+import { now } from "./request_loop.ts";
 
 const POLL_MS = 25;
 const LIVE_TIMEOUT_MS = 30_000;

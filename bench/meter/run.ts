@@ -1,5 +1,5 @@
 import { compile } from "../../tools/compile.ts";
-import { unavailableProtocols } from "./crowd.ts";
+import { unavailableProtocols } from "./client_pool.ts";
 import type { MeterReport, ScenarioReport } from "./results/meter_report.ts";
 import { DEFAULTS, type MeterOptions } from "./options.ts";
 import { PROTOCOLS } from "./protocols.ts";
@@ -11,7 +11,7 @@ import {
   type ScenarioOptions,
   sessionLengthMs,
 } from "./scenarios.ts";
-import { epochdSubject, peerSubject } from "./subject.ts";
+import { epochdSubject, peerSubject } from "./supervisors.ts";
 
 /**
  * Runs the selected scenarios in sequence, for epochd and for the `--peer` supervisor if there is one. Aborting `over`

@@ -5,15 +5,15 @@
  */
 import { ENVOY_VERSIONS, type EnvoyVersion } from "../../tests/support/envoy/envoys.ts";
 import type { Program } from "../../tests/support/epochd.ts";
-import type { DrainTimes, RestartRecord } from "./results/blame.ts";
-import { type ClientPool, startClientPool } from "./crowd.ts";
-import { now, sleep } from "./held.ts";
+import type { DrainTimes, RestartRecord } from "./results/envoy_limitations.ts";
+import { type ClientPool, startClientPool } from "./client_pool.ts";
+import { now, sleep } from "./request_loop.ts";
 import { startLoad } from "./load/load.ts";
 import { type Scenario, type ScenarioReport, scenarioReport } from "./results/meter_report.ts";
 import { findEnvoyPids, observeRestart, untilLive } from "./observer.ts";
 import type { Protocol } from "./protocols.ts";
-import { createMeterFixture, type MeterFixture } from "./stage.ts";
-import { type RunningSupervisor, startPod, type SupervisorUnderTest } from "./subject.ts";
+import { createMeterFixture, type MeterFixture } from "./fixture.ts";
+import { type RunningSupervisor, startPod, type SupervisorUnderTest } from "./supervisors.ts";
 
 export interface ScenarioOptions {
   readonly envoy: EnvoyVersion;

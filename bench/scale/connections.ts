@@ -12,7 +12,7 @@ import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { round } from "../support/sample.ts";
-import { readResourceUsage } from "./seen.ts";
+import { readResourceUsage } from "./measurements.ts";
 
 const CONNECTIONS = 10_000;
 /** File descriptors reserved for everything other than the connections. */

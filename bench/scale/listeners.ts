@@ -14,7 +14,7 @@ import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { startBareRunner } from "../handoffs.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
-import { readResourceUsage } from "./seen.ts";
+import { readResourceUsage } from "./measurements.ts";
 
 const SCALES = [
   { count: 1, form: "yaml" },

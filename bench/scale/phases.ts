@@ -10,7 +10,7 @@ import { startBareRunner } from "../handoffs.ts";
 import { startCompiled } from "../compiled.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
-import { envoyStartupTimes, PHASES, type Phases, readHandoffPhases } from "./seen.ts";
+import { envoyStartupTimes, PHASES, type Phases, readHandoffPhases } from "./measurements.ts";
 
 const ROUNDS = 8;
 const MAX_OVERHEAD_MS = 20;

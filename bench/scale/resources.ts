@@ -10,7 +10,7 @@ import { pause } from "../support/observe.ts";
 import { startCompiled } from "../compiled.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { round } from "../support/sample.ts";
-import { readResourceUsage, type ResourceUsage } from "./seen.ts";
+import { readResourceUsage, type ResourceUsage } from "./measurements.ts";
 
 /** Time to let epochd finish its startup work, such as hashing the Envoy binary and starting the API. */
 const SETTLE_MS = 12_000;

@@ -15,7 +15,7 @@ import { startBareRunner } from "../handoffs.ts";
 import { pause } from "../support/observe.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round, spread } from "../support/sample.ts";
-import { readResourceUsage } from "./seen.ts";
+import { readResourceUsage } from "./measurements.ts";
 
 const SERVICES = 10;
 const ROUNDS = 3;

@@ -8,9 +8,9 @@ import { LatencyHistogram, type LatencySummary } from "../../tests/support/traff
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 import { startTraffic, type TrafficReport } from "../../tests/support/traffic/traffic.ts";
 import { pause } from "../../tests/support/until.ts";
-import { requestExemption, streamExemption } from "./excuse.ts";
-import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./stage.ts";
-import { monitorStalls } from "./standstill.ts";
+import { requestExemption, streamExemption } from "./exemptions.ts";
+import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./fixture.ts";
+import { monitorStalls } from "./stall_monitor.ts";
 
 /** Stream length. Streams often span a handoff, but finish well before parent-shutdown-time would close them. */
 const STREAM = { chunks: 12, everyMs: 100 };

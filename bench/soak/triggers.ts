@@ -6,7 +6,7 @@
 import { ENVOY_VERSIONS } from "../../tests/support/envoy/envoys.ts";
 import type { LogEvent } from "../../tests/support/log_lines.ts";
 import { until } from "../../tests/support/until.ts";
-import type { SoakFixture } from "./stage.ts";
+import type { SoakFixture } from "./fixture.ts";
 import type { HandoffRecord, Trigger } from "./tally.ts";
 
 /**

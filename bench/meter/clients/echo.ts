@@ -12,7 +12,7 @@ import {
   runRequestLoop,
   TIMEOUT_MS,
   withTimeout,
-} from "../held.ts";
+} from "../request_loop.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();

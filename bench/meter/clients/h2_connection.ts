@@ -5,7 +5,7 @@
  * @module
  */
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { TIMEOUT_MS, UnprocessedRequestError, withTimeout } from "../held.ts";
+import { TIMEOUT_MS, UnprocessedRequestError, withTimeout } from "../request_loop.ts";
 
 const DATA = 0;
 const HEADERS = 1;

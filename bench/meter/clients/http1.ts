@@ -4,7 +4,7 @@
  * @module
  */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type ClientConnection, type ClientContext, runRequestLoop, TIMEOUT_MS, withTimeout } from "../held.ts";
+import { type ClientConnection, type ClientContext, runRequestLoop, TIMEOUT_MS, withTimeout } from "../request_loop.ts";
 
 export function runKeepAliveClient(context: ClientContext): Promise<void> {
   return runRequestLoop(

@@ -11,7 +11,7 @@ import {
   encodeMessage as grpcMessage,
   FrameDecoder,
 } from "../../../tests/support/xds/wire.ts";
-import { type ClientContext, now, runRequestLoop, UnprocessedRequestError } from "../held.ts";
+import { type ClientContext, now, runRequestLoop, UnprocessedRequestError } from "../request_loop.ts";
 import { H2Connection } from "./h2_connection.ts";
 import { runStreamLoop } from "./streams.ts";
 

@@ -5,7 +5,7 @@
  */
 import { existsSync } from "node:fs";
 import { toolsDir } from "../../../tests/support/envoy/envoys.ts";
-import type { ClientContext } from "../held.ts";
+import type { ClientContext } from "../request_loop.ts";
 import type { LossKind } from "../results/tally.ts";
 
 const program = decodeURIComponent(new URL("h3_client.py", import.meta.url).pathname);

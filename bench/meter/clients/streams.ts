@@ -5,7 +5,7 @@
  */
 import { holdStream } from "../../../tests/support/traffic/held_stream.ts";
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type ClientContext, now, sleep, toLoss } from "../held.ts";
+import { type ClientContext, now, sleep, toLoss } from "../request_loop.ts";
 
 const PIECE_MS = 100;
 const PIECE = new Uint8Array(1_000);

@@ -6,7 +6,7 @@
  */
 import { existsSync } from "node:fs";
 import { tempDir } from "../../../tests/support/tempdir.ts";
-import { now, sleep } from "../held.ts";
+import { now, sleep } from "../request_loop.ts";
 import { type LoadErrors, type LoadLog, parseLog, parseWrkErrors } from "./load_log.ts";
 
 export interface LoadOptions {

@@ -7,7 +7,7 @@
  * @module
  */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { now, sleep, TIMEOUT_MS, toLoss } from "../held.ts";
+import { now, sleep, TIMEOUT_MS, toLoss } from "../request_loop.ts";
 
 const CONNECTIONS = 16;
 const FLUSH_MS = 200;

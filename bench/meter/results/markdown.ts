@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type EnvoyLimitation, LIMITATION_DESCRIPTIONS } from "./blame.ts";
+import { type EnvoyLimitation, LIMITATION_DESCRIPTIONS } from "./envoy_limitations.ts";
 import type { MeterReport, Row, Scenario, ScenarioReport } from "./meter_report.ts";
 import { type Plot, plotSvg } from "./plot.ts";
 import type { LossKind } from "./tally.ts";

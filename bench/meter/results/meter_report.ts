@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type DrainTimes, type EnvoyLimitation, explainLoss, type RestartRecord } from "./blame.ts";
+import { type DrainTimes, type EnvoyLimitation, explainLoss, type RestartRecord } from "./envoy_limitations.ts";
 import { CONNECTIONS, type LoadReport } from "../load/load.ts";
 import { type Protocol, PROTOCOLS } from "../protocols.ts";
 import type { Counts, Loss, LossKind } from "./tally.ts";

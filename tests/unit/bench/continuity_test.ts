@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
 import { findResets, increase, type Point, rate, totalIncrease } from "../../../bench/continuity/promql.ts";
 import { applyStatsdLine } from "../../../bench/continuity/statsd.ts";
-import { countMismatches, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/verdict.ts";
+import { countMismatches, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/deviation.ts";
 
 /** Each `stepMs` from `fromMs` on. */
 function points(values: readonly number[], stepMs = 1_000, fromMs = 0): Point[] {

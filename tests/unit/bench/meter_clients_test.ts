@@ -5,7 +5,7 @@ import { runTcpClient, runUdpClient, runWebSocketClient } from "../../../bench/m
 import { runKeepAliveClient, runNewConnectionClient } from "../../../bench/meter/clients/http1.ts";
 import { runHttp2Client } from "../../../bench/meter/clients/http2.ts";
 import { runUploadClient } from "../../../bench/meter/clients/streams.ts";
-import type { ClientContext } from "../../../bench/meter/held.ts";
+import type { ClientContext } from "../../../bench/meter/request_loop.ts";
 import { type Counts, Tally } from "../../../bench/meter/results/tally.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";

@@ -1,6 +1,10 @@
 // Owns: how the drop meter counts, and whose fault a loss is: drops, Envoy's own limits, clients told to go. No process, no clock.
 import assert from "node:assert/strict";
-import { type EnvoyLimitation, explainLoss, type RestartRecord } from "../../../bench/meter/results/blame.ts";
+import {
+  type EnvoyLimitation,
+  explainLoss,
+  type RestartRecord,
+} from "../../../bench/meter/results/envoy_limitations.ts";
 import type { LoadReport } from "../../../bench/meter/load/load.ts";
 import { parseLog, parseWrkErrors } from "../../../bench/meter/load/load_log.ts";
 import { scenarioReport } from "../../../bench/meter/results/meter_report.ts";

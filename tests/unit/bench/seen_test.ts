@@ -1,7 +1,7 @@
 // Owns: that the phases of a handoff are read right from the words of epochd and Envoy, and tables are written whole. Must not: run any.
 import assert from "node:assert/strict";
 import { toMarkdown } from "../../../bench/support/report.ts";
-import { envoyStartupTimes, readHandoffPhases } from "../../../bench/scale/seen.ts";
+import { envoyStartupTimes, readHandoffPhases } from "../../../bench/scale/measurements.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { LogLines } from "../../support/log_lines.ts";
 

@@ -1,10 +1,10 @@
 // Owns: that the soak counts what it should, and nothing else. Must not: run one.
 import assert from "node:assert/strict";
-import { requestExemption, streamExemption } from "../../../bench/soak/excuse.ts";
+import { requestExemption, streamExemption } from "../../../bench/soak/exemptions.ts";
 import { readOptions } from "../../../bench/soak/options.ts";
 import { plot, roundUp } from "../../../bench/soak/plot.ts";
 import { failureReasons, type Soak, toMarkdown } from "../../../bench/soak/report.ts";
-import { monitorStalls } from "../../../bench/soak/standstill.ts";
+import { monitorStalls } from "../../../bench/soak/stall_monitor.ts";
 import {
   downsample,
   type HandoffRecord,

@@ -10,7 +10,7 @@ import { freePorts } from "../../tests/support/ports.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
 import { startUpstream } from "../../tests/support/traffic/upstream.ts";
 import { type MeterPorts, writeMeterBootstrap } from "./bootstrap.ts";
-import type { Endpoints } from "./held.ts";
+import type { Endpoints } from "./request_loop.ts";
 import { startGrpcUpstream, startTcpEcho, startUdpEcho } from "./upstreams.ts";
 
 export interface MeterFixture extends AsyncDisposable {

@@ -8,7 +8,7 @@ import { runKeepAliveClient, runNewConnectionClient, runTlsClient } from "./clie
 import { runGrpcStreamingClient, runHttp2Client } from "./clients/http2.ts";
 import { http3SkipReason, runHttp3Clients } from "./clients/http3.ts";
 import { runDownloadClient, runUploadClient } from "./clients/streams.ts";
-import { type ClientContext, type Endpoints, now, type RunState } from "./held.ts";
+import { type ClientContext, type Endpoints, now, type RunState } from "./request_loop.ts";
 import { type Protocol, PROTOCOL_NAMES } from "./protocols.ts";
 import { type Counts, Tally } from "./results/tally.ts";
 

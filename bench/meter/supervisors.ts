@@ -6,10 +6,10 @@
 import { type Epochd, type Program, runEpochd, startEpochd } from "../../tests/support/epochd.ts";
 import { isAlive } from "../../tests/support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
-import type { DrainTimes } from "./results/blame.ts";
+import type { DrainTimes } from "./results/envoy_limitations.ts";
 import { findEnvoyPids } from "./observer.ts";
 import { expandPeerCommand } from "./peer_command.ts";
-import type { MeterFixture } from "./stage.ts";
+import type { MeterFixture } from "./fixture.ts";
 
 /** A running supervisor. Disposing of it terminates the supervisor and every Envoy with its base id. */
 export interface RunningSupervisor extends AsyncDisposable {
