@@ -39,7 +39,7 @@ for (const [character, name] of disguises) {
       );
       const alternatives = `URI:spiffe://x/${name}`;
       assert.equal(
-        readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", alternatives }).certPath),
+        readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", altNames: alternatives }).certPath),
         undefined,
       );
     },

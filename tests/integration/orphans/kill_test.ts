@@ -106,7 +106,9 @@ Deno.test("killing epochd repeatedly during its startup fails no request", async
 
 Deno.test("the error of an Envoy started by epochd-launch is reported if it exits before LIVE", async () => {
   await using host = await createHostFixture();
-  const epochd = await host.start({ bootstrapPath: host.node.writeBootstrap("unbindable", unbindableListenerOptions()) });
+  const epochd = await host.start({
+    bootstrapPath: host.node.writeBootstrap("unbindable", unbindableListenerOptions()),
+  });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [ended] = epochd.eventsNamed("ended");
   assert.match(String(ended?.reason), /^epoch 0 exited before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);

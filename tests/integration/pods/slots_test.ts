@@ -78,7 +78,11 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  assert.deepEqual([...a.eventsNamed("epoch_ending"), ...b.eventsNamed("epoch_ending")], [], "no Envoy may get a signal from epochd");
+  assert.deepEqual(
+    [...a.eventsNamed("epoch_ending"), ...b.eventsNamed("epoch_ending")],
+    [],
+    "no Envoy may get a signal from epochd",
+  );
   assert.equal(await b.stop(), 0);
   assert.equal(await a.stop(), 0);
 });

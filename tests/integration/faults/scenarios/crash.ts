@@ -10,7 +10,7 @@ import { domainSockets } from "../../../support/envoy/base_ids.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { EpochStatus, ScenarioFixture } from "../support/fixture.ts";
@@ -40,7 +40,7 @@ async function crashDuringStuckHandoff(
   context: ScenarioContext,
   die: (fixture: ScenarioFixture) => void | Promise<void>,
 ): Promise<string> {
-  const unresponsiveXds = context.use(blackHole(freePort()));
+  const unresponsiveXds = context.use(startBlackHole(freePort()));
   const fixture = await context.startServing({ extraArguments: [...RESTART, "--retry-limit", "0"] });
   const since = fixture.markLog();
   fixture.writeBootstrap({

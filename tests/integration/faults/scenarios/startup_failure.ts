@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
-import { unbindable } from "../../../support/envoy/unbindable.ts";
+import { unbindableListenerOptions } from "../../../support/envoy/unbindable.ts";
 import { until } from "../../../support/until.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
@@ -35,7 +35,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "a bootstrap that fails at startup costs one recovery handoff and is not retried",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "2"] });
-    const bad = unbindable();
+    const bad = unbindableListenerOptions();
     const epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap(bad));
     assert.deepEqual([epoch, fixture.countEvents("admin_lost"), fixture.countEvents("retry_planned")], [1, 1, 0]);
     const { refused } = await fixture.assertHealthy(epoch);
@@ -61,7 +61,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "1", "--on-lost-admin", "keep"] });
     const since = fixture.markLog();
-    fixture.writeBootstrap(unbindable());
+    fixture.writeBootstrap(unbindableListenerOptions());
     await until("two handoffs have failed", () => fixture.countEvents("handoff_failed", since) === 2);
     await fixture.assertHealthy(0);
     assert.equal(fixture.countEvents("epoch_live", since), 0);
@@ -72,7 +72,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_lost_admin handoff: ten bootstraps in a row that fail at startup drop no request",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const bad = unbindable();
+    const bad = unbindableListenerOptions();
     let epoch = 0;
     for (let round = 1; round <= 10; round++) {
       epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap({ ...bad, generation: `bad-${round}` }));
@@ -86,7 +86,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_lost_admin keep: epoch 0 serves without its admin through ten bootstraps that fail at startup",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
-    const bad = unbindable();
+    const bad = unbindableListenerOptions();
     for (let round = 1; round <= 10; round++) {
       const since = fixture.markLog();
       fixture.writeBootstrap({ ...bad, generation: `bad-${round}` });
@@ -106,7 +106,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
     let since = fixture.markLog();
-    fixture.writeBootstrap(unbindable());
+    fixture.writeBootstrap(unbindableListenerOptions());
     await fixture.waitForEvent("handoff_failed", undefined, since);
     context.use(Deno.listen({ hostname: "127.0.0.1", port: fixture.adminPort }));
     since = fixture.markLog();
@@ -125,7 +125,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: NO_RETRY });
     const since = fixture.markLog();
     held.releaseOne();
-    fixture.writeBootstrap(unbindable());
+    fixture.writeBootstrap(unbindableListenerOptions());
     await fixture.waitForEvent("handoff_failed", undefined, since);
     // The port is free now: the failed successor has released it and the next one is still blocked.
     context.use(Deno.listen({ hostname: "127.0.0.1", port: fixture.adminPort }));
@@ -147,7 +147,7 @@ export const scenarios: readonly Scenario[] = [{
       traffic: { admin: { path: adminPath } },
     });
     assert.equal(await fixture.applyValidChange(), 1);
-    const epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap(unbindable()));
+    const epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap(unbindableListenerOptions()));
     await fixture.assertHealthy(epoch);
     assert.equal(await fixture.applyValidChange(), epoch + 1);
     await fixture.assertHealthy(epoch + 1);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { processFacts } from "../../../support/system/procfs.ts";
+import { readProcessInfo } from "../../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import type { ScenarioContext } from "./context.ts";
@@ -82,7 +82,7 @@ export function createHangingValidator(directory: TempDir, envoyPath: string): H
     waitForValidation: () =>
       until("the validator is running", () => {
         const pid = Number(Deno.readTextFileSync(pidFile));
-        return processFacts(pid) !== undefined && pid;
+        return readProcessInfo(pid) !== undefined && pid;
       }),
   };
 }

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
-import { isAlive, processFacts } from "../../../support/system/procfs.ts";
+import { isAlive, readProcessInfo } from "../../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
@@ -64,7 +64,7 @@ async function createOutputPipe(context: ScenarioContext, directory: TempDir) {
     async block() {
       reader.kill("SIGSTOP");
       // Wait for the stop, or a pending read would still take data and leave space in the pipe.
-      await until("the reader is paused", () => processFacts(reader.pid)?.state === "T");
+      await until("the reader is paused", () => readProcessInfo(reader.pid)?.state === "T");
       // Fill the pipe with non-blocking writes.
       await new Deno.Command("dd", {
         args: ["if=/dev/zero", `of=${path}`, "bs=4096", "count=1000", "oflag=nonblock"],

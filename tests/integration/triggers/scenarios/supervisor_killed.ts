@@ -9,7 +9,7 @@ import { freePort } from "../../../support/ports.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { within } from "../../../support/until.ts";
-import { blackHole } from "../../../support/xds/xds.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
@@ -46,7 +46,7 @@ export const scenarios: readonly Scenario[] = [
       assert.equal(sockets.length, 1);
 
       // Keep the next Envoy from becoming LIVE, so that only stale state could make the service look ready.
-      const silent = context.use(blackHole(freePort()));
+      const silent = context.use(startBlackHole(freePort()));
       const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
       const { baseId } = first.epochd;
       const second = context.startEpochd({ directory, baseId, bootstrap: { xds } });
@@ -75,7 +75,7 @@ export const scenarios: readonly Scenario[] = [
       await Promise.all([fixture.traffic.stop(), dynamicTraffic.stop()]);
       const envoys = [fixture.getEpochPid(0), fixture.getEpochPid(1)];
       await killEpochd(fixture);
-      xds.pace({ delayMs: 0 });
+      xds.setResponseMode({ delayMs: 0 });
       const { baseId } = fixture.epochd;
       const next = await context.startServing({ baseId, bootstrap: { xds: { kind: "ads", port: xds.port } } });
       assert.deepEqual(envoys.map(isAlive), [false, false]);

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { occupiedThreadCount, openFileCount } from "../../../support/system/procfs.ts";
+import { busyThreadCount, openFileCount } from "../../../support/system/procfs.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import { canRun, mustRun, withShellScript } from "../support/program.ts";
@@ -39,7 +39,7 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
     const fallback = await fixture.waitForEvent("watch_changed", (event) => event.mode === "polling", 0);
     assert.equal(fallback.level, "warn");
     assert.match((await fixture.epochd.command("status", "--json")).stdout, /"mode": ?"polling"/);
-    const countThreadsAndFiles = () => [occupiedThreadCount(pid), openFileCount(pid)];
+    const countThreadsAndFiles = () => [busyThreadCount(pid), openFileCount(pid)];
     const before = countThreadsAndFiles();
     assert.equal(await fixture.applyValidChange(), 1);
     assert.equal(await fixture.applyValidChange(), 2);

@@ -6,14 +6,14 @@
  */
 
 import { ContentWatch } from "../../../../lib/adapters/files/file_watch.ts";
-import { occupiedThreadCount, openFileCount } from "../../../support/system/procfs.ts";
+import { busyThreadCount, openFileCount } from "../../../support/system/procfs.ts";
 import { pause } from "../../../support/until.ts";
 
 const firstMode = Promise.withResolvers<string>();
 const watch = new ContentWatch({ pollMs: 10 }).watch(Deno.args[0]!, () => {}, firstMode.resolve);
 const mode = await firstMode.promise;
-const [threads, files] = [occupiedThreadCount(Deno.pid), openFileCount(Deno.pid)];
+const [threads, files] = [busyThreadCount(Deno.pid), openFileCount(Deno.pid)];
 await pause(1_000);
-const growth = { threads: occupiedThreadCount(Deno.pid) - threads, files: openFileCount(Deno.pid) - files };
+const growth = { threads: busyThreadCount(Deno.pid) - threads, files: openFileCount(Deno.pid) - files };
 Deno.stdout.writeSync(new TextEncoder().encode(JSON.stringify({ mode, ...growth })));
 watch.close();
