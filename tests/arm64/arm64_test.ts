@@ -1,4 +1,8 @@
-/** The arm64 build with the arm64 Envoy, where need be under qemu: every executable once, and what an operator does in a week. */
+/**
+ * Smoke tests of the arm64 build with an arm64 Envoy, under qemu if necessary: each executable and the main operations.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
@@ -21,12 +25,12 @@ const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
     },
   });
 
-/** An emulated start takes ten seconds on an idle machine, and epochd's own bounds are for real ones. */
+/** A start under emulation takes ten seconds even on an idle machine, so the usual timeouts are too short. */
 const SLOW = { timeoutMs: 300_000 };
 const stage = () => createFixture({ startTimeoutMs: SLOW.timeoutMs });
 const PATIENT = ["--live-timeout", "5m", "--watchdog", "1m", "--envoy-arg", "--log-level", "--envoy-arg", "warn"];
 
-test("each executable starts and says what it is", async (machine) => {
+test("each executable starts and produces the expected output", async (machine) => {
   const run = (name: string, ...args: string[]) => runEpochd(args, machine.program(name), SLOW.timeoutMs);
   const { code, stdout, stderr } = await run("epochd", "version", "--json");
   assert.equal(code, 0, stderr);
@@ -45,7 +49,7 @@ test("each executable starts and says what it is", async (machine) => {
   assert.deepEqual(there, [...programFiles, manifestName].sort());
 });
 
-test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic + nothing failed", async (machine) => {
+test("no request fails across SIGHUP, an edit, a push and a killed predecessor", async (machine) => {
   await using here = stage();
   const path = here.directory.at("envoy");
   installByRename(machine.envoy, path);
@@ -60,7 +64,7 @@ test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic +
   here.editBootstrap({ generation: "second" });
   await done(epochd, 2);
 
-  // Another executable by its digest: what stands behind the ELF image, no program reads.
+  // Append bytes to get a binary with a different digest. The loader ignores data after the ELF image.
   const pushed = here.directory.at("pushed");
   Deno.copyFileSync(machine.envoy, pushed);
   Deno.writeTextFileSync(pushed, "another", { append: true });
@@ -69,7 +73,7 @@ test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic +
   assert.equal(code, 0, stderr);
   assert.ok(readStoreLink(here, "current"));
 
-  // epochd-stand-in answers in its name from here on, or the serving epoch would abort.
+  // Kill the predecessor. epochd-stand-in must then respond in its place, or the serving epoch would abort.
   const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;
   Deno.kill(Number(pid), "SIGKILL");
   await epochd.waitForEvent("stand_in_began", undefined, SLOW);
@@ -79,10 +83,10 @@ test("SIGHUP, edit, push, the death of a predecessor and SIGTERM under traffic +
   const report = await traffic.stop();
   assert.deepEqual([report.generations, report.streamsBroken], [["first", "second"], 0]);
   epochd.signal("SIGTERM");
-  assert.equal((await within("its end", epochd.exit, SLOW.timeoutMs)).code, 0);
+  assert.equal((await within("epochd to exit", epochd.exit, SLOW.timeoutMs)).code, 0);
 });
 
-test("epochd-launch + Envoy outlives an epochd that is killed, and the next one takes over", async (machine) => {
+test("with epochd-launch, Envoy survives a killed epochd and the next epochd takes over", async (machine) => {
   await using here = stage();
   const options = {
     program: machine.program("epochd"),
@@ -92,13 +96,13 @@ test("epochd-launch + Envoy outlives an epochd that is killed, and the next one 
   const first = await here.start(options);
   const traffic = here.startTraffic({ requestsPerSecond: 20 });
   first.signal("SIGKILL");
-  await within("its end", first.exit);
+  await within("the first epochd to exit", first.exit);
   const second = await here.start({ ...options, baseId: first.baseId });
   await until("the next epoch serves", async () => (await serverInfo(here.admin)).epoch === 1, SLOW);
   assertNoFailures(await traffic.stop());
-  // By itself: the scene would kill a slow one, and its Envoy would go on.
+  // Stop epochd explicitly. The fixture would kill a slow epochd, and its Envoy would keep running.
   second.signal("SIGTERM");
-  assert.equal((await within("its end", second.exit, SLOW.timeoutMs)).code, 0);
+  assert.equal((await within("the second epochd to exit", second.exit, SLOW.timeoutMs)).code, 0);
 });
 
 async function done(epochd: Epochd, number: number): Promise<void> {

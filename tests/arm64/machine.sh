@@ -1,6 +1,6 @@
 #!/bin/bash
-# Owns: this machine with one difference: it runs arm64 programs, by the emulator $1. The rule is registered in a user namespace of its
-# own (Linux 6.7 and newer), which lives as long as this process: the machine outside has no such rule. Says "ready" when it is.
+# Registers the emulator $1 for arm64 executables, prints "ready" and sleeps. Run it in a new user namespace (Linux 6.7
+# or newer), so that the binfmt_misc rule lasts only as long as this process and does not affect the host.
 set -e
 mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc
 magic='\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00'

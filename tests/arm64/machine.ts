@@ -1,4 +1,8 @@
-// Owns: an arm64 machine to run programs on: this one, or this one with qemu's emulator. Must not: change the machine for others.
+/**
+ * Runs arm64 executables: natively on an arm64 host, and otherwise under qemu in a private user namespace.
+ *
+ * @module
+ */
 import { dirname, join } from "node:path";
 import { bringOther, otherDir } from "../../tools/compile_toolchain.ts";
 import { compile, distOf } from "../../tools/compile.ts";
@@ -16,7 +20,7 @@ export interface Machine extends AsyncDisposable {
 
 const EMULATOR = "qemu-aarch64-static";
 
-/** Why there can be none here. */
+/** Returns why arm64 executables cannot run on this machine, or undefined if they can. */
 export async function obstacle(): Promise<string | undefined> {
   if (OWN_PROCESSOR === "aarch64") return undefined;
   const { skipReason: obstacle } = debianProgram(EMULATOR, "qemu-user-static");
@@ -25,7 +29,7 @@ export async function obstacle(): Promise<string | undefined> {
     await (await emulated())[Symbol.asyncDispose]();
     return undefined;
   } catch (error) {
-    return `no emulation here: ${error instanceof Error ? error.message : error}`;
+    return `arm64 emulation is unavailable: ${error instanceof Error ? error.message : error}`;
   }
 }
 

@@ -1,4 +1,8 @@
-/** The chart without crossPod on a real node: a pod of its own network, under the `restricted` policy of Kubernetes. */
+/**
+ * Tests the Helm chart without crossPod on a real Kubernetes node, with pod networking and `restricted` Pod Security.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { globSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +15,7 @@ import { chartDir, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from 
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/scene.ts";
 
-/** Executables that are pushed, in the pod's own emptyDir. */
+/** Store pushed binaries in the pod's emptyDir. */
 const slots = { "settings.binary_dir": "/run/epochd/slots" };
 
 await clusterTest(
@@ -24,10 +28,10 @@ await clusterTest(
       // deno-lint-ignore no-explicit-any
       (await release.status(name)).epochs.map(({ epoch, role }: any) => `${epoch} ${role}`).join();
 
-    await step("the API server takes all that the chart renders", async () => {
+    await step("the API server accepts every manifest that the chart renders", async () => {
       for (const values of globSync(join(import.meta.dirname!, "../chart/values/*.yaml"))) {
         const manifest = await cluster.helm("template", "edge", chartDir, "-n", "default", "-f", values);
-        // The monitoring operator's kinds are not in a bare cluster; tests/chart looks at those with promtool and Prometheus.
+        // A bare cluster lacks the Prometheus operator's CRDs. tests/chart checks those resources instead.
         const known = manifest.split(/^---$/m).filter((part) => !/^apiVersion: monitoring\.coreos\.com\//m.test(part));
         await cluster.pipe(known.join("---"), "apply", "--dry-run=server", "--validate=strict", "-f", "-");
       }
@@ -35,12 +39,12 @@ await clusterTest(
 
     await step("install", async () => {
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: slots });
-      // A DaemonSet that its controller has not looked at yet counts as rolled out.
+      // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
       await until("the pod is Ready", async () => (await pod()).ready, { timeoutMs: 120_000, everyMs: 250 });
       assert.equal((await pod()).restarts, 0);
     });
 
-    await step("epochd answers in an image without a shell", async () => {
+    await step("epochd commands work in an image without a shell", async () => {
       const { name } = await pod();
       assert.equal(await epochs(name), "0 newest");
       const shell = await release.exec(name, "sh", "-c", "true");
@@ -49,7 +53,7 @@ await clusterTest(
       assert.deepEqual(probe, { code: 0, stdout: "", stderr: "" });
     });
 
-    await step("edits of the bootstrap are handoffs in the same pod, and drop nothing", async () => {
+    await step("bootstrap edits cause handoffs within the pod and drop no requests", async () => {
       const before = await pod();
       await using history = new PodHistory(cluster, NAMESPACE, "epochd");
       await using traffic = await RemoteTraffic.start(cluster, {
@@ -63,7 +67,7 @@ await clusterTest(
       await traffic.hold({ chunks: 60, everyMs: 100 });
       await until("the second epoch serves", async () => (await epochs(before.name)).includes("1 newest"), patience);
 
-      // Envoy refuses this one, and nothing changes.
+      // Envoy rejects this bootstrap, so the serving epoch stays.
       await release.edit(releaseBootstrap("third").replace("static_resources", "static_resource"));
       const refused = async () => (await release.status(before.name)).refused[0];
       const { refusal } = await until("the bootstrap is refused", refused, patience);
@@ -71,7 +75,7 @@ await clusterTest(
       assert.match(refusal.detail, /static_resource/);
       assert.equal((await pod()).ready, true);
 
-      // The next good one goes through.
+      // The next valid bootstrap is applied.
       await release.edit(releaseBootstrap("fourth"));
       await until("the third epoch serves alone", async () => (await epochs(before.name)) === "2 newest", patience);
 
@@ -86,7 +90,7 @@ await clusterTest(
     });
 
     await step(
-      "a setting is tried in a pod, and changed for all by the ConfigMap, which wins; the pod stays",
+      "a ConfigMap change overrides a setting made with `epochd config set`, without replacing the pod",
       async () => {
         const { name, uid } = await pod();
         const get = async (field: string) =>
@@ -98,16 +102,16 @@ await clusterTest(
         assert.match(stdout, /services\.envoy\.watchdog is 7s, but 3s in the file/);
         const set = { ...slots, "settings.live_timeout": "50s" };
         await release.upgrade({ generation: "fourth", envoyVersion: "1.40.0", set });
-        // kubelet looks at its volumes at once, not in a minute.
+        // Annotating the pod makes kubelet refresh its volumes immediately.
         await cluster.kubectl("-n", NAMESPACE, "annotate", "pod", name, "--overwrite", `looked-at=${Date.now()}`);
         const patience = { timeoutMs: 120_000, everyMs: 250 };
-        await until("the file is taken", async () => await get("live_timeout") === "50s", patience);
+        await until("epochd has applied the new ConfigMap", async () => await get("live_timeout") === "50s", patience);
         assert.equal(await get("watchdog"), "3s");
         assert.deepEqual([(await pod()).uid, (await pod()).restarts], [uid, 0]);
       },
     );
 
-    await step("another Envoy is pushed through kubectl exec, serves in the same pod, and goes back", async () => {
+    await step("an Envoy binary can be pushed through kubectl exec and rolled back in the same pod", async () => {
       const before = await pod();
       const run = (from: string, ...command: string[]) =>
         cluster.kubectlFrom(from, "-n", NAMESPACE, "exec", "-i", before.name, "-c", "envoy", "--", ...command);
@@ -137,11 +141,11 @@ await clusterTest(
       assert.deepEqual({ uid, restarts, ready }, { uid: before.uid, restarts: 0, ready: true });
     });
 
-    await step("nothing is left as a zombie", async () => {
+    await step("the pod has no zombie processes", async () => {
       const { uid } = await pod();
       const processes = processesOfPod(uid);
       assert.ok(processes.some(({ command }) => command.includes("/opt/epochd/epochd run")), JSON.stringify(processes));
-      // A probe is one for a moment, until containerd has heard of its end.
+      // A probe process is briefly a zombie until containerd reaps it, so poll.
       await until("no process is a zombie", () => processesOfPod(uid).every(({ zombie }) => !zombie));
     });
 
@@ -162,15 +166,15 @@ await clusterTest(
       });
     }
 
-    await step("another image, and a port below 1024, replace the pod", async () => {
+    await step("changing the image and using a port below 1024 replaces the pod", async () => {
       const before = await pod();
-      // What values.yaml says of ports below 1024.
+      // Use the sysctl that values.yaml recommends for ports below 1024.
       const sysctl = "podSecurityContext.sysctls[0]";
       await release.upgrade(
         { generation: "fourth", envoyVersion: "1.39.3", listenPort: 80 },
         ...["--set", `${sysctl}.name=net.ipv4.ip_unprivileged_port_start`, "--set-string", `${sysctl}.value=0`],
       );
-      const after = await until("the new pod alone is there", async () => {
+      const after = await until("only the new pod exists", async () => {
         const [only, ...others] = await podsOf(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only !== undefined && only.ready && only.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
@@ -179,7 +183,7 @@ await clusterTest(
       assert.notEqual(stdout, "");
     });
 
-    await step("without hotRestart Envoy runs alone", async () => {
+    await step("with hotRestart disabled, Envoy runs without epochd", async () => {
       await release.upgrade({
         generation: "fifth",
         envoyVersion: "1.40.0",
@@ -195,7 +199,7 @@ await clusterTest(
       ]);
     });
 
-    await step("uninstall leaves nothing", async () => {
+    await step("uninstalling removes all resources and processes", async () => {
       const { uid } = await pod();
       await release.uninstall();
       const isClean = async () => {
@@ -203,10 +207,10 @@ await clusterTest(
         const { items } = await cluster.json("-n", NAMESPACE, "get", kinds, "-l", "app.kubernetes.io/instance=epochd");
         return items.length === 0 && processesOfPod(uid).length === 0;
       };
-      await until("the release's things are gone", isClean, { timeoutMs: 120_000 });
+      await until("the release's resources are deleted", isClean, { timeoutMs: 120_000 });
     });
 
-    await step("the Kustomize component brings epochd into a DaemonSet that is there already", async () => {
+    await step("the Kustomize component adds epochd to an existing DaemonSet", async () => {
       const { plain, withEpochd } = writeOwnWorkload(directory);
       const own = new Release(cluster, NAMESPACE, "own", OWN_CONTAINER);
       const ownPod = () => onlyPod(cluster, NAMESPACE, "own");
@@ -215,13 +219,13 @@ await clusterTest(
       const before = await ownPod();
       await cluster.kubectl("-n", NAMESPACE, "apply", "-k", withEpochd);
       await own.rolled();
-      const after = await until("the pod with epochd is alone", async () => {
+      const after = await until("only the pod with epochd exists", async () => {
         const [only, ...others] = await podsOf(cluster, NAMESPACE, "own");
         return others.length === 0 && only?.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
       await cluster.apply(ownBootstrap("second"), NAMESPACE);
       const served = async () => (await own.status(after!.name)).epochs.at(-1).epoch === 1;
-      await until("an edit of the bootstrap has led to a second epoch", served, { timeoutMs: 120_000, everyMs: 250 });
+      await until("the bootstrap edit has started a second epoch", served, { timeoutMs: 120_000, everyMs: 250 });
     });
   },
 );

@@ -1,6 +1,10 @@
 /**
- * A Kubernetes to try the chart on: `local.ts up [--nodes N]`, `local.ts down`.
- * Owns: bringing it up with the images of this tree, and telling how to use it. Must not: test anything.
+ * Starts or stops a local Kubernetes cluster with images built from this tree, for trying the chart by hand.
+ *
+ *     local.ts up [--nodes N]
+ *     local.ts down
+ *
+ * @module
  */
 import { join } from "node:path";
 import { ENVOY_VERSIONS } from "../support/envoy/envoys.ts";
@@ -19,7 +23,7 @@ async function up(args: readonly string[]): Promise<number> {
   }
   const obstacle = await clusterObstacle();
   if (obstacle !== undefined) {
-    print(`no cluster: ${obstacle}\n`);
+    print(`cannot start a cluster: ${obstacle}\n`);
     return 1;
   }
   await using directory = tempDir();
@@ -35,7 +39,7 @@ and localhost/epochd:test. In a shell with
 
     in_net curl -s http://$NODE_IP:10000/
 
-Down with \`make cluster-down\`.
+Stop the cluster with \`make cluster-down\`.
 `);
   return 0;
 }

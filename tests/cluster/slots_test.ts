@@ -1,4 +1,9 @@
-/** Two slots in one pod on a real kubelet, under the `restricted` policy: another image without another pod. tests/slots goes further. */
+/**
+ * Tests changing the Envoy image without replacing the pod, using a pod with two slots (containers) on a real kubelet.
+ * tests/slots has the longer tests.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { PodHistory } from "./support/pods.ts";
@@ -7,22 +12,24 @@ import { clusterTest, NAMESPACE } from "./support/scene.ts";
 import { other, PATIENCE, type Slot, SlotsPod } from "./support/slots_pod.ts";
 
 const NAME = "epochd";
-/** No step waits for the end of ten minutes: an old epoch ends with its last connection. */
+/**
+ * A long parent shutdown time does not slow the test down, because an old epoch exits when its last connection closes.
+ */
 const UPPER_BOUND = { "settings.parent_shutdown_time": "10m", terminationGracePeriodSeconds: 660 };
 
 await clusterTest(
-  "slots take another image into a running pod on Kubernetes",
+  "a pod with two slots changes its Envoy image without being replaced",
   { level: "restricted" },
   async ({ cluster, step }) => {
     const slots = new SlotsPod(cluster, NAMESPACE, NAME);
 
     await step("install: slot a serves, slot b stands by", () => slots.install("1.39.3", UPPER_BOUND));
 
-    await step("kubectl debug brings an image to the pod's node, and ends nothing", async () => {
+    await step("kubectl debug runs another image on the pod's node without restarting anything", async () => {
       const before = await slots.pod();
       const image = "--image=localhost/envoy:1.40.0";
       await slots.kubectl("debug", before.name, "--profile=restricted", image, "--", "envoy", "--version");
-      await until("it has run", async () => {
+      await until("the debug container has exited successfully", async () => {
         const { status } = await cluster.json("-n", NAMESPACE, "get", "pod", before.name);
         return status.ephemeralContainerStatuses?.at(-1)?.state.terminated?.exitCode === 0;
       }, PATIENCE);
@@ -30,7 +37,7 @@ await clusterTest(
       assert.deepEqual([uid, restarts, ready], [before.uid, 0, true]);
     });
 
-    await step("an upgrade there and back under traffic: the same pod, Ready all the time, 0 failed", async () => {
+    await step("an upgrade and a downgrade under traffic keep the same pod Ready and fail no requests", async () => {
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, NAME);
       await using flow = await slots.traffic();
@@ -52,15 +59,15 @@ await clusterTest(
       assert.deepEqual(history.unready, []);
     });
 
-    await step("an edit of the bootstrap is taken by the serving slot alone", async () => {
+    await step("only the serving slot applies a bootstrap edit", async () => {
       await slots.releases.a.edit(releaseBootstrap("second"));
-      // kubelet looks at its volumes at once then, not in a minute.
+      // Annotating the pod makes kubelet refresh its volumes immediately.
       await slots.kubectl("annotate", "pod", (await slots.pod()).name, "looked-at=now");
-      await until("a serves the edit", async () => (await slots.serves("a"))?.epoch === 3, PATIENCE);
+      await until("slot a serves the edited bootstrap", async () => (await slots.serves("a"))?.epoch === 3, PATIENCE);
       assert.deepEqual((await slots.status("b")).epochs, []);
     });
 
-    await step("an image that is not there costs the pod its Ready, and no request to it", async () => {
+    await step("a missing image makes the pod unready but fails no requests", async () => {
       await using flow = await slots.traffic();
       await slots.setImage("b", "none");
       await until("the pod is not Ready", async () => !(await slots.pod()).ready, PATIENCE);
@@ -71,7 +78,7 @@ await clusterTest(
     });
 
     await step(
-      "kill -9 of the serving container: the other one serves the newest bootstrap, and keeps the traffic",
+      "after kill -9 of the serving container, the other slot takes over with the latest bootstrap",
       async () => {
         await slots.kill("a");
         await slots.rest("b");
@@ -83,14 +90,14 @@ await clusterTest(
       },
     );
 
-    await step("the pod's deletion drains, and the next one begins in slot a", async () => {
+    await step("a deleted pod exits cleanly, and its replacement serves from slot a", async () => {
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, NAME);
       await history.caughtUp();
       await slots.kubectl("delete", "pod", before.name, "--wait=true");
       await history.caughtUp();
       assert.deepEqual(history.exitCodes, [0]);
-      await until("another pod is there", async () => (await slots.pod()).uid !== before.uid, PATIENCE);
+      await until("a replacement pod exists", async () => (await slots.pod()).uid !== before.uid, PATIENCE);
       await slots.rest("a");
     });
   },

@@ -1,4 +1,9 @@
-/** The chart's way to rolls that drop nothing, and those rolls, on a real node: pods on its network hand over to each other. */
+/**
+ * Tests the chart's migration to surge rollouts, and those rollouts, on a real node where hostNetwork pods hand off to
+ * each other.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { type EnvoyVersion } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
@@ -26,15 +31,15 @@ await clusterTest(
   async ({ cluster, step }) => {
     const release = new Release(cluster, NAMESPACE, "epochd");
     const pod = () => onlyPod(cluster, NAMESPACE, "epochd");
-    /** The one pod, Ready, that is not the one before. */
+    /** Waits until a single Ready pod has replaced `before`, and returns it. */
     const successorOf = (before: PodView) =>
-      until("the new pod alone is there, Ready", async () => {
+      until("only the new pod exists and it is Ready", async () => {
         const [only, ...others] = await podsOf(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only?.ready && only.uid !== before.uid ? only : undefined;
       }, PATIENCE);
     const newestEpoch = async (name: string) => (await release.status(name)).epochs.at(-1)!.epoch as number;
 
-    /** Something that is done to the release under traffic: nothing may fail, and one pod is always Ready. */
+    /** Runs `act` under traffic, and asserts that no request fails and that some pod is Ready at all times. */
     const harmless = async (act: () => Promise<void>) => {
       await using history = new PodHistory(cluster, NAMESPACE, "epochd");
       await using traffic = await RemoteTraffic.start(cluster, {
@@ -42,7 +47,7 @@ await clusterTest(
         port: LISTEN_PORT,
         upstreamPort: UPSTREAM_PORT,
         requestsPerSecond: 300,
-        // Shorter than a predecessor's life: one is always held when an epoch becomes LIVE.
+        // Streams are shorter than a predecessor's drain, and one is always open when a new epoch becomes LIVE.
         heldStreams: 2,
         stream: { chunks: 20, everyMs: 50 },
         admin: { port: ADMIN_PORT },
@@ -60,11 +65,11 @@ await clusterTest(
 
     await step("install, with hot restart in place", async () => {
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: TIMES });
-      // A DaemonSet that its controller has not looked at yet counts as rolled out.
+      // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
       await until("the pod is Ready", async () => (await pod()).ready, PATIENCE);
     });
 
-    await step("surge at once is refused, with the pods that can't hand over", async () => {
+    await step("enabling surge directly is refused, and the error names the pods that cannot hand off", async () => {
       const { name } = await pod();
       const { code, stderr } = await release.tryUpgrade({ generation: "first", envoyVersion: "1.40.0", set: SURGE });
       assert.notEqual(code, 0);
@@ -75,14 +80,14 @@ await clusterTest(
       assert.equal((await pod()).name, name);
     });
 
-    await step("the first transition is delete first", async () => {
+    await step("enabling crossPod deletes the old pod before starting the new one", async () => {
       const before = await pod();
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: CROSS_POD });
       const after = await successorOf(before);
       assert.equal(await newestEpoch(after.name), 0);
     });
 
-    await step("surge then is only another strategy: no pod is replaced", async () => {
+    await step("enabling surge afterwards only changes the update strategy and replaces no pod", async () => {
       const before = await pod();
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: SURGE });
       assert.equal((await pod()).uid, before.uid);
@@ -101,11 +106,15 @@ await clusterTest(
         assert.ok(report.envoyVersions.some((version) => version.includes(envoyVersion)));
         const after = await pod();
         assert.deepEqual([await newestEpoch(after.name), after.restarts], [roll, 0]);
-        await until("no process of the old pod is left", () => processesOfPod(before.uid).length === 0, PATIENCE);
+        await until(
+          "all processes of the old pod have exited",
+          () => processesOfPod(before.uid).length === 0,
+          PATIENCE,
+        );
       });
     }
 
-    await step("an edit of the bootstrap is a handoff in the pod", async () => {
+    await step("a bootstrap edit causes a handoff within the pod", async () => {
       const before = await pod();
       const { report } = await harmless(async () => {
         await release.edit(releaseBootstrap("second"));
@@ -115,14 +124,14 @@ await clusterTest(
       assert.equal((await pod()).uid, before.uid);
     });
 
-    await step("a new bootstrap and a new image in one upgrade drop nothing either", async () => {
+    await step("changing the bootstrap and the image in one upgrade drops no requests", async () => {
       const before = await pod();
       const { report } = await harmless(async () => {
         await release.upgrade({ generation: "third", envoyVersion: "1.40.0", set: SURGE });
         const after = await successorOf(before);
-        // The old pod may have seen the edit and handed over in place meanwhile, or not.
+        // The old pod may or may not have applied the edit with its own handoff first.
         await until(
-          "one epoch serves alone",
+          "only one epoch is running",
           async () => (await release.status(after.name)).epochs.length === 1,
           PATIENCE,
         );
@@ -130,19 +139,19 @@ await clusterTest(
       assert.deepEqual(report.generations, ["second", "third"]);
     });
 
-    await step("a pod that never gets Ready holds the roll, and a rollback ends it", async () => {
+    await step("a pod that never becomes Ready blocks the rollout until it is rolled back", async () => {
       const before = await pod();
       await harmless(async () => {
-        // A flag that Envoy does not know: the new pod's first start is refused, again and again.
+        // An unknown Envoy flag makes every start of the new pod fail.
         const set = { ...SURGE, "envoy.args[0]": "--no-such-flag" };
         const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
         assert.equal(code, 0, stderr);
         const failing = async () => (await podsOf(cluster, NAMESPACE, "epochd")).find(({ restarts }) => restarts > 0);
         const bad = await until("the new pod has failed", failing, PATIENCE);
         assert.equal(bad.ready, false);
-        // kubelet may be between two containers.
+        // Poll, because the log is unavailable while kubelet restarts the container.
         const hasSaidWhy = async () => /no-such-flag/.test(await release.log(bad.name));
-        await until("the new pod says why", hasSaidWhy, PATIENCE);
+        await until("the new pod has logged the reason", hasSaidWhy, PATIENCE);
         await cluster.helm("rollback", "epochd", "-n", NAMESPACE);
         await release.rolled();
         await until("the failed pod is gone", async () => (await pod()).uid === before.uid, PATIENCE);
@@ -168,17 +177,17 @@ await clusterTest(
       assert.deepEqual(exitCodes, [0]);
     });
 
-    await step("another base id with surge is refused", async () => {
+    await step("changing the base id while surge is enabled is refused", async () => {
       const set = { ...SURGE, "settings.base_id": 2 };
       const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
       assert.notEqual(code, 0);
       assert.match(stderr, /1 cannot \(.*\)\. Upgrade with hotRestart\.surge=false first.*base-id=2 user=65532:65532/);
     });
 
-    await step("uninstall leaves two directories of the node, and no process", async () => {
+    await step("uninstalling leaves no processes and only two host directories", async () => {
       const { uid } = await pod();
       await release.uninstall();
-      await until("the release's things are gone", async () => {
+      await until("the release's resources are deleted", async () => {
         const kinds = "daemonsets,pods,configmaps,serviceaccounts,secrets";
         const { items } = await cluster.json("-n", NAMESPACE, "get", kinds, "-l", "app.kubernetes.io/instance=epochd");
         return items.length === 0 && processesOfPod(uid).length === 0;

@@ -1,5 +1,9 @@
-// Owns: the API of a real supervisor against its own description: schemathesis asks everything that it allows, and much that it
-// does not. Must not: run where clients without a certificate would get in (then there is no TCP listener).
+/**
+ * Fuzzes the API of a running epochd against its OpenAPI document with schemathesis, using valid and invalid requests.
+ * Skipped on Deno versions that cannot enforce client certificates, where epochd has no TCP listener.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { isOlderVersion, minDenoForClientCerts } from "../../lib/config/rules/api_rules.ts";
 import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
@@ -14,7 +18,7 @@ const tool = isOlderVersion(Deno.version.deno, minDenoForClientCerts)
 const reason = "why" in tool ? ` (skipped: ${tool.why})` : "";
 
 Deno.test({
-  name: `the API gives no answer that openapi.json does not describe, and no 5xx, whatever it is asked${reason}`,
+  name: `every API response conforms to openapi.json and none is a 5xx${reason}`,
   ignore: "why" in tool,
   fn: async () => {
     await using stage = createConfigFixture();
@@ -29,7 +33,7 @@ Deno.test({
       args: [
         ...["--config-file", config, "run", `http://127.0.0.1:${port}/openapi.json`],
         ...["--header", `Authorization: Bearer ${key}`],
-        // An event stream never ends.
+        // Exclude the event stream, whose response never finishes.
         ...["--exclude-path", "/v1/events"],
         ...[
           "--phases",

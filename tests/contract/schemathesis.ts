@@ -1,4 +1,8 @@
-// Owns: schemathesis, pinned, in .tools/: brought by pip when a test first needs it. Must not: be installed into the system.
+/**
+ * Installs a pinned version of schemathesis into a virtualenv in .tools/ when a test first needs it.
+ *
+ * @module
+ */
 
 import { tempDir } from "../support/tempdir.ts";
 
@@ -8,7 +12,7 @@ const INSTALL_TIMEOUT_MS = 15 * 60_000;
 const root = decodeURIComponent(new URL("../../", import.meta.url).pathname);
 const home = `${Deno.env.get("TOOLS_DIR") ?? `${root}.tools`}/schemathesis`;
 
-/** Its command, or why there is none. */
+/** Installs schemathesis if necessary. Returns the path of its executable, or the reason why it is unavailable. */
 export async function bringSchemathesis(): Promise<{ readonly path: string } | { readonly why: string }> {
   const path = `${home}/bin/st`;
   if (await version(path) === pin) return { path };

@@ -1,4 +1,8 @@
-// Owns: the control plane of main.go as a process: built where it is old, started, told what to serve. Must not: know a resource.
+/**
+ * Builds, starts and controls the go-control-plane xDS server in main.go.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import { clusterDir } from "../cluster/support/binaries.ts";
 import { goSkipReason, runGo } from "../support/system/go.ts";
@@ -8,17 +12,22 @@ import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
 
-/** Beside the other programs that tests build of Go modules: it outlives the checkout, and Go builds it again where it is old. */
+/**
+ * The binary is cached outside the checkout with the other Go test programs. `go build` rebuilds it if it is outdated.
+ */
 const program = join(clusterDir, "bin/control_plane");
 
-/** Why there can be none; builds it where it is old. From nothing: 75 seconds of one core, and 150 MB of modules. */
+/**
+ * Builds the control plane, and returns the reason to skip the tests if that fails. A clean build takes 75 s of CPU and
+ * downloads 150 MB of modules.
+ */
 export async function controlPlaneObstacle(): Promise<string | undefined> {
   return await goSkipReason(() => runGo(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! }));
 }
 
 export interface Stream {
   readonly node: string;
-  /** Of the header that the bootstrap adds. */
+  /** The Envoy's restart epoch, from the `x-envoy-epoch` header that the bootstrap adds. */
   readonly epoch: string;
   readonly requests: number;
   readonly nacks: readonly string[];
@@ -26,9 +35,9 @@ export interface Stream {
 }
 
 export interface Behaviour {
-  /** Before each answer, as Go writes it. */
+  /** Delay before each response, as a Go duration such as "200ms". */
   readonly delay?: string;
-  /** Which stream of several with one node id. */
+  /** Which streams get responses when several have the same node id. */
   readonly answers?: "all" | "oldest" | "newest";
 }
 
@@ -42,7 +51,7 @@ export class ControlPlane implements AsyncDisposable {
     private readonly clientCa: Certificate,
   ) {}
 
-  /** It has forgotten everything. */
+  /** Starts a new control plane process, with no memory of earlier streams, and makes it serve `resources`. */
   async start(version: string, resources: readonly Json[]): Promise<void> {
     this.#process = new Deno.Command(program, {
       args: [
@@ -53,7 +62,7 @@ export class ControlPlane implements AsyncDisposable {
       stdout: "null",
       stderr: "inherit",
     }).spawn();
-    await until("the control plane answers", async () => (await this.streams()).length >= 0);
+    await until("the control plane responds", async () => (await this.streams()).length >= 0);
     await this.serve(version, resources);
   }
 
@@ -73,7 +82,7 @@ export class ControlPlane implements AsyncDisposable {
     const process = this.#process;
     this.#process = undefined;
     process?.kill("SIGKILL");
-    if (process !== undefined) await within("the end of the control plane", process.status);
+    if (process !== undefined) await within("the control plane to exit", process.status);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,4 +1,8 @@
-/** Handoffs under the eyes of a control plane as people build them: on go-control-plane, by mutual TLS, a thousand clusters. */
+/**
+ * Tests handoffs against a realistic control plane: go-control-plane with mutual TLS and a thousand clusters.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { createFixture } from "../integration/fixture.ts";
 import { adminRequest, stats } from "../support/envoy/admin.ts";
@@ -16,18 +20,17 @@ const [LISTENERS, CLUSTERS] = [200, 1_000];
 const RUN = {
   drainTimeMs: 1_000,
   parentShutdownTimeMs: 3_000,
-  // Envoy logs a line for each listener and cluster.
+  // Lower Envoy's log level, or it would log a line for each listener and cluster.
   extraArguments: ["--envoy-arg", "-l", "--envoy-arg", "error", "--control-plane-wait", "3m", "--live-timeout", "3m"],
 };
-/** A thousand clusters take a busy machine a while. */
+/** Loading a thousand clusters is slow on a busy machine. */
 const PATIENT = { timeoutMs: 180_000 };
 
 for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
   Deno.test({
-    name:
-      `${apiType}: no request is without its route while the control plane pushes, is slow, answers one of two, restarts${
-        obstacle === undefined ? "" : ` (${obstacle})`
-      }`,
+    name: `${apiType}: no request fails in handoffs while the control plane is busy, slow or restarting${
+      obstacle === undefined ? "" : ` (${obstacle})`
+    }`,
     ignore: obstacle !== undefined,
     async fn(t) {
       const [port, upstreamPort] = freePorts(2) as [number, number];
@@ -49,13 +52,13 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       await xds.start("1", edge(options, "1"));
 
       const epochd = await here.start(RUN);
-      /** A busy Envoy may not answer at once. */
+      /** Reads an Envoy stat, retrying because a busy Envoy may not respond immediately. */
       const stat = (name: string) =>
-        until(`Envoy tells ${name}`, async () => [...(await stats(here.admin, `^${name}$`)).values()])
+        until(`Envoy reports ${name}`, async () => [...(await stats(here.admin, `^${name}$`)).values()])
           .then(([value]) => value);
       const listening = () => stat("listener_manager.total_listeners_active");
       assert.equal(await listening(), LISTENERS);
-      // New connections alone: what becomes of old ones within so short a drain is no matter of the control plane.
+      // Use only new connections. Keep-alive connections could be cut by the short drain, which is not under test here.
       const load = { port, requestsPerSecond: 100, keepAliveClients: 0, timeoutMs: 60_000 };
       await using first = startTraffic({ ...load, hostname: addressOf(0), path: "/0" });
       await using last = startTraffic({ ...load, hostname: addressOf(LISTENERS - 2), path: `/${CLUSTERS - 1}` });
@@ -70,7 +73,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         assert.deepEqual((await xds.streams()).flatMap(({ nacks }) => nacks), []);
       };
 
-      await t.step("it pushes again and again", async () => {
+      await t.step("the control plane pushes updates continuously", async () => {
         let isOver = false;
         const push = async () => {
           for (let version = 2; !isOver; version++) {
@@ -80,42 +83,42 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
               return headers.get("x-generation") === String(version);
             };
             await until(`version ${version} is served`, served, PATIENT);
-            // Without a pause it would keep the machine busy, and prove no more.
+            // Pause between pushes, which would otherwise saturate the machine.
             await pause(500);
           }
         };
         await Promise.all([push(), handoff().finally(() => isOver = true)]);
       });
-      await t.step("it is slow, and answers only the newest stream of a node id", async () => {
+      await t.step("the control plane is slow and responds only to a node's newest stream", async () => {
         await xds.behave({ delay: "200ms", answers: "newest" });
         await handoff();
       });
-      await t.step("it answers only the oldest stream: the new epoch waits, and the old one serves", async () => {
+      await t.step("the new epoch waits while the control plane responds only to the oldest stream", async () => {
         await xds.behave({ answers: "oldest" });
         await handoff(async () => {
           const isAsking = async () =>
             (await xds.streams()).some((one) => one.epoch === String(epoch) && one.requests > 0);
-          await until("the new epoch asks", isAsking);
+          await until("the new epoch has sent a discovery request", isAsking);
           await xds.behave({});
         });
       });
-      await t.step("it restarts, and comes back with another version", async () => {
+      await t.step("the control plane restarts with a different configuration version", async () => {
         await xds.kill();
-        await until("Envoy has noticed", async () => await stat("control_plane.connected_state") === 0);
+        await until("Envoy has noticed the disconnect", async () => await stat("control_plane.connected_state") === 0);
         await handoff(async () => {
           await epochd.waitForEvent("control_plane_awaited");
           await xds.start("after", edge(options, "after"));
         });
       });
-      await t.step("it has seen a stream of each epoch, and knows them by the header", async () => {
+      await t.step("the control plane can tell the epochs' streams apart by their header", async () => {
         const expected = [`test-node ${epoch - 1} closed`, `test-node ${epoch} open`].join();
-        await until(`it has seen ${expected}`, async () => {
+        await until(`the control plane has seen ${expected}`, async () => {
           const seen = (await xds.streams()).map((one) => `${one.node} ${one.epoch} ${one.open ? "open" : "closed"}`);
           return seen.sort().join() === expected;
         });
       });
-      await t.step("runtime, extension and secret are the control plane's", async () => {
-        const { body } = await until("Envoy tells its runtime", () => adminRequest(here.admin, "/runtime"));
+      await t.step("Envoy uses the runtime, extension config and secret from the control plane", async () => {
+        const { body } = await until("Envoy responds to /runtime", () => adminRequest(here.admin, "/runtime"));
         assert.equal(JSON.parse(body).entries["epochd.generation"].final_value, "after");
         const caCerts = [Deno.readTextFileSync(authority.certPath)];
         const hostname = addressOf(LISTENERS - 1);

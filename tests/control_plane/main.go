@@ -1,5 +1,5 @@
-// An ADS control plane as people build them, on go-control-plane: serves over mutual TLS the snapshot that it is given, and tells what it saw.
-// Owns: serving and watching streams. Must not: know what is in a snapshot.
+// Command control_plane is an ADS server for tests, built on go-control-plane. It serves a given snapshot over mutual
+// TLS and reports the streams that it has seen.
 package main
 
 import (
@@ -29,7 +29,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	// What a snapshot may hold.
+	// Register the resource types that a snapshot may contain.
 	_ "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -41,13 +41,13 @@ import (
 	_ "github.com/envoyproxy/go-control-plane/envoy/service/runtime/v3"
 )
 
-// One gRPC stream of one Envoy.
+// stream describes one Envoy's gRPC stream.
 type stream struct {
 	ID       int64  `json:"id"`
 	Node     string `json:"node"`
 	Epoch    string `json:"epoch"`
 	Requests int    `json:"requests"`
-	// Why Envoy refused what it was sent.
+	// Nacks holds the error messages of the responses that Envoy rejected.
 	Nacks []string `json:"nacks"`
 	Open  bool     `json:"open"`
 }
@@ -56,7 +56,7 @@ type watcher struct {
 	sync.Mutex
 	streams []*stream
 	delay   time.Duration
-	// Which of the streams of one node is answered: all, oldest, newest.
+	// answers selects which of a node's streams get responses: all, oldest or newest.
 	answers string
 }
 
@@ -83,8 +83,8 @@ func (w *watcher) find(id int64) *stream {
 	return &stream{}
 }
 
-// Called before the answer, which waits for it.
-func (w *watcher) asked(ctx context.Context, id int64, node *core.Node, refused *status.Status) error {
+// onRequest records a discovery request. It blocks until the stream may be answered, which delays the response.
+func (w *watcher) onRequest(ctx context.Context, id int64, node *core.Node, refused *status.Status) error {
 	w.Lock()
 	one := w.find(id)
 	one.Requests++
@@ -123,7 +123,7 @@ func (w *watcher) isAnswered(one *stream) bool {
 
 func main() {
 	listen := flag.String("listen", "", "address of the control plane")
-	control := flag.String("control", "", "address where a test says what to serve, and asks what was seen")
+	control := flag.String("control", "", "address of the HTTP API through which tests set the snapshot and list streams")
 	cert, key, ca := flag.String("cert", "", ""), flag.String("key", "", ""), flag.String("ca", "", "")
 	flag.Parse()
 
@@ -135,15 +135,15 @@ func main() {
 		DeltaStreamOpenFunc:   watched.open,
 		DeltaStreamClosedFunc: watched.closed,
 		StreamRequestFunc: func(ctx context.Context, id int64, request *discovery.DiscoveryRequest) error {
-			return watched.asked(ctx, id, request.GetNode(), request.GetErrorDetail())
+			return watched.onRequest(ctx, id, request.GetNode(), request.GetErrorDetail())
 		},
 		StreamDeltaRequestFunc: func(ctx context.Context, id int64, request *discovery.DeltaDiscoveryRequest) error {
-			return watched.asked(ctx, id, request.GetNode(), request.GetErrorDetail())
+			return watched.onRequest(ctx, id, request.GetNode(), request.GetErrorDetail())
 		},
 	}
 
 	http.HandleFunc("PUT /snapshot", func(answer http.ResponseWriter, request *http.Request) {
-		snapshot, err := read(request)
+		snapshot, err := readSnapshot(request)
 		if err == nil {
 			err = snapshots.SetSnapshot(request.Context(), "", snapshot)
 		}
@@ -168,17 +168,17 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	served := grpc.NewServer(grpc.Creds(credentials.NewTLS(mutual(*cert, *key, *ca))), grpc.MaxRecvMsgSize(64<<20))
+	served := grpc.NewServer(grpc.Creds(credentials.NewTLS(mutualTLSConfig(*cert, *key, *ca))), grpc.MaxRecvMsgSize(64<<20))
 	discovery.RegisterAggregatedDiscoveryServiceServer(served, server.NewServer(context.Background(), snapshots, callbacks))
 	log.Fatal(served.Serve(listener))
 }
 
-// All nodes get the same, as the epochs of one do.
+// everyNode is a node hash that gives all nodes the same snapshot.
 type everyNode struct{}
 
 func (everyNode) ID(*core.Node) string { return "" }
 
-func read(request *http.Request) (*cache.Snapshot, error) {
+func readSnapshot(request *http.Request) (*cache.Snapshot, error) {
 	var given []json.RawMessage
 	if err := json.NewDecoder(request.Body).Decode(&given); err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func read(request *http.Request) (*cache.Snapshot, error) {
 	return snapshot, snapshot.Consistent()
 }
 
-func mutual(cert, key, ca string) *tls.Config {
+func mutualTLSConfig(cert, key, ca string) *tls.Config {
 	own, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		log.Fatal(err)

@@ -1,10 +1,14 @@
-// Owns: the resources of a large mesh edge, each kind of discovery among them, as protobuf's JSON. Must not: know who serves them.
+/**
+ * Generates the xDS resources of a large edge proxy as protobuf JSON, covering LDS, RDS, CDS, EDS, SDS, RTDS and ECDS.
+ *
+ * @module
+ */
 import type { Json } from "../support/envoy/listeners.ts";
 
 export interface EdgeOptions {
   readonly listeners: number;
   readonly clusters: number;
-  /** Of all listeners, each on an address of its own. */
+  /** Port of all listeners. Each listener binds it on a different loopback address. */
   readonly port: number;
   readonly upstreamPort: number;
   readonly certificate: { readonly chain: string; readonly key: string };
@@ -13,12 +17,15 @@ export interface EdgeOptions {
 const API = "type.googleapis.com/envoy";
 const ADS = { ads: {}, resource_api_version: "V3", initial_fetch_timeout: "0s" };
 
-/** Loopback has as many as one wants. */
+/** Returns a unique loopback address for a listener index. */
 export function addressOf(listener: number): string {
   return `127.0.${1 + Math.floor(listener / 250)}.${1 + listener % 250}`;
 }
 
-/** The last listener speaks TLS, by a secret; `generation` comes back in the header `x-generation`, by an extension of its own. */
+/**
+ * Returns all resources of the edge proxy. The last listener uses TLS with an SDS secret. An ECDS filter returns
+ * `generation` in the `x-generation` response header.
+ */
 export function edge(
   { listeners, clusters, port, upstreamPort, certificate }: EdgeOptions,
   generation: string,
@@ -116,7 +123,10 @@ function cluster(number: number, upstreamPort: number): Json[] {
   ];
 }
 
-/** Makes a bootstrap ask the control plane for all of it, with a client certificate, and tell its epoch. */
+/**
+ * Returns a function that configures a bootstrap to fetch everything over ADS, with a client certificate and an epoch
+ * header.
+ */
 export function managed(
   port: number,
   apiType: "GRPC" | "DELTA_GRPC",
@@ -135,7 +145,8 @@ export function managed(
   const http2 = {
     "@type": `${API}.extensions.upstreams.http.v3.HttpProtocolOptions`,
     explicit_http_config: { http2_protocol_options: {} },
-    // What `initial_metadata` holds is sent as it is written: %ENVIRONMENT(...)% is understood by filters alone (1.38 to 1.40).
+    // Add the epoch with an upstream filter, because Envoy 1.38 to 1.40 do not expand %ENVIRONMENT(...)% in
+    // `initial_metadata`.
     http_filters: [
       {
         name: "epoch",

@@ -1,11 +1,15 @@
-// Owns: completions in the shells they are for. Must not: compare the scripts' text.
+/**
+ * Tests the shell completion scripts in real bash, zsh and fish.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { runEpochd } from "../support/epochd.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 interface Case {
-  /** The last word is completed. */
+  /** The command line as words. The last word is the one being completed. */
   readonly words: readonly string[];
   readonly some: readonly string[];
   readonly none?: readonly string[];
@@ -32,7 +36,7 @@ async function run(command: string, args: readonly string[], cwd: string): Promi
   return new TextDecoder().decode(stdout);
 }
 
-/** As readline calls it. */
+/** Calls the bash completion function the way readline does. */
 const bash: Complete = async (script, words, cwd) => {
   const program = `source "$1"; shift
     COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); "$(complete -p epochd | sed 's/.*-F \\([^ ]*\\).*/\\1/')" 2>/dev/null
@@ -46,7 +50,7 @@ const fish: Complete = async (script, words, cwd) => {
   return lines(found).map((text) => text.split("\t")[0]!);
 };
 
-/** An interactive zsh on a terminal of its own, where a key lists what there is. */
+/** Runs an interactive zsh on a pseudo-terminal and presses a key that lists the completions. */
 const zsh: Complete = async (script, words, cwd) => {
   const program = `zmodload zsh/zpty
     zpty shell zsh -f -i
@@ -77,13 +81,15 @@ for (const name of ["bash", "zsh", "fish"] as const) {
     dir.write("epochd.yaml", "");
     for (const { words, some, none = [] } of cases) {
       const found = await shells[name](script, words, dir.path);
-      for (const word of some) assert.ok(found.includes(word), `${words.join(" ")}: no ${word} in ${found.join(" ")}`);
-      for (const word of none) assert.ok(!found.includes(word), `${words.join(" ")}: ${word} is there`);
+      for (const word of some) {
+        assert.ok(found.includes(word), `${words.join(" ")}: ${word} is missing from ${found.join(" ")}`);
+      }
+      for (const word of none) assert.ok(!found.includes(word), `${words.join(" ")}: ${word} should not be offered`);
     }
   });
 }
 
-Deno.test("completions for a shell that is not known end with 2 and what is", async () => {
+Deno.test("completions for an unknown shell exits with 2 and lists the supported shells", async () => {
   const { code, stderr } = await runEpochd(["completions", "csh"]);
   assert.equal(code, 2);
   assert.match(stderr, /bash, zsh or fish/);

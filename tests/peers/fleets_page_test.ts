@@ -1,4 +1,8 @@
-// Owns: the operator's page of fleets in a real browser, as the operator's own listener serves it, of 200 simulated nodes. Must not: need a cluster.
+/**
+ * Tests the operator's fleet page in a real browser, with 200 simulated nodes and no cluster.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { nextStep } from "../../lib/fleet/next_step.ts";
 import { buildFleetStatus, type FleetStatus } from "../../lib/fleet/status.ts";
@@ -8,7 +12,7 @@ import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
 
 const obstacle = chromiumSkipReason();
-/** Where a developer can look at it. */
+/** Optional directory in which to save screenshots of the page. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
 const NODES = 200;
@@ -16,7 +20,7 @@ const MARKUP = "<img src=x onerror=document.title='gotcha'>";
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 
 Deno.test({
-  name: "the page of the fleets follows 200 nodes, and needs nothing of elsewhere" + (obstacle ? ` (${obstacle})` : ""),
+  name: "the fleet page tracks 200 nodes and loads no external resources" + (obstacle ? ` (${obstacle})` : ""),
   ignore: obstacle !== undefined,
   async fn() {
     const world = new FleetWorld(NODES, OLD, new Map());
@@ -24,10 +28,10 @@ Deno.test({
     for (const node of world.nodes) node.liveAtMs = world.nowMs - 100_000_000;
     const listener = new OperatorServer({ host: "127.0.0.1", port: 0 });
     let status: FleetStatus | undefined;
-    /** What the operator does until there is nothing to do, and what it writes then. */
+    /** Runs operator steps until it has to wait, then publishes the fleet status. */
     const operate = () => {
       for (let steps = 0;; steps++) {
-        assert.ok(steps < 2 * NODES, "no end");
+        assert.ok(steps < 2 * NODES, "the operator did not reach a waiting state");
         const step = nextStep(world.fleet);
         world.apply(step);
         if (step.kind !== "wait") continue;
@@ -52,10 +56,10 @@ Deno.test({
     await browser.evaluate("getSelection().selectAllChildren(document.querySelector('td'))");
     const asked = () => browser.requests.filter((url) => url.endsWith("/fleets")).length;
     const before = asked();
-    await until("it has asked again, twice", () => asked() >= before + 2);
-    assert.equal(await browser.evaluate("getSelection().toString()"), "node1", "a selection outlives that");
+    await until("the page has polled twice more", () => asked() >= before + 2);
+    assert.equal(await browser.evaluate("getSelection().toString()"), "node1", "a text selection survives a refresh");
 
-    // One is silent, and the first to take the change refuses it in words of elsewhere.
+    // One node is unresponsive, and the canary refuses the change with a message that contains HTML.
     world.nodes[150]!.unresponsive = true;
     world.nodes[7]!.refused.push({ bootstrap: "two", detail: MARKUP });
     world.goal = { ...OLD, bootstrap: "two" };
@@ -64,7 +68,7 @@ Deno.test({
     assert.ok((await text()).includes(`node8 (pod-node8): ${MARKUP}`));
     assert.equal(await browser.evaluate("document.querySelectorAll('img').length"), 0);
     assert.equal(await browser.evaluate("document.title"), "edge Stopped - epochd fleets");
-    assert.deepEqual((await rows()).slice(0, 2), ["node8", "node151"], "what needs a look comes first");
+    assert.deepEqual((await rows()).slice(0, 2), ["node8", "node151"], "nodes that need attention are listed first");
     if (pictures !== undefined) {
       await browser.screenshot(`${pictures}/fleets-light.png`, "light");
       await browser.screenshot(`${pictures}/fleets-dark.png`, "dark");
@@ -79,10 +83,10 @@ Deno.test({
     }
     await listener.close();
     await shows(/The operator is unreachable .* Showing data from \d/);
-    assert.equal((await rows()).length, NODES, "what was seen last stays");
+    assert.equal((await rows()).length, NODES, "the last known status stays visible");
     assert.deepEqual(browser.errors, []);
     const own = `http://localhost:${listener.port}/`;
     const foreign = browser.requests.filter((url) => !url.startsWith(own) && !url.startsWith("data:"));
-    assert.deepEqual(foreign, [], "the page asks no other host");
+    assert.deepEqual(foreign, [], "the page sends no requests to other hosts");
   },
 });

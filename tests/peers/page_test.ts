@@ -1,4 +1,8 @@
-// Owns: the status page in a real browser, of a supervisor with a real Envoy. Must not: test the API behind it.
+/**
+ * Tests epochd's status page in a real browser, with a real Envoy.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { chromiumSkipReason, forwardPortToSocket, openBrowser } from "../support/peers/chromium.ts";
@@ -9,14 +13,14 @@ import { freePorts } from "../support/ports.ts";
 import { pause, until } from "../support/until.ts";
 
 const obstacle = chromiumSkipReason();
-/** Where a developer can look at it. */
+/** Optional directory in which to save screenshots of the page. */
 const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
 function test(name: string, run: () => Promise<void>): void {
   Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, run);
 }
 
-test("the status page shows epochs, connections, a drain and a refusal while they happen, through a forwarded socket", async () => {
+test("the status page shows epochs, connections, a drain and a refusal as they happen", async () => {
   await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 60_000 });
   using forward = forwardPortToSocket(epochd.apiSocket);
@@ -39,7 +43,7 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   if (pictures !== undefined) await browser.screenshot(`${pictures}/page-drain.png`, "dark");
   await shows(/envoy 0 → 1\s+under way\s+SIGHUP/);
   here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
-  // A change that waits for the end of a drain is checked at once.
+  // A change that is queued behind a drain is still validated immediately.
   await epochd.waitForEvent("trigger_dropped");
   await shows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
   assert.ok(await browser.evaluate<number>("document.querySelectorAll('.track .drain').length") >= 1);
@@ -47,7 +51,8 @@ test("the status page shows epochs, connections, a drain and a refusal while the
     await browser.screenshot(`${pictures}/page-light.png`, "light");
     await browser.screenshot(`${pictures}/page-dark.png`, "dark");
   }
-  // Not by its time: a busy browser shows all that in its own.
+  // Finish the drain explicitly instead of by timeout, because a busy browser may take arbitrarily long for the steps
+  // above.
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   await waitForHandoff(epochd, 1, "done");
   await shows(/envoy 0 → 1\s+done\s+SIGHUP/);
@@ -57,12 +62,12 @@ test("the status page shows epochs, connections, a drain and a refusal while the
   const foreign = browser.requests.filter((url) =>
     !url.startsWith(`http://localhost:${forward.port}/`) && !url.startsWith("data:")
   );
-  assert.deepEqual(foreign, [], "the page asks no other host");
+  assert.deepEqual(foreign, [], "the page sends no requests to other hosts");
   epochd.signal("SIGTERM");
   await shows(/no connection, trying again/);
 });
 
-test("a text of elsewhere stays text on the page, and a page of another site is not let in", async () => {
+test("the status page escapes HTML, and the API rejects cross-origin requests", async () => {
   await using here = createFixture();
   const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
   using forward = forwardPortToSocket(epochd.apiSocket);
@@ -71,16 +76,16 @@ test("a text of elsewhere stays text on the page, and a page of another site is 
   await epochd.command("restart", "--wait");
   await browser.navigate(`http://localhost:${forward.port}/`);
   await until(
-    "the refusal",
+    "the page shows the refusal",
     async () => (await browser.evaluate<string>("document.body.innerText")).includes("<img src=x"),
   );
   assert.equal(await browser.evaluate("document.querySelectorAll('img').length"), 0);
   assert.match(await browser.evaluate("document.title"), /epochd/);
-  // A page of another port: whatever the browser would let it read, it must not do anything here.
+  // A page from another origin must not be able to trigger a restart, even with a no-cors request.
   const triggers = async () =>
     (await epochd.command("events", "--json")).stdout.split("\n").filter((line) => line.includes("trigger_accepted"));
   const before = await triggers();
-  assert.equal(before.length, 1, "the restart of above");
+  assert.equal(before.length, 1, "only the restart above was triggered");
   await using elsewhere = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
     () => new Response("<!doctype html>", { headers: { "content-type": "text/html" } }),
@@ -93,14 +98,14 @@ test("a text of elsewhere stays text on the page, and a page of another site is 
   const audit = epochd.log.events.filter(({ event, status }) => event === "api_audit" && status === 403);
   assert.equal(audit.length, 1);
   const { status } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/status" });
-  assert.equal(status, 200, "who is no browser is let in as before");
+  assert.equal(status, 200, "clients other than browsers are still accepted");
 });
 
-test("over TCP the page asks for a key before it shows anything, and asks for nothing without one", async () => {
+test("over TCP the status page shows nothing and stops polling until an API key is entered", async () => {
   await using here = createFixture();
   const [port] = freePorts(1) as [number];
   const keys = here.directory.at("keys");
-  // TCP needs a newer runtime than the compiled one may have.
+  // Run from source, because the TCP listener needs a newer Deno than the compiled binary may contain.
   const made = await runEpochd(["key", "create", "night", "--role", "read", "--file", keys], "source");
   const epochd = await here.start({
     program: "source",
@@ -110,19 +115,19 @@ test("over TCP the page asks for a key before it shows anything, and asks for no
   await using browser = await openBrowser();
   await browser.navigate(`http://127.0.0.1:${port}/`);
   const text = () => browser.evaluate<string>("document.body.innerText");
-  await until("it asks for a key", async () => /wants an API key/.test(await text()));
+  await until("the page prompts for a key", async () => /wants an API key/.test(await text()));
   const denials = () => epochd.log.events.filter(({ event }) => event === "api_audit").length;
   await epochd.waitForEvent("api_audit");
   const before = denials();
   await pause(2_500);
-  assert.equal(denials(), before, "the audit log is not filled by a tab without a key");
+  assert.equal(denials(), before, "a tab without a key does not fill the audit log");
   assert.ok(!(await text()).includes("serving"));
   await browser.evaluate(
     `document.getElementById("key").value = ${
       JSON.stringify(made.stdout.trim())
     }; document.querySelector("#login button").click()`,
   );
-  await until("it shows the service", async () => /envoy\s+ready[\s\S]*serving/.test(await text()));
-  await until("it follows", async () => /\blive\b/.test(await text()));
+  await until("the page shows the service", async () => /envoy\s+ready[\s\S]*serving/.test(await text()));
+  await until("the page receives live updates", async () => /\blive\b/.test(await text()));
   assert.deepEqual(browser.errors, []);
 });

@@ -1,5 +1,8 @@
-// Owns: that bench/continuity/promql.ts computes what a real Prometheus does, on what it scraped from an Envoy across handoffs.
-// Must not: judge the figures.
+/**
+ * Checks bench/continuity/promql.ts against a real Prometheus that scrapes an Envoy across handoffs.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { findResets, increase, type Point, rate } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
@@ -16,8 +19,8 @@ await provideStandIn();
 const prometheus = debianProgram("prometheus");
 const { skipReason: obstacle } = prometheus;
 const name =
-  "rate() and increase() across handoffs + as a real Prometheus computes them, and Envoy's counters by epochd never fall";
-/** Envoy's admin is scraped, and epochd's listener of the metrics, which has the same counters. */
+  "rate() and increase() match a real Prometheus across handoffs, and counters scraped through epochd never reset";
+/** The same counter as scraped from Envoy's admin interface and from epochd's metrics listener. */
 const [FROM_ENVOY, FROM_EPOCHD] = ["envoy", "epochd"].map((job) => REQUESTS.replace("}", `,job="${job}"}`)) as [
   string,
   string,
@@ -28,7 +31,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
   const metricsPort = freePort();
   const epochd = await here.start({
     drainTimeMs: 1_000,
-    // A busy machine has time to ask it what it has counted.
+    // Keep the predecessor running long enough for epochd to read its counters, even on a busy machine.
     parentShutdownTimeMs: 60_000,
     extraArguments: ["--metrics-listen", `127.0.0.1:${metricsPort}`],
   });
@@ -36,18 +39,18 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
   await using directory = tempDir();
   await using server = startPrometheus(directory, (here.admin as { port: number }).port, metricsPort);
   for (const number of [1, 2]) {
-    await until("it has scraped this epoch twice", async () => {
+    await until("Prometheus has scraped this epoch twice", async () => {
       const points = await server.samples(FROM_ENVOY);
       return findResets(points).length === number - 1 && points.length >= 3 * number;
     });
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, number);
-    // Its answer comes when the counters have gone over to the new epoch.
+    // This request returns only once epochd has carried the counters over to the new epoch.
     await fetchOnce({ port: metricsPort }, { path: "/v1/services/envoy/envoy/metrics" });
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
     await waitForHandoff(epochd, number, "done");
   }
-  const samples = await until("both resets are scraped, and what follows", async () => {
+  const samples = await until("Prometheus has scraped both counter resets and a second of later samples", async () => {
     const points = await server.samples(FROM_ENVOY);
     return findResets(points).length === 2 && points.at(-1)!.atMs - findResets(points)[1]!.atMs > 1_000
       ? points
@@ -55,7 +58,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
   });
   let compared = 0;
   for (const rangeMs of [2_000, 5_000, 60_000]) {
-    // Of no sample's time: on the edge of a window versions of Prometheus differ.
+    // Avoid evaluating at a sample's timestamp, because Prometheus versions treat the edge of a range differently.
     for (let atMs = samples[1]!.atMs + 137; atMs < samples.at(-1)!.atMs; atMs += 211) {
       const range = `${FROM_ENVOY}[${rangeMs}ms]`;
       assertSame(increase(samples, atMs, rangeMs), await server.query(`increase(${range})`, atMs));
@@ -64,8 +67,8 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
     }
   }
   assert.ok(compared > 20, `only ${compared} windows`);
-  // On a busy machine some of its scrapes are late, and fail.
-  const continued = await until("epochd's are scraped, and count on", async () => {
+  // Poll, because some scrapes time out on a busy machine.
+  const continued = await until("the counter scraped through epochd exceeds the latest epoch's own", async () => {
     const points = await server.samples(FROM_EPOCHD);
     return points.length > 5 && points.at(-1)!.value > samples.at(-1)!.value ? points : undefined;
   });
@@ -74,7 +77,7 @@ Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obs
 
 function assertSame(own: number | undefined, theirs: number | undefined): void {
   if (own === undefined || theirs === undefined) return assert.equal(own, theirs);
-  assert.ok(Math.abs(own - theirs) <= 1e-6 * Math.abs(theirs), `${own} is not Prometheus' ${theirs}`);
+  assert.ok(Math.abs(own - theirs) <= 1e-6 * Math.abs(theirs), `computed ${own}, but Prometheus returned ${theirs}`);
 }
 
 function startPrometheus(directory: TempDir, adminPort: number, metricsPort: number) {
@@ -123,7 +126,7 @@ function startPrometheus(directory: TempDir, adminPort: number, metricsPort: num
     },
     async [Symbol.asyncDispose]() {
       child.kill("SIGTERM");
-      await within("the end of Prometheus", child.status);
+      await within("Prometheus to exit", child.status);
     },
   };
 }

@@ -1,4 +1,8 @@
-// Owns: that Prometheus' own tool has nothing to say about the metrics. Must not: test their values.
+/**
+ * Lints epochd's metrics with `promtool check metrics`.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { Metrics } from "../../lib/observe/metrics/metrics.ts";
 import { createFixture } from "../integration/fixture.ts";
@@ -27,7 +31,7 @@ function test(name: string, run: () => Promise<void>): void {
   Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, run);
 }
 
-test("promtool finds nothing in the metrics of a supervisor with a real Envoy", async () => {
+test("promtool accepts the metrics of an epochd that runs a real Envoy", async () => {
   await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   assert.equal((await epochd.command("restart", "--wait")).code, 0);
@@ -37,7 +41,7 @@ test("promtool finds nothing in the metrics of a supervisor with a real Envoy", 
   assert.equal(await check(body), "0");
 });
 
-test("promtool would say so: a metric against its rules is found", async () => {
+test("promtool rejects a metric that breaks its naming rules", async () => {
   const { text } = await new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,

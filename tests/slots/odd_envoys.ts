@@ -1,10 +1,17 @@
-// Owns: images of Envoys that don't do: one that crashes after LIVE, one that can't hand over to the others. Must not: load them.
+/**
+ * Images of faulty Envoys: one crashes after becoming LIVE, and one has an incompatible hot restart version.
+ *
+ * @module
+ */
 import { envoyImage } from "../support/images.ts";
 import type { ImageSpec } from "../support/image.ts";
 import type { TempDir } from "../support/tempdir.ts";
 
 const ENVOY = "/usr/local/bin/envoy";
-/** From its start on: it is LIVE by then, and its predecessor drains for four seconds more. */
+/**
+ * Seconds from the start until the crash. By then the Envoy is LIVE and its predecessor, with four seconds to drain,
+ * still runs.
+ */
 const CRASHES_AFTER_S = 3;
 
 export async function crashingImage(name: string, directory: TempDir): Promise<ImageSpec> {
@@ -15,7 +22,10 @@ export async function incompatibleImage(name: string, directory: TempDir): Promi
   return await wrapped(name, directory, `if (!strcmp(args[i], "--hot-restart-version")) return puts("99.104") < 0;`);
 }
 
-/** The image has no shell: a program of its own looks at each argument, then becomes Envoy. */
+/**
+ * Builds an Envoy image with a wrapper that runs the C statement `statement` for each argument and then execs Envoy.
+ * The wrapper is written in C because the image has no shell.
+ */
 async function wrapped(name: string, directory: TempDir, look: string): Promise<ImageSpec> {
   const source = directory.write(
     `${name.replaceAll(/\W/g, "_")}.c`,

@@ -1,15 +1,15 @@
 #!/bin/bash
-# Ends everything that up.sh started, the pods included, by ending pid 1 of each node's namespace, and removes the cluster's state (images,
-# etcd, logs); what build.sh made stays. KEEP=1 leaves logs and data for a look.
+# Stops everything that up.sh started, including pods, by killing pid 1 of each node's namespace. Removes the cluster's
+# state (images, etcd, logs) unless KEEP=1 is set. The binaries from build.sh are kept.
 set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/versions.sh"
-end_node() {
+stop_node() {
   local outer init
   outer=$(cat "$RUN/ns.pid" 2>/dev/null)
   init=$([ -z "$outer" ] || first_child "$outer")
   if [ -n "$init" ] && [ "$(cat "/proc/$init/comm")" = pause ]; then
-    kill -KILL "$init" # pid 1 of the namespace: the kernel ends the rest
+    kill -KILL "$init" # the kernel kills all other processes in the namespace
     for _ in $(seq 100); do kill -0 "$outer" 2>/dev/null || break; sleep .1; done
   fi
   ip netns del "$NETNS" 2>/dev/null
@@ -19,10 +19,10 @@ for folder in "$CLUSTER_DIR"/node[2-9]; do
   [ ! -d "$folder" ] || (
     export CLUSTER_NODE=${folder##*/}
     . "$here/versions.sh"
-    end_node
+    stop_node
   )
 done
-end_node
+stop_node
 [ ! -e "$RUN/sysctl.saved" ] || sysctl -q -p "$RUN/sysctl.saved"
 for _ in $(seq 5); do
   find /sys/fs/cgroup -depth -type d \( -path '*/kubepods*' -o -name 'epochd-node[2-9]' \) -exec rmdir {} + 2>/dev/null

@@ -1,6 +1,6 @@
 #!/bin/bash
-# join.sh NODE IMAGE.tar...: starts one more node, node2 to node9, for the control plane that up.sh has started, and waits until it is Ready.
-# Its network is a cable to node1, which routes between all nodes and their pods.
+# join.sh NODE IMAGE.tar...: adds a node (node2 to node9) to the cluster started by up.sh and waits until it is Ready. A
+# veth pair connects it to node1, which routes between all nodes and their pods.
 set -euo pipefail
 export CLUSTER_NODE=$1
 shift

@@ -1,8 +1,8 @@
-# Sourced by up.sh and join.sh: what every node consists of, in this order. All of it runs in network, mount, pid and host name
-# namespaces of the node's own, so that the end of one process (see down.sh) ends every pod and mount with it.
+# Functions that start the components of a node, in the order in which they are called. Sourced by up.sh and join.sh.
+# Each node has its own network, mount, pid and UTS namespaces, so killing its pid 1 removes all its pods and mounts.
 
-# The pause program is pid 1 inside. /run is the node's own, so that host paths of pods go with it; so are /dev/shm, and the folder in which
-# kubelets look for device plugins, wherever their own is.
+# Creates the node's namespaces, with the pause program as pid 1. The node gets a private /run and /dev/shm for hostPath
+# volumes, and a private /var/lib/kubelet, where kubelet looks for device plugins regardless of --root-dir.
 start_namespaces() {
   mkdir -p "$RUN" "$LOG" "$NODE_DIR"/{kubelet,cni,containerd,containerd-state} /var/lib/kubelet
   ip netns add "$NETNS"
@@ -36,7 +36,7 @@ disabled_plugins = ["io.containerd.snapshotter.v1.aufs","io.containerd.snapshott
   sandbox_image = "localhost/pause:1"
   stream_server_address = "127.0.0.1"
   disable_apparmor = true
-  # Where CAP_SYS_RESOURCE is missing, runc could not write -998.
+  # Without CAP_SYS_RESOURCE, runc cannot set oom_score_adj to -998.
   restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".cni]
   bin_dir = "/usr/lib/cni"
@@ -66,14 +66,14 @@ authorization: {mode: AlwaysAllow}
 tlsCertFile: $PKI/$NODE-server.crt
 tlsPrivateKeyFile: $PKI/$NODE-server.key
 resolvConf: ""
-# Where a test that needs names serves them.
+# Tests that need DNS run a server at this address.
 clusterDNS: [$API_IP]
 clusterDomain: cluster.local
 volumePluginDir: $RUN/volume-plugins
 podLogsDir: $LOG/pods
-# Often, so that tests see an edit of a ConfigMap soon; a minute is what clusters have.
+# Sync often, so that tests see ConfigMap edits quickly. The default is one minute.
 syncFrequency: 5s
-# A container that ends again is started again within a second; clusters wait 10 s, 20 s, ... 5 min.
+# Restart crashed containers within a second, instead of backing off for 10 s, 20 s and so on up to 5 min.
 featureGates: {KubeletCrashLoopBackOffMax: true}
 crashLoopBackOff: {maxContainerRestartPeriod: 1s}
 evictionHard: {memory.available: "100Mi", nodefs.available: "1%", imagefs.available: "1%", nodefs.inodesFree: "1%"}
@@ -83,7 +83,8 @@ Y
   part kubelet "$BIN/kubelet" --config="$NODE_DIR/kubelet.yaml" --kubeconfig="$PKI/$NODE.conf" \
     --hostname-override="$NODE" --node-ip="$NODE_IP" --root-dir="$NODE_DIR/kubelet" --cert-dir="$PKI"
 }
-# A kubelet ends the pods below its root that it doesn't know, so each needs one of its own.
+# Creates and prints a cgroup root for this node. A kubelet kills unknown pods under its root, so nodes cannot share
+# one.
 cgroup_root() {
   [ "$NODE" != node1 ] || { echo /; return; }
   local hierarchy controller

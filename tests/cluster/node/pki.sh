@@ -1,5 +1,5 @@
 #!/bin/bash
-# Makes a CA, certificates and kubeconfigs for one run (EC keys, valid 30 days).
+# Creates a CA, certificates and kubeconfigs for one cluster run (EC keys, valid for 30 days).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/versions.sh"
@@ -7,14 +7,14 @@ rm -rf "$PKI"
 mkdir -p "$PKI"
 cd "$PKI"
 key() { openssl ecparam -name prime256v1 -genkey -noout -out "$1.key"; }
-# certificate FILE CN [O [SANS]]
+# Creates a key and a certificate signed by the CA. Usage: certificate FILE CN [O [SANS]]
 certificate() {
   key "$1"
   openssl req -new -key "$1.key" -subj "/${3:+O=$3/}CN=$2" -out "$1.csr"
   printf 'extendedKeyUsage=clientAuth,serverAuth\n%s\n' "${4:+subjectAltName=$4}" >"$1.ext"
   openssl x509 -req -in "$1.csr" -CA ca.crt -CAkey ca.key -CAcreateserial -days 30 -extfile "$1.ext" -out "$1.crt" 2>/dev/null
 }
-# kubeconfig CERTIFICATE OUT
+# Writes a kubeconfig that authenticates with a client certificate. Usage: kubeconfig CERTIFICATE OUT
 kubeconfig() {
   cat >"$2" <<Y
 apiVersion: v1

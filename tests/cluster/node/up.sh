@@ -1,20 +1,21 @@
 #!/bin/bash
-# up.sh IMAGE.tar...: starts a Kubernetes of $CLUSTER_NODES nodes (default: one) and waits until they are Ready. node1 has the control
-# plane too: etcd, API server, controller manager and scheduler. The images must hold localhost/pause:1.
+# up.sh IMAGE.tar...: starts a Kubernetes cluster with $CLUSTER_NODES nodes (default: 1) and waits until they are Ready.
+# node1 also runs etcd, the API server, the controller manager and the scheduler. The images must include
+# localhost/pause:1.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/versions.sh"
 . "$here/node.sh"
 if [ -e "$RUN/ns.pid" ]; then
-  echo "the cluster in $CLUSTER_DIR is up, or was left: run $here/down.sh" >&2
+  echo "the cluster in $CLUSTER_DIR is running or was not shut down: run $here/down.sh" >&2
   exit 1
 fi
 mkdir -p "$RUN" "$CLUSTER_DIR/etcd"
-# Kubelets set these for the whole machine; down.sh puts them back.
+# kubelet changes these sysctls for the whole machine. Save them so that down.sh can restore them.
 sysctl vm.overcommit_memory kernel.panic kernel.panic_on_oops >"$RUN/sysctl.saved"
 
 start_namespaces
-# Service addresses are the control plane's, and it has one Service: pods reach the API server as in every cluster.
+# There is no kube-proxy, so forward the `kubernetes` Service address to the API server by hand.
 ip -n $NETNS route add 10.96.0.0/16 dev lo src "$NODE_IP"
 for chain in PREROUTING OUTPUT; do
   in_net iptables -w -t nat -A $chain -d 10.96.0.1 -p tcp --dport 443 -j DNAT --to-destination $API_IP:6443
@@ -46,7 +47,7 @@ for node in $(node_names | tail -n +2); do
   "$here/join.sh" "$node" "$@" &
   joins+=($!)
 done
-# All of them, also when one has failed: down.sh must find nothing that still starts.
+# Wait for all joins even if one fails, so that nothing is still starting when down.sh runs.
 failed=0
 for join in "${joins[@]}"; do wait "$join" || failed=1; done
 [ $failed = 0 ]

@@ -1,5 +1,8 @@
-// Owns: helm and the parts of Kubernetes as test programs: where they are, and building them where they are not.
-// Must not: start a cluster.
+/**
+ * Locates the helm and Kubernetes binaries that the tests use, and builds them if necessary.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { GO_BUILD_TIMEOUT_MS } from "../../support/system/go.ts";
@@ -11,7 +14,10 @@ export const clusterDir: string = Deno.env.get("CLUSTER_DIR") ??
 export const helmPath: string = join(clusterDir, "bin/helm");
 export const kubectlPath: string = join(clusterDir, "bin/kubectl");
 
-/** Builds what is not built yet; resolves to the reason where that is out of reach. */
+/**
+ * Builds helm and Kubernetes if they are missing or outdated. Returns the reason to skip the tests if that is
+ * impossible.
+ */
 export async function binariesObstacle(): Promise<string | undefined> {
   if (Deno.build.os !== "linux") return "Linux is needed";
   if (!await has("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
@@ -27,7 +33,7 @@ export async function binariesObstacle(): Promise<string | undefined> {
     stderr: "piped",
     signal: AbortSignal.timeout(GO_BUILD_TIMEOUT_MS),
   }).output();
-  return success ? undefined : `helm and Kubernetes can't be built: ${lastLine(stderr)}`;
+  return success ? undefined : `cannot build helm and Kubernetes: ${lastLine(stderr)}`;
 }
 
 export async function has(program: string): Promise<boolean> {

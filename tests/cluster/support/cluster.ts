@@ -1,4 +1,8 @@
-// Owns: one Kubernetes for tests: up, questions to it, down. Must not: know what is installed on it.
+/**
+ * Starts and stops a Kubernetes test cluster, and runs kubectl and helm against it.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { CLUSTER_PACKAGES, findMissingPackages } from "../../../tools/test/requirements.ts";
@@ -6,7 +10,7 @@ import { writeImage } from "../../support/image.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { binariesObstacle, clusterDir, has, helmPath, kubectlPath, lastLine, nodeDir } from "./binaries.ts";
 
-/** Of node1, which has the control plane and the traffic. */
+/** IP address of node1, which runs the control plane and the test traffic. */
 export const NODE_ADDRESS = "10.99.0.1";
 const NETNS = "/run/netns/epochd-cluster";
 const decoder = new TextDecoder();
@@ -17,7 +21,10 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** Why no cluster can be had here; undefined where one can. Builds Kubernetes if needed, but installs no package. */
+/**
+ * Returns why a cluster cannot run on this machine, or undefined if it can. Builds Kubernetes if needed, but installs
+ * no packages.
+ */
 export async function clusterObstacle(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a cluster needs root";
   for (const program of ["unshare", "nsenter"]) {
@@ -26,28 +33,28 @@ export async function clusterObstacle(): Promise<string | undefined> {
   const missing = await findMissingPackages(CLUSTER_PACKAGES);
   if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
   const namespaces = await run("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
-  if (namespaces.code !== 0) return `namespaces are out of reach: ${namespaces.stderr.trim()}`;
+  if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
   const binaries = await binariesObstacle();
   if (binaries !== undefined) return binaries;
   const pause = await new Deno.Command("bash", { args: [join(nodeDir, "pause.sh")], stdout: "null" }).output();
   return pause.success ? undefined : `pause.sh failed: ${lastLine(pause.stderr)}`;
 }
 
-/** A command that failed, with what it said. */
+/** The error for a command that exited with a non-zero code. Its message includes the command's output. */
 export class CommandFailure extends Error {
   constructor(readonly command: string, readonly ended: Ended) {
-    super(`${command} ended with ${ended.code}: ${ended.stderr.trim() || ended.stdout.trim()}`);
+    super(`${command} exited with ${ended.code}: ${ended.stderr.trim() || ended.stdout.trim()}`);
   }
 }
 
 export class Cluster implements AsyncDisposable {
   private constructor(private readonly lock: Deno.FsFile) {}
 
-  /** The archives hold the images that pods name, for each of node1 to node9; the pause image is added. */
+  /** Starts a cluster of 1 to 9 nodes, and loads the image archives and the pause image on each node. */
   static async up(archives: readonly string[], nodes = 1): Promise<Cluster> {
     await Deno.mkdir(clusterDir, { recursive: true });
     const lock = await Deno.open(join(clusterDir, "lock"), { create: true, write: true });
-    // One cluster a machine: the process that holds this may take down what an aborted run left.
+    // Only one cluster can run on a machine. The holder of this lock may clean up after an aborted run.
     await lock.lock(true);
     const cluster = new Cluster(lock);
     if (existsSync(join(clusterDir, "run/kept"))) {
@@ -70,7 +77,7 @@ export class Cluster implements AsyncDisposable {
     }
   }
 
-  /** Leaves it running when this process ends; another process runs down.sh then. */
+  /** Leaves the cluster running after this process exits. Run down.sh to stop it. */
   async keep(): Promise<void> {
     await Deno.writeTextFile(join(clusterDir, "run/kept"), "");
     this.lock.close();
@@ -80,12 +87,12 @@ export class Cluster implements AsyncDisposable {
     await script("load.sh", archives);
   }
 
-  /** A command on the node's network, whatever its exit code. */
+  /** Runs a command in node1's network namespace. Does not throw on a non-zero exit code. */
   async onNode(command: string, args: readonly string[]): Promise<Ended> {
     return await run("nsenter", [`--net=${NETNS}`, command, ...args]);
   }
 
-  /** A long running command on the node's network. */
+  /** Spawns a long-running command in node1's network namespace. */
   spawnOnNode(command: string, args: readonly string[]): Deno.ChildProcess {
     return new Deno.Command("nsenter", {
       args: [`--net=${NETNS}`, command, ...args],
@@ -110,7 +117,7 @@ export class Cluster implements AsyncDisposable {
     return JSON.parse(await this.kubectl(...args, "-o", "json"));
   }
 
-  /** The API's answer as a stream of objects, one a line, until the process is ended. */
+  /** Spawns kubectl to stream a watch request. It prints one JSON object per line until it is killed. */
   watch(path: string): Deno.ChildProcess {
     return this.spawnOnNode(kubectlPath, ["get", "--raw", path]);
   }
@@ -119,7 +126,7 @@ export class Cluster implements AsyncDisposable {
     await this.pipe(JSON.stringify(manifest), "-n", namespace, "apply", "-f", "-");
   }
 
-  /** kubectl with something to read. */
+  /** Runs kubectl with `input` on its stdin, and throws if it fails. */
   async pipe(input: string, ...args: string[]): Promise<void> {
     const child = this.spawnOnNode(kubectlPath, args);
     const writer = child.stdin.getWriter();
@@ -129,27 +136,29 @@ export class Cluster implements AsyncDisposable {
     if (!success) throw new Error(`kubectl ${args.join(" ")} failed: ${decoder.decode(stdout)}`);
   }
 
-  /** kubectl with a file as its standard input, as `kubectl ... < FILE`. */
+  /** Runs kubectl with a file as its stdin, like `kubectl ... < FILE`. */
   async kubectlFrom(path: string, ...args: string[]): Promise<Ended> {
     const child = this.spawnOnNode(kubectlPath, args);
     const file = await Deno.open(path);
     const [{ code, stdout }] = await Promise.all([
       child.output(),
-      // One that has ended early, by a refusal, reads no more.
+      // Ignore write errors, because the command may exit early without reading all its input.
       file.readable.pipeTo(child.stdin).catch(() => {}),
     ]);
-    // What it says on stderr goes to this process's.
+    // The child's stderr is inherited, so there is none to return.
     return { code, stdout: decoder.decode(stdout), stderr: "" };
   }
 
-  /** It answers nothing meanwhile, and takes its connections up again: as behind a network that has failed. */
+  /**
+   * Simulates a network outage by suspending the API server with SIGSTOP while `act` runs. Its connections stay open.
+   */
   async withoutApiServer(act: () => Promise<void>): Promise<void> {
     const pid = Number(await Deno.readTextFile(join(clusterDir, "run/apiserver.pid")));
     Deno.kill(pid, "SIGSTOP");
     try {
       await act();
     } finally {
-      // nsenter, its parent, has stopped with it, and continues it.
+      // The parent process, nsenter, stops itself when its child stops, so resume it too.
       const [, parent] = /^PPid:\s+(\d+)$/m.exec(await Deno.readTextFile(`/proc/${pid}/status`))!;
       Deno.kill(Number(parent), "SIGCONT");
       Deno.kill(pid, "SIGCONT");
@@ -188,7 +197,8 @@ function environment(): Record<string, string> {
     HELM_CONFIG_HOME: `${helm}/config`,
     HELM_DATA_HOME: `${helm}/data`,
     NO_PROXY: "*",
-    // Over websockets `exec` lost the end of a push of 100 MB on a busy machine (1.34.4, "close 1006"), and with it the exit code.
+    // With WebSockets, `kubectl exec` lost the end of a 100 MB push and its exit code on a busy machine (1.34.4, "close
+    // 1006").
     KUBECTL_REMOTE_COMMAND_WEBSOCKETS: "false",
   };
 }

@@ -1,6 +1,4 @@
-// Owns: text as lines. Must not: interpret them.
-
-/** Whole lines without their ends; an unfinished last one is let go. */
+/** Splits text into lines without their newlines. Empty lines and an unterminated last line are dropped. */
 export class TextLineStream extends TransformStream<string, string> {
   constructor() {
     let rest = "";

@@ -1,4 +1,8 @@
-// Owns: nodes and their processes as the kernel shows them. Must not: ask Kubernetes.
+/**
+ * Inspects and kills the test cluster's nodes through /proc, bypassing the Kubernetes API.
+ *
+ * @module
+ */
 import { clusterDir } from "./binaries.ts";
 
 export interface NodeProcess {
@@ -7,7 +11,7 @@ export interface NodeProcess {
   readonly zombie: boolean;
 }
 
-/** Processes of one pod, the pause process among them. */
+/** Lists the processes of a pod, including its pause process. */
 export function processesOfPod(uid: string): NodeProcess[] {
   const found: NodeProcess[] = [];
   for (const { name } of Deno.readDirSync("/proc")) {
@@ -17,12 +21,12 @@ export function processesOfPod(uid: string): NodeProcess[] {
       const zombie = /^State:\s+Z/m.test(Deno.readTextFileSync(`/proc/${name}/status`));
       const command = Deno.readTextFileSync(`/proc/${name}/cmdline`).replaceAll("\0", " ").trim();
       found.push({ pid: Number(name), command, zombie });
-    } catch { /* it has ended meanwhile */ }
+    } catch { /* the process has exited */ }
   }
   return found;
 }
 
-/** What a path of a node holds; each has its own /run and /dev/shm. */
+/** Lists a directory in a node's mount namespace. Each node has its own /run and /dev/shm. */
 export function listOnNode(path: string, node = "node1"): string[] {
   try {
     return Array.from(Deno.readDirSync(`/proc/${initOf(node)}/root${path}`), ({ name }) => name).sort();
@@ -32,7 +36,10 @@ export function listOnNode(path: string, node = "node1"): string[] {
   }
 }
 
-/** As a machine whose power fails: with pid 1 of its namespaces ends all that ran there. Not for node1, which has the control plane. */
+/**
+ * Simulates a power failure by killing pid 1 of the node's namespaces. Do not use it on node1, which runs the control
+ * plane.
+ */
 export function endNode(node: string): void {
   Deno.kill(initOf(node), "SIGKILL");
 }

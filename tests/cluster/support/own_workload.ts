@@ -1,4 +1,8 @@
-// Owns: a plain Envoy DaemonSet as a user may have it, and a kustomization that adds epochd to it. Must not: know the chart.
+/**
+ * A plain Envoy DaemonSet like one that a user already runs, and a kustomization that adds epochd to it.
+ *
+ * @module
+ */
 import { relative } from "node:path";
 import { stringify } from "yaml";
 import { projectDir } from "../../../tools/toolchain.ts";
@@ -7,7 +11,7 @@ import { LISTEN_PORT, releaseBootstrap } from "./release.ts";
 
 const NAME = "own";
 export const OWN_CONTAINER = "gate";
-/** What the policy `restricted` asks of every container. */
+/** The container security context that the `restricted` Pod Security level requires. */
 const CONTAINER = { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } };
 const POD = { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: { type: "RuntimeDefault" } };
 
@@ -44,7 +48,10 @@ function daemonSet(): unknown {
   };
 }
 
-/** Two kustomizations: `plain`, and `with` epochd by its components. Returns their paths. */
+/**
+ * Writes two kustomizations, one for the plain DaemonSet and one that adds the named epochd components. Returns their
+ * paths.
+ */
 export function writeOwnWorkload(
   directory: TempDir,
   names: readonly string[] = ["epochd"],

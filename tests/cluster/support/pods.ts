@@ -1,6 +1,9 @@
-// Owns: what Kubernetes says about some pods: now, and every change of it. Must not: change anything.
-//
-// `release` is the name of a helm release, or a label selector.
+/**
+ * Reads and watches pod status through the Kubernetes API. The `release` parameters take a Helm release name or a label
+ * selector.
+ *
+ * @module
+ */
 import { until } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
 import { linesOf } from "./lines.ts";
@@ -15,7 +18,7 @@ export interface PodView {
   readonly terminating: boolean;
   readonly restarts: number;
   readonly image: string;
-  /** Of the container's end, once it has ended for good. */
+  /** Exit code of the pod's first container, if it has terminated. */
   readonly exitCode?: number;
 }
 
@@ -35,7 +38,7 @@ export interface PodChange {
   readonly pods: readonly PodView[];
 }
 
-/** Every state that the API server told of, in its order: no moment between two looks is missed. */
+/** Records every pod state from an API server watch, so that no short-lived state is missed. */
 export class PodHistory implements AsyncDisposable {
   readonly changes: PodChange[] = [];
   readonly #child: Deno.ChildProcess;
@@ -51,14 +54,14 @@ export class PodHistory implements AsyncDisposable {
     this.#read = this.#collect();
   }
 
-  /** Changes after the first Ready pod in which no pod is. */
+  /** The recorded states in which no pod was Ready, ignoring those before the first pod became Ready. */
   get unready(): readonly PodChange[] {
     const isReady = ({ pods }: PodChange) => pods.some(({ ready }) => ready);
     const first = this.changes.findIndex(isReady);
     return first < 0 ? this.changes : this.changes.slice(first).filter((change) => !isReady(change));
   }
 
-  /** Exit codes of pods that were asked to go. */
+  /** Exit codes of the pods that were deleted. */
   get exitCodes(): readonly number[] {
     const codes = new Map<string, number>();
     for (const { uid, exitCode, terminating } of this.changes.flatMap(({ pods }) => pods)) {
@@ -67,10 +70,10 @@ export class PodHistory implements AsyncDisposable {
     return [...codes.values()];
   }
 
-  /** Waits until it has heard of the pods that there are now, and so of the end of all others. */
+  /** Waits until the watch has reported the current set of pods, and therefore the deletion of all others. */
   async caughtUp(): Promise<void> {
     const uidsOf = (pods: readonly PodView[] = []) => pods.map(({ uid }) => uid).sort().join();
-    await until("the watch has told what the API server says", async () => {
+    await until("the watch has caught up with the API server", async () => {
       const now = await podsOf(this.cluster, this.namespace, this.release);
       return uidsOf(this.changes.at(-1)?.pods) === uidsOf(now);
     });
@@ -112,6 +115,6 @@ function viewOf(pod: any): PodView {
     terminating: pod.metadata.deletionTimestamp !== undefined,
     restarts: container?.restartCount ?? 0,
     image: pod.spec.containers[0].image,
-    ...(container?.state.terminated === undefined ? {} : { exitCode: container.state.terminated.exitCode }),
+    exitCode: container?.state.terminated?.exitCode,
   };
 }

@@ -1,4 +1,8 @@
-// Owns: the chart as a release on the test cluster, with images made here. Must not: judge.
+/**
+ * Installs and operates the Helm chart on the test cluster, using locally built images.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import { projectDir } from "../../../tools/toolchain.ts";
 import { bootstrapText } from "../../support/envoy/bootstrap.ts";
@@ -12,13 +16,16 @@ export const UPSTREAM_PORT = 18_080;
 export const LISTEN_PORT = 10_000;
 export const ADMIN_PORT = 9_901;
 
-/** Archives of all images that the tests of the chart name. */
+/** Writes archives of the Envoy and epochd images that the chart tests use, and returns their paths. */
 export async function chartImages(versions: readonly EnvoyVersion[], directory: string): Promise<string[]> {
   const envoys = await Promise.all(versions.map((version) => envoyImage(version, `localhost/envoy:${version}`)));
   return await writeImages([...envoys, await epochdImage("localhost/epochd:test")], directory);
 }
 
-/** Answers `/direct` by itself and sends the rest to the upstream on the node; `generation` comes back in every answer. */
+/**
+ * Returns a bootstrap that responds to `/direct` itself and proxies all other paths to the upstream on node1. Every
+ * response has `generation` in its `x-generation` header.
+ */
 export function releaseBootstrap(generation: string, listenPort = LISTEN_PORT): string {
   return bootstrapText({
     adminPort: ADMIN_PORT,
@@ -41,7 +48,7 @@ export interface ReleaseValues {
 }
 
 export class Release {
-  /** `container`: where commands run. */
+  /** @param container The container in which `exec` runs commands. */
   constructor(
     readonly cluster: Cluster,
     readonly namespace: string,
@@ -49,14 +56,17 @@ export class Release {
     readonly container = "envoy",
   ) {}
 
-  /** Installs or upgrades and waits for the roll; on a failure the caller sees what helm said. */
+  /** Installs or upgrades the release and waits for the rollout. Throws with helm's error output on failure. */
   async upgrade(values: ReleaseValues, ...more: string[]): Promise<void> {
     const ended = await this.tryUpgrade(values, ...more);
     if (ended.code !== 0) throw new Error(`helm upgrade failed: ${ended.stderr}`);
     await this.rolled();
   }
 
-  /** helm's --wait takes a DaemonSet for ready as soon as maxUnavailable allows it: of one node, at once. */
+  /**
+   * Waits for the DaemonSet's rollout. `helm --wait` is not enough: it allows maxUnavailable, so on one node it returns
+   * immediately.
+   */
   async rolled(): Promise<void> {
     await this.cluster.kubectl("-n", this.namespace, "rollout", "status", `ds/${this.name}`, "--timeout=180s");
   }
@@ -90,7 +100,7 @@ export class Release {
     );
   }
 
-  /** Replaces the bootstrap behind helm's back, as `kubectl edit` does. */
+  /** Patches the bootstrap ConfigMap directly, bypassing helm, as `kubectl edit` would. */
   async edit(bootstrap: string): Promise<void> {
     const patch = JSON.stringify({ data: { "envoy.yaml": bootstrap } });
     await this.cluster.kubectl("-n", this.namespace, "patch", "configmap", `${this.name}-bootstrap`, "-p", patch);
@@ -100,11 +110,11 @@ export class Release {
     return await this.cluster.tryKubectl("-n", this.namespace, "exec", pod, "-c", this.container, "--", ...command);
   }
 
-  /** The one service of `epochd status --json`. */
+  /** Runs `epochd status --json` in the pod and returns the status of its only service. */
   // deno-lint-ignore no-explicit-any
   async status(pod: string): Promise<any> {
     const { code, stdout, stderr } = await this.exec(pod, "epochd", "status", "--json");
-    if (code !== 0) throw new Error(`epochd status in ${pod} ended with ${code}: ${stderr}`);
+    if (code !== 0) throw new Error(`epochd status in ${pod} exited with ${code}: ${stderr}`);
     return JSON.parse(stdout).services.envoy;
   }
 

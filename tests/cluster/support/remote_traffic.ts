@@ -1,4 +1,8 @@
-// Owns: traffic on the node's network as a test sees it. Must not: send anything itself (traffic_main.ts does).
+/**
+ * Controls a traffic generator (traffic_main.ts) that runs in the network namespace of the cluster's node1.
+ *
+ * @module
+ */
 import { join } from "node:path";
 import type { TrafficOptions, TrafficReport } from "../../support/traffic/traffic.ts";
 import { within } from "../../support/until.ts";
@@ -28,7 +32,7 @@ export class RemoteTraffic implements AsyncDisposable {
     return traffic;
   }
 
-  /** Resolves when the stream is held; how it ended is in the report. */
+  /** Opens a streaming response and resolves on its first chunk. Its outcome is included in the report. */
   async hold(stream: { readonly chunks: number; readonly everyMs: number }): Promise<void> {
     await this.#ask({ hold: stream });
   }
@@ -58,8 +62,8 @@ export class RemoteTraffic implements AsyncDisposable {
   }
 
   async #answer(): Promise<unknown> {
-    const { value } = await within("an answer of the traffic on the node", this.#lines.read());
-    if (value === undefined) throw new Error("the traffic on the node has ended by itself");
+    const { value } = await within("a response from the traffic generator", this.#lines.read());
+    if (value === undefined) throw new Error("the traffic generator exited unexpectedly");
     return JSON.parse(value);
   }
 }

@@ -1,5 +1,8 @@
-// Owns: how a test on a cluster begins: a cluster of its own with the images of this tree, a namespace, and steps that build on each other.
-// Must not: install anything.
+/**
+ * The fixture for cluster tests: a new cluster with images built from this tree, a namespace, and sequential steps.
+ *
+ * @module
+ */
 import type { EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { Cluster, clusterObstacle } from "./cluster.ts";
@@ -11,18 +14,21 @@ const ENVOYS: readonly EnvoyVersion[] = ["1.39.3", "1.40.0"];
 export interface Scene {
   readonly cluster: Cluster;
   readonly directory: TempDir;
-  /** One that fails ends the test. */
+  /** Runs a test step. A failed step aborts the test, because later steps depend on it. */
   readonly step: (name: string, act: () => Promise<void>) => Promise<void>;
 }
 
 export interface SceneOptions {
-  /** What Pod Security allows in the namespace. */
+  /** The Pod Security level that is enforced in the namespace. */
   readonly level: "restricted" | "privileged";
-  /** Default: one. */
+  /** Number of nodes. Default: 1. */
   readonly nodes?: number;
 }
 
-/** Where no cluster can be had, the test is skipped and its name says why. */
+/**
+ * Registers a test that runs on a new cluster. If no cluster can run here, the test is skipped with the reason in its
+ * name.
+ */
 export async function clusterTest(
   name: string,
   { level, nodes }: SceneOptions,
@@ -38,7 +44,9 @@ export async function clusterTest(
       const labels = { "pod-security.kubernetes.io/enforce": level };
       await cluster.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: NAMESPACE, labels } });
       const step: Scene["step"] = async (title, of) => {
-        if (!await t.step(title, of)) throw new Error(`${title}: failed, and the rest builds on it`);
+        if (!await t.step(title, of)) {
+          throw new Error(`step "${title}" failed; skipping the remaining steps, which depend on it`);
+        }
       };
       await act({ cluster, directory, step });
     },

@@ -1,5 +1,8 @@
-// Owns: the one pod of a release with two slots, as its tests use it: what each slot says, and what a person does to them by kubectl.
-// Must not: judge.
+/**
+ * Drives a pod with two slots (containers that can each serve) through kubectl, and queries the status of each slot.
+ *
+ * @module
+ */
 import { until } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
 import { processesOfPod } from "./node.ts";
@@ -15,7 +18,7 @@ export function other(slot: Slot): Slot {
 }
 
 export class SlotsPod {
-  /** Commands run in its container. */
+  /** For each slot, a Release whose commands run in that slot's container. */
   readonly releases: Readonly<Record<Slot, Release>>;
 
   constructor(
@@ -28,7 +31,7 @@ export class SlotsPod {
     this.releases = { a: release("a"), b: release("b") };
   }
 
-  /** Installs the chart: slot a serves, and slot b can take over. */
+  /** Installs the chart, and waits until slot a serves and slot b is ready to take over. */
   async install(envoyVersion: "1.39.3" | "1.40.0", more: Readonly<Record<string, string | number>>): Promise<void> {
     const set = { "hotRestart.slots": true, "settings.drain_time": "2s", ...more };
     const { code, stderr } = await this.releases.a.tryUpgrade({ generation: "first", envoyVersion, set });
@@ -45,20 +48,23 @@ export class SlotsPod {
     return await this.cluster.kubectl("-n", this.namespace, ...args);
   }
 
-  /** Undefined while its container is being started again. */
+  /** Returns the slot's epochd status, or undefined while its container is restarting. */
   // deno-lint-ignore no-explicit-any
   async status(slot: Slot): Promise<any> {
     const { name } = await this.pod();
     return await this.releases[slot].status(name).catch(() => undefined);
   }
 
-  /** The epoch that serves alone in this slot. */
+  /** Returns the slot's serving epoch, or undefined if the slot is not serving or a handoff is in progress. */
   async serves(slot: Slot): Promise<{ readonly epoch: number; readonly version: string } | undefined> {
     const { phase, step, epochs } = await this.status(slot) ?? {};
     return phase === "serving" && step === undefined ? epochs[0] : undefined;
   }
 
-  /** With the image that it is to have: for a moment after a patch the container of before still answers. */
+  /**
+   * Returns whether the slot is on standby with the requested image. After an image change, the old container responds
+   * briefly.
+   */
   async isAble(slot: Slot): Promise<boolean> {
     const { wanted, runs } = await this.images(slot);
     if (wanted !== runs) return false;
@@ -67,10 +73,10 @@ export class SlotsPod {
   }
 
   async able(slot: Slot): Promise<void> {
-    await until(`slot ${slot} could take over`, () => this.isAble(slot), PATIENCE);
+    await until(`slot ${slot} is ready to take over`, () => this.isAble(slot), PATIENCE);
   }
 
-  /** One slot serves alone, the other one can take over, and the pod is Ready. Resolves to the one that serves. */
+  /** Waits until one slot serves, the other is ready to take over, and the pod is Ready. Returns the serving slot. */
   async rest(slot?: Slot): Promise<Slot> {
     const expected: readonly Slot[] = slot === undefined ? ["a", "b"] : [slot];
     const found = await until(`slot ${slot ?? "a or b"} serves, and the other one stands by`, async () => {
@@ -94,19 +100,22 @@ export class SlotsPod {
     return { wanted: imageOf(spec.containers), runs: imageOf(status.containerStatuses) };
   }
 
-  /** The wish that this slot serves. */
+  /** Requests that this slot serves, by setting the pod's `epochd.dev/active-slot` annotation. */
   async annotate(slot: Slot): Promise<void> {
     await this.kubectl("annotate", "pod", (await this.pod()).name, "--overwrite", `epochd.dev/active-slot=${slot}`);
   }
 
-  /** By command: the annotation may name this slot since a wish before. */
+  /**
+   * Runs `epochd takeover` in the slot. Unlike the annotation, this works even if the annotation already names the
+   * slot.
+   */
   async takeover(slot: Slot): Promise<void> {
     await this.able(slot);
     const { code, stderr } = await this.releases[slot].exec((await this.pod()).name, "epochd", "takeover");
-    if (code !== 0) throw new Error(`epochd takeover in slot ${slot} ended with ${code}: ${stderr}`);
+    if (code !== 0) throw new Error(`epochd takeover in slot ${slot} exited with ${code}: ${stderr}`);
   }
 
-  /** Its container ends with its epochd. */
+  /** Kills the slot's epochd with SIGKILL, which terminates its container. */
   async kill(slot: Slot): Promise<void> {
     const { uid } = await this.pod();
     const epochd = await until(`epochd of slot ${slot} runs`, () => {

@@ -1,8 +1,12 @@
-// Owns: traffic and its upstream as a process of the node's network. Must not: decide; it obeys lines on stdin.
-//
-//   {"hold": {"chunks": 50, "everyMs": 100}}   answers {"held": N} when its first chunk has come
-//   {"snapshot": true}                         answers the report so far
-//   {"stop": true}                             answers the report, and ends; the end of stdin ends it too
+/**
+ * Runs test traffic and its upstream in a node's network namespace, controlled by JSON lines on stdin.
+ *
+ *     {"hold": {"chunks": 50, "everyMs": 100}}   opens a stream; replies {"held": N} after its first chunk
+ *     {"snapshot": true}                         replies with the report so far
+ *     {"stop": true}                             replies with the final report and exits, as does EOF on stdin
+ *
+ * @module
+ */
 import { TextLineStream } from "./lines.ts";
 import { startTraffic } from "../../support/traffic/traffic.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
@@ -24,5 +28,5 @@ for await (const line of Deno.stdin.readable.pipeThrough(new TextDecoderStream()
   else break;
 }
 answer(await traffic.stop());
-// A connection that is still being opened, to a node that is gone, would keep this process for two minutes.
+// Exit explicitly, because a pending connect to a dead node would keep the process alive for two minutes.
 Deno.exit();
