@@ -12,7 +12,7 @@
 import { existsSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { reason } from "../lib/base/errors.ts";
-import { binariesObstacle } from "../tests/cluster/support/binaries.ts";
+import { binariesSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
 import { provideStandIn } from "./native/stand_in.ts";
@@ -95,7 +95,7 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
   const missingPackages = await reportRequirements(needs, plan.mayInstallPackages);
 
   // On a fresh machine, building Kubernetes is the longest step, so start it first. If it fails, its tests report that.
-  const kubernetesBuilt = onKubernetes.length > 0 ? binariesObstacle() : undefined;
+  const kubernetesBuilt = onKubernetes.length > 0 ? binariesSkipReason() : undefined;
   if (plan.mayInstallPackages && missingPackages.length > 0) {
     await step("install Debian packages", () => installPackages(missingPackages));
   }

@@ -12,13 +12,13 @@ import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { type Machine, obstacle, startMachine } from "./machine.ts";
+import { arm64SkipReason, type Machine, startMachine } from "./machine.ts";
 
-const why = await obstacle();
+const skipReason = await arm64SkipReason();
 const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
   Deno.test({
-    name: `arm64: ${name}${why === undefined ? "" : ` (skipped: ${why})`}`,
-    ignore: why !== undefined,
+    name: `arm64: ${name}${skipReason === undefined ? "" : ` (skipped: ${skipReason})`}`,
+    ignore: skipReason !== undefined,
     async fn() {
       await using machine = await startMachine();
       await fn(machine);
@@ -28,7 +28,16 @@ const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
 /** A start under emulation takes ten seconds even on an idle machine, so the usual timeouts are too short. */
 const SLOW = { timeoutMs: 300_000 };
 const stage = () => createFixture({ startTimeoutMs: SLOW.timeoutMs });
-const PATIENT = ["--live-timeout", "5m", "--watchdog", "1m", "--envoy-arg", "--log-level", "--envoy-arg", "warn"];
+const EMULATION_FLAGS = [
+  "--live-timeout",
+  "5m",
+  "--watchdog",
+  "1m",
+  "--envoy-arg",
+  "--log-level",
+  "--envoy-arg",
+  "warn",
+];
 
 test("each executable starts and produces the expected output", async (machine) => {
   const run = (name: string, ...args: string[]) => runEpochd(args, machine.program(name), SLOW.timeoutMs);
@@ -56,13 +65,13 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   const epochd = await startWithBinaryStore(here, {
     program: machine.program("epochd"),
     envoyPath: path,
-    extraArguments: PATIENT,
+    extraArguments: EMULATION_FLAGS,
   });
   const traffic = here.startTraffic({ requestsPerSecond: 20 });
   epochd.signal("SIGHUP");
-  await done(epochd, 1);
+  await waitForHandoffDone(epochd, 1);
   here.editBootstrap({ generation: "second" });
-  await done(epochd, 2);
+  await waitForHandoffDone(epochd, 2);
 
   // Append bytes to get a binary with a different digest. The loader ignores data after the ELF image.
   const pushed = here.directory.at("pushed");
@@ -77,7 +86,7 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;
   Deno.kill(Number(pid), "SIGKILL");
   await epochd.waitForEvent("stand_in_began", undefined, SLOW);
-  await done(epochd, 3);
+  await waitForHandoffDone(epochd, 3);
   const info = await serverInfo(here.admin);
   assert.deepEqual([info.epoch, info.state], [3, "LIVE"]);
   const report = await traffic.stop();
@@ -91,7 +100,7 @@ test("with epochd-launch, Envoy survives a killed epochd and the next epochd tak
   const options = {
     program: machine.program("epochd"),
     envoyPath: machine.envoy,
-    extraArguments: ["--on-supervisor-death", "serve", ...PATIENT],
+    extraArguments: ["--on-supervisor-death", "serve", ...EMULATION_FLAGS],
   };
   const first = await here.start(options);
   const traffic = here.startTraffic({ requestsPerSecond: 20 });
@@ -105,6 +114,6 @@ test("with epochd-launch, Envoy survives a killed epochd and the next epochd tak
   assert.equal((await within("the second epochd to exit", second.exit, SLOW.timeoutMs)).code, 0);
 });
 
-async function done(epochd: Epochd, number: number): Promise<void> {
+async function waitForHandoffDone(epochd: Epochd, number: number): Promise<void> {
   await epochd.waitForEvent("handoff_done", ({ handoff }) => handoff === number, SLOW);
 }

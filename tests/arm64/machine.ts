@@ -21,12 +21,12 @@ export interface Machine extends AsyncDisposable {
 const EMULATOR = "qemu-aarch64-static";
 
 /** Returns why arm64 executables cannot run on this machine, or undefined if they can. */
-export async function obstacle(): Promise<string | undefined> {
+export async function arm64SkipReason(): Promise<string | undefined> {
   if (OWN_PROCESSOR === "aarch64") return undefined;
-  const { skipReason: obstacle } = debianProgram(EMULATOR, "qemu-user-static");
-  if (obstacle !== undefined) return obstacle;
+  const { skipReason } = debianProgram(EMULATOR, "qemu-user-static");
+  if (skipReason !== undefined) return skipReason;
   try {
-    await (await emulated())[Symbol.asyncDispose]();
+    await (await startEmulator())[Symbol.asyncDispose]();
     return undefined;
   } catch (error) {
     return `arm64 emulation is unavailable: ${error instanceof Error ? error.message : error}`;
@@ -35,11 +35,11 @@ export async function obstacle(): Promise<string | undefined> {
 
 export async function startMachine(): Promise<Machine> {
   await compile("aarch64");
-  if (OWN_PROCESSOR !== "aarch64") return await emulated();
+  if (OWN_PROCESSOR !== "aarch64") return await startEmulator();
   return { envoy: envoyPath(), program: (name) => [join(distOf("aarch64"), name)], async [Symbol.asyncDispose]() {} };
 }
 
-async function emulated(): Promise<Machine> {
+async function startEmulator(): Promise<Machine> {
   const libraries = await bringOther("aarch64", "--envoy");
   const script = join(projectDir, "tests/arm64/machine.sh");
   const child = new Deno.Command("unshare", {
@@ -48,9 +48,9 @@ async function emulated(): Promise<Machine> {
     stdout: "piped",
     stderr: "piped",
   }).spawn();
-  const said = child.stdout.getReader();
-  const { value } = await said.read();
-  await said.cancel();
+  const output = child.stdout.getReader();
+  const { value } = await output.read();
+  await output.cancel();
   if (value === undefined) {
     const problem = await new Response(child.stderr).text();
     await child.status;

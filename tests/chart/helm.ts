@@ -6,10 +6,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { projectDir } from "../../tools/toolchain.ts";
-import { binariesObstacle, helmPath } from "../cluster/support/binaries.ts";
+import { binariesSkipReason, helmPath } from "../cluster/support/binaries.ts";
 
 export const chartDir: string = join(projectDir, "charts/epochd");
-export const helmSkipReason: string | undefined = await binariesObstacle();
+export const helmSkipReason: string | undefined = await binariesSkipReason();
 
 export interface HelmResult {
   readonly code: number;

@@ -9,14 +9,14 @@ import { join } from "node:path";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { processesOfPod } from "./support/node.ts";
-import { OWN_CONTAINER, ownBootstrap, writeOwnWorkload } from "./support/own_workload.ts";
-import { onlyPod, PodHistory, podsOf } from "./support/pods.ts";
+import { USER_CONTAINER, userBootstrapConfigMap, writeUserWorkload } from "./support/own_workload.ts";
+import { listPods, onlyPod, PodHistory } from "./support/pods.ts";
 import { chartDir, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/scene.ts";
 
 /** Store pushed binaries in the pod's emptyDir. */
-const slots = { "settings.binary_dir": "/run/epochd/slots" };
+const binaryStoreValues = { "settings.binary_dir": "/run/epochd/slots" };
 
 await clusterTest(
   "the chart hot restarts in place on Kubernetes",
@@ -33,12 +33,12 @@ await clusterTest(
         const manifest = await cluster.helm("template", "edge", chartDir, "-n", "default", "-f", values);
         // A bare cluster lacks the Prometheus operator's CRDs. tests/chart checks those resources instead.
         const known = manifest.split(/^---$/m).filter((part) => !/^apiVersion: monitoring\.coreos\.com\//m.test(part));
-        await cluster.pipe(known.join("---"), "apply", "--dry-run=server", "--validate=strict", "-f", "-");
+        await cluster.kubectlWithInput(known.join("---"), "apply", "--dry-run=server", "--validate=strict", "-f", "-");
       }
     });
 
     await step("install", async () => {
-      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: slots });
+      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: binaryStoreValues });
       // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
       await until("the pod is Ready", async () => (await pod()).ready, { timeoutMs: 120_000, everyMs: 250 });
       assert.equal((await pod()).restarts, 0);
@@ -62,22 +62,22 @@ await clusterTest(
         upstreamPort: UPSTREAM_PORT,
         requestsPerSecond: 200,
       });
-      const patience = { timeoutMs: 120_000, everyMs: 250 };
-      await release.upgrade({ generation: "second", envoyVersion: "1.40.0", set: slots });
+      const pollOptions = { timeoutMs: 120_000, everyMs: 250 };
+      await release.upgrade({ generation: "second", envoyVersion: "1.40.0", set: binaryStoreValues });
       await traffic.hold({ chunks: 60, everyMs: 100 });
-      await until("the second epoch serves", async () => (await epochs(before.name)).includes("1 newest"), patience);
+      await until("the second epoch serves", async () => (await epochs(before.name)).includes("1 newest"), pollOptions);
 
       // Envoy rejects this bootstrap, so the serving epoch stays.
-      await release.edit(releaseBootstrap("third").replace("static_resources", "static_resource"));
+      await release.editBootstrap(releaseBootstrap("third").replace("static_resources", "static_resource"));
       const refused = async () => (await release.status(before.name)).refused[0];
-      const { refusal } = await until("the bootstrap is refused", refused, patience);
+      const { refusal } = await until("the bootstrap is refused", refused, pollOptions);
       assert.equal(refusal.name, "bootstrap_invalid");
       assert.match(refusal.detail, /static_resource/);
       assert.equal((await pod()).ready, true);
 
       // The next valid bootstrap is applied.
-      await release.edit(releaseBootstrap("fourth"));
-      await until("the third epoch serves alone", async () => (await epochs(before.name)) === "2 newest", patience);
+      await release.editBootstrap(releaseBootstrap("fourth"));
+      await until("the third epoch serves alone", async () => (await epochs(before.name)) === "2 newest", pollOptions);
 
       const report = await traffic.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
@@ -100,12 +100,16 @@ await clusterTest(
         assert.equal(await get("watchdog"), "7s");
         const { stdout } = await release.exec(name, "epochd", "status");
         assert.match(stdout, /services\.envoy\.watchdog is 7s, but 3s in the file/);
-        const set = { ...slots, "settings.live_timeout": "50s" };
+        const set = { ...binaryStoreValues, "settings.live_timeout": "50s" };
         await release.upgrade({ generation: "fourth", envoyVersion: "1.40.0", set });
         // Annotating the pod makes kubelet refresh its volumes immediately.
         await cluster.kubectl("-n", NAMESPACE, "annotate", "pod", name, "--overwrite", `looked-at=${Date.now()}`);
-        const patience = { timeoutMs: 120_000, everyMs: 250 };
-        await until("epochd has applied the new ConfigMap", async () => await get("live_timeout") === "50s", patience);
+        const pollOptions = { timeoutMs: 120_000, everyMs: 250 };
+        await until(
+          "epochd has applied the new ConfigMap",
+          async () => await get("live_timeout") === "50s",
+          pollOptions,
+        );
         assert.equal(await get("watchdog"), "3s");
         assert.deepEqual([(await pod()).uid, (await pod()).restarts], [uid, 0]);
       },
@@ -175,11 +179,11 @@ await clusterTest(
         ...["--set", `${sysctl}.name=net.ipv4.ip_unprivileged_port_start`, "--set-string", `${sysctl}.value=0`],
       );
       const after = await until("only the new pod exists", async () => {
-        const [only, ...others] = await podsOf(cluster, NAMESPACE, "epochd");
+        const [only, ...others] = await listPods(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only !== undefined && only.ready && only.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
       assert.equal(after.image, "localhost/envoy:1.39.3");
-      const { stdout } = await cluster.onNode("curl", ["--silent", "--fail", `http://${after.ip}:80/direct`]);
+      const { stdout } = await cluster.runOnNode("curl", ["--silent", "--fail", `http://${after.ip}:80/direct`]);
       assert.notEqual(stdout, "");
     });
 
@@ -190,7 +194,7 @@ await clusterTest(
         set: { "hotRestart.enabled": false, "plainReadinessProbe.tcpSocket.port": LISTEN_PORT },
       });
       const plain = await until("the plain pod is Ready", async () => {
-        const [only, ...others] = await podsOf(cluster, NAMESPACE, "epochd");
+        const [only, ...others] = await listPods(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only?.ready && only.image === "localhost/envoy:1.40.0" ? only : undefined;
       }, { timeoutMs: 120_000 });
       const commands = processesOfPod(plain.uid).map(({ command }) => command);
@@ -211,19 +215,19 @@ await clusterTest(
     });
 
     await step("the Kustomize component adds epochd to an existing DaemonSet", async () => {
-      const { plain, withEpochd } = writeOwnWorkload(directory);
-      const own = new Release(cluster, NAMESPACE, "own", OWN_CONTAINER);
+      const { plain, withEpochd } = writeUserWorkload(directory);
+      const own = new Release(cluster, NAMESPACE, "own", USER_CONTAINER);
       const ownPod = () => onlyPod(cluster, NAMESPACE, "own");
       await cluster.kubectl("-n", NAMESPACE, "apply", "-k", plain);
-      await own.rolled();
+      await own.waitForRollout();
       const before = await ownPod();
       await cluster.kubectl("-n", NAMESPACE, "apply", "-k", withEpochd);
-      await own.rolled();
+      await own.waitForRollout();
       const after = await until("only the pod with epochd exists", async () => {
-        const [only, ...others] = await podsOf(cluster, NAMESPACE, "own");
+        const [only, ...others] = await listPods(cluster, NAMESPACE, "own");
         return others.length === 0 && only?.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
-      await cluster.apply(ownBootstrap("second"), NAMESPACE);
+      await cluster.apply(userBootstrapConfigMap("second"), NAMESPACE);
       const served = async () => (await own.status(after!.name)).epochs.at(-1).epoch === 1;
       await until("the bootstrap edit has started a second epoch", served, { timeoutMs: 120_000, everyMs: 250 });
     });

@@ -10,25 +10,25 @@ import { join } from "node:path";
 import { ENVOY_VERSIONS } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { clusterDir, nodeDir } from "./support/binaries.ts";
-import { Cluster, clusterObstacle } from "./support/cluster.ts";
+import { Cluster, clusterSkipReason } from "./support/cluster.ts";
 import { chartImages } from "./support/release.ts";
 
 const print = (text: string) => void Deno.stdout.writeSync(new TextEncoder().encode(text));
 
 async function up(args: readonly string[]): Promise<number> {
-  const nodes = nodesOf(args);
+  const nodes = parseNodeCount(args);
   if (nodes === undefined) {
     print(`cluster-up takes --nodes N, from 1 to 9, not ${JSON.stringify(args.join(" "))}\n`);
     return 2;
   }
-  const obstacle = await clusterObstacle();
-  if (obstacle !== undefined) {
-    print(`cannot start a cluster: ${obstacle}\n`);
+  const skipReason = await clusterSkipReason();
+  if (skipReason !== undefined) {
+    print(`cannot start a cluster: ${skipReason}\n`);
     return 1;
   }
   await using directory = tempDir();
   const cluster = await Cluster.up(await chartImages(ENVOY_VERSIONS, directory.path), nodes);
-  await cluster.keep();
+  await cluster.keepRunning();
   const images = ENVOY_VERSIONS.map((version) => `localhost/envoy:${version}`).join(", ");
   print(`${nodes === 1 ? "A node is" : `${nodes} nodes are`} up, with the images ${images}
 and localhost/epochd:test. In a shell with
@@ -44,7 +44,7 @@ Stop the cluster with \`make cluster-down\`.
   return 0;
 }
 
-function nodesOf(args: readonly string[]): number | undefined {
+function parseNodeCount(args: readonly string[]): number | undefined {
   if (args.length === 0) return 1;
   const [, count] = /^--nodes[ =]([1-9])$/.exec(args.join(" ")) ?? [];
   return count === undefined ? undefined : Number(count);

@@ -9,13 +9,13 @@ import { until } from "../support/until.ts";
 import { PodHistory } from "./support/pods.ts";
 import { LISTEN_PORT, releaseBootstrap } from "./support/release.ts";
 import { clusterTest, NAMESPACE } from "./support/scene.ts";
-import { other, PATIENCE, type Slot, SlotsPod } from "./support/slots_pod.ts";
+import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "./support/slots_pod.ts";
 
 const NAME = "epochd";
 /**
  * A long parent shutdown time does not slow the test down, because an old epoch exits when its last connection closes.
  */
-const UPPER_BOUND = { "settings.parent_shutdown_time": "10m", terminationGracePeriodSeconds: 660 };
+const LONG_PARENT_SHUTDOWN = { "settings.parent_shutdown_time": "10m", terminationGracePeriodSeconds: 660 };
 
 await clusterTest(
   "a pod with two slots changes its Envoy image without being replaced",
@@ -23,7 +23,7 @@ await clusterTest(
   async ({ cluster, step }) => {
     const slots = new SlotsPod(cluster, NAMESPACE, NAME);
 
-    await step("install: slot a serves, slot b stands by", () => slots.install("1.39.3", UPPER_BOUND));
+    await step("install: slot a serves, slot b stands by", () => slots.install("1.39.3", LONG_PARENT_SHUTDOWN));
 
     await step("kubectl debug runs another image on the pod's node without restarting anything", async () => {
       const before = await slots.pod();
@@ -32,7 +32,7 @@ await clusterTest(
       await until("the debug container has exited successfully", async () => {
         const { status } = await cluster.json("-n", NAMESPACE, "get", "pod", before.name);
         return status.ephemeralContainerStatuses?.at(-1)?.state.terminated?.exitCode === 0;
-      }, PATIENCE);
+      }, POLL_OPTIONS);
       const { uid, restarts, ready } = await slots.pod();
       assert.deepEqual([uid, restarts, ready], [before.uid, 0, true]);
     });
@@ -40,16 +40,16 @@ await clusterTest(
     await step("an upgrade and a downgrade under traffic keep the same pod Ready and fail no requests", async () => {
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, NAME);
-      await using flow = await slots.traffic();
+      await using flow = await slots.startTraffic();
       let slot: Slot = "a";
       for (const [epoch, version] of [[1, "1.40.0"], [2, "1.39.3"]] as const) {
-        slot = other(slot);
+        slot = otherSlot(slot);
         await slots.setImage(slot, version);
-        await slots.able(slot);
+        await slots.untilCanTakeOver(slot);
         for (let held = 0; held < 2; held++) await flow.hold({ chunks: 30, everyMs: 100 });
-        await slots.annotate(slot);
-        await slots.rest(slot);
-        const newest = await slots.serves(slot);
+        await slots.setActiveSlot(slot);
+        await slots.untilSteady(slot);
+        const newest = await slots.servingEpoch(slot);
         assert.deepEqual([newest?.epoch, newest?.version], [epoch, version]);
       }
       const report = await flow.stop();
@@ -60,19 +60,23 @@ await clusterTest(
     });
 
     await step("only the serving slot applies a bootstrap edit", async () => {
-      await slots.releases.a.edit(releaseBootstrap("second"));
+      await slots.releases.a.editBootstrap(releaseBootstrap("second"));
       // Annotating the pod makes kubelet refresh its volumes immediately.
       await slots.kubectl("annotate", "pod", (await slots.pod()).name, "looked-at=now");
-      await until("slot a serves the edited bootstrap", async () => (await slots.serves("a"))?.epoch === 3, PATIENCE);
+      await until(
+        "slot a serves the edited bootstrap",
+        async () => (await slots.servingEpoch("a"))?.epoch === 3,
+        POLL_OPTIONS,
+      );
       assert.deepEqual((await slots.status("b")).epochs, []);
     });
 
     await step("a missing image makes the pod unready but fails no requests", async () => {
-      await using flow = await slots.traffic();
+      await using flow = await slots.startTraffic();
       await slots.setImage("b", "none");
-      await until("the pod is not Ready", async () => !(await slots.pod()).ready, PATIENCE);
+      await until("the pod is not Ready", async () => !(await slots.pod()).ready, POLL_OPTIONS);
       await slots.setImage("b", "1.40.0");
-      await slots.rest("a");
+      await slots.untilSteady("a");
       const report = await flow.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
     });
@@ -81,24 +85,24 @@ await clusterTest(
       "after kill -9 of the serving container, the other slot takes over with the latest bootstrap",
       async () => {
         await slots.kill("a");
-        await slots.rest("b");
-        assert.equal((await slots.serves("b"))?.version, "1.40.0");
+        await slots.untilSteady("b");
+        assert.equal((await slots.servingEpoch("b"))?.version, "1.40.0");
         const url = `http://${(await slots.pod()).ip}:${LISTEN_PORT}/direct`;
-        assert.match((await cluster.onNode("curl", ["--silent", "-i", url])).stdout, /x-generation: second/i);
+        assert.match((await cluster.runOnNode("curl", ["--silent", "-i", url])).stdout, /x-generation: second/i);
         await Promise.all([slots.kill("a"), slots.kill("b")]);
-        await slots.rest();
+        await slots.untilSteady();
       },
     );
 
     await step("a deleted pod exits cleanly, and its replacement serves from slot a", async () => {
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, NAME);
-      await history.caughtUp();
+      await history.untilCaughtUp();
       await slots.kubectl("delete", "pod", before.name, "--wait=true");
-      await history.caughtUp();
+      await history.untilCaughtUp();
       assert.deepEqual(history.exitCodes, [0]);
-      await until("a replacement pod exists", async () => (await slots.pod()).uid !== before.uid, PATIENCE);
-      await slots.rest("a");
+      await until("a replacement pod exists", async () => (await slots.pod()).uid !== before.uid, POLL_OPTIONS);
+      await slots.untilSteady("a");
     });
   },
 );

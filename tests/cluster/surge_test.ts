@@ -9,12 +9,12 @@ import { type EnvoyVersion } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { NODE_ADDRESS } from "./support/cluster.ts";
 import { listOnNode, processesOfPod } from "./support/node.ts";
-import { onlyPod, PodHistory, podsOf, type PodView } from "./support/pods.ts";
+import { listPods, onlyPod, PodHistory, type PodView } from "./support/pods.ts";
 import { ADMIN_PORT, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/scene.ts";
 
-const PATIENCE = { timeoutMs: 120_000, everyMs: 250 };
+const POLL_OPTIONS = { timeoutMs: 120_000, everyMs: 250 };
 const ROLLS = 5;
 const TIMES = {
   "hostNetwork": true,
@@ -32,15 +32,15 @@ await clusterTest(
     const release = new Release(cluster, NAMESPACE, "epochd");
     const pod = () => onlyPod(cluster, NAMESPACE, "epochd");
     /** Waits until a single Ready pod has replaced `before`, and returns it. */
-    const successorOf = (before: PodView) =>
+    const waitForReplacement = (before: PodView) =>
       until("only the new pod exists and it is Ready", async () => {
-        const [only, ...others] = await podsOf(cluster, NAMESPACE, "epochd");
+        const [only, ...others] = await listPods(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only?.ready && only.uid !== before.uid ? only : undefined;
-      }, PATIENCE);
+      }, POLL_OPTIONS);
     const newestEpoch = async (name: string) => (await release.status(name)).epochs.at(-1)!.epoch as number;
 
     /** Runs `act` under traffic, and asserts that no request fails and that some pod is Ready at all times. */
-    const harmless = async (act: () => Promise<void>) => {
+    const assertNoDowntime = async (act: () => Promise<void>) => {
       await using history = new PodHistory(cluster, NAMESPACE, "epochd");
       await using traffic = await RemoteTraffic.start(cluster, {
         hostname: NODE_ADDRESS,
@@ -54,11 +54,11 @@ await clusterTest(
       });
       await act();
       const enough = async () => (await traffic.snapshot()).requests >= 1_500;
-      await until("1500 requests were sent", enough, PATIENCE);
+      await until("1500 requests were sent", enough, POLL_OPTIONS);
       const report = await traffic.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
       assert.deepEqual([report.streamsBroken, report.streamsComplete > 0], [0, true], JSON.stringify(report.failures));
-      await history.caughtUp();
+      await history.untilCaughtUp();
       assert.deepEqual(history.unready, []);
       return { report, exitCodes: history.exitCodes };
     };
@@ -66,7 +66,7 @@ await clusterTest(
     await step("install, with hot restart in place", async () => {
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: TIMES });
       // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
-      await until("the pod is Ready", async () => (await pod()).ready, PATIENCE);
+      await until("the pod is Ready", async () => (await pod()).ready, POLL_OPTIONS);
     });
 
     await step("enabling surge directly is refused, and the error names the pods that cannot hand off", async () => {
@@ -83,7 +83,7 @@ await clusterTest(
     await step("enabling crossPod deletes the old pod before starting the new one", async () => {
       const before = await pod();
       await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: CROSS_POD });
-      const after = await successorOf(before);
+      const after = await waitForReplacement(before);
       assert.equal(await newestEpoch(after.name), 0);
     });
 
@@ -97,9 +97,9 @@ await clusterTest(
       const envoyVersion: EnvoyVersion = roll % 2 === 1 ? "1.39.3" : "1.40.0";
       await step(`roll ${roll}, to Envoy ${envoyVersion}: the new pod takes over`, async () => {
         const before = await pod();
-        const { report, exitCodes } = await harmless(async () => {
+        const { report, exitCodes } = await assertNoDowntime(async () => {
           await release.upgrade({ generation: "first", envoyVersion, set: SURGE });
-          await successorOf(before);
+          await waitForReplacement(before);
         });
         assert.deepEqual(exitCodes, [0]);
         assert.deepEqual(report.epochs, [roll - 1, roll]);
@@ -109,16 +109,16 @@ await clusterTest(
         await until(
           "all processes of the old pod have exited",
           () => processesOfPod(before.uid).length === 0,
-          PATIENCE,
+          POLL_OPTIONS,
         );
       });
     }
 
     await step("a bootstrap edit causes a handoff within the pod", async () => {
       const before = await pod();
-      const { report } = await harmless(async () => {
-        await release.edit(releaseBootstrap("second"));
-        await until("the next epoch serves", async () => await newestEpoch(before.name) === ROLLS + 1, PATIENCE);
+      const { report } = await assertNoDowntime(async () => {
+        await release.editBootstrap(releaseBootstrap("second"));
+        await until("the next epoch serves", async () => await newestEpoch(before.name) === ROLLS + 1, POLL_OPTIONS);
       });
       assert.deepEqual(report.generations, ["first", "second"]);
       assert.equal((await pod()).uid, before.uid);
@@ -126,14 +126,14 @@ await clusterTest(
 
     await step("changing the bootstrap and the image in one upgrade drops no requests", async () => {
       const before = await pod();
-      const { report } = await harmless(async () => {
+      const { report } = await assertNoDowntime(async () => {
         await release.upgrade({ generation: "third", envoyVersion: "1.40.0", set: SURGE });
-        const after = await successorOf(before);
+        const after = await waitForReplacement(before);
         // The old pod may or may not have applied the edit with its own handoff first.
         await until(
           "only one epoch is running",
           async () => (await release.status(after.name)).epochs.length === 1,
-          PATIENCE,
+          POLL_OPTIONS,
         );
       });
       assert.deepEqual(report.generations, ["second", "third"]);
@@ -141,20 +141,20 @@ await clusterTest(
 
     await step("a pod that never becomes Ready blocks the rollout until it is rolled back", async () => {
       const before = await pod();
-      await harmless(async () => {
+      await assertNoDowntime(async () => {
         // An unknown Envoy flag makes every start of the new pod fail.
         const set = { ...SURGE, "envoy.args[0]": "--no-such-flag" };
         const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
         assert.equal(code, 0, stderr);
-        const failing = async () => (await podsOf(cluster, NAMESPACE, "epochd")).find(({ restarts }) => restarts > 0);
-        const bad = await until("the new pod has failed", failing, PATIENCE);
+        const failing = async () => (await listPods(cluster, NAMESPACE, "epochd")).find(({ restarts }) => restarts > 0);
+        const bad = await until("the new pod has failed", failing, POLL_OPTIONS);
         assert.equal(bad.ready, false);
         // Poll, because the log is unavailable while kubelet restarts the container.
-        const hasSaidWhy = async () => /no-such-flag/.test(await release.log(bad.name));
-        await until("the new pod has logged the reason", hasSaidWhy, PATIENCE);
+        const hasLoggedReason = async () => /no-such-flag/.test(await release.log(bad.name));
+        await until("the new pod has logged the reason", hasLoggedReason, POLL_OPTIONS);
         await cluster.helm("rollback", "epochd", "-n", NAMESPACE);
-        await release.rolled();
-        await until("the failed pod is gone", async () => (await pod()).uid === before.uid, PATIENCE);
+        await release.waitForRollout();
+        await until("the failed pod is gone", async () => (await pod()).uid === before.uid, POLL_OPTIONS);
       });
     });
 
@@ -165,14 +165,14 @@ await clusterTest(
       await until("the container is back and Ready", async () => {
         const now = await pod();
         return now.restarts > before.restarts && now.ready;
-      }, PATIENCE);
+      }, POLL_OPTIONS);
     });
 
     await step("after that `kubectl rollout restart` rolls as before", async () => {
       const before = await pod();
-      const { exitCodes } = await harmless(async () => {
+      const { exitCodes } = await assertNoDowntime(async () => {
         await cluster.kubectl("-n", NAMESPACE, "rollout", "restart", "ds/epochd");
-        await successorOf(before);
+        await waitForReplacement(before);
       });
       assert.deepEqual(exitCodes, [0]);
     });
@@ -191,7 +191,7 @@ await clusterTest(
         const kinds = "daemonsets,pods,configmaps,serviceaccounts,secrets";
         const { items } = await cluster.json("-n", NAMESPACE, "get", kinds, "-l", "app.kubernetes.io/instance=epochd");
         return items.length === 0 && processesOfPod(uid).length === 0;
-      }, PATIENCE);
+      }, POLL_OPTIONS);
       assert.deepEqual(listOnNode("/run/epochd"), [`${NAMESPACE}-epochd`]);
       assert.deepEqual(listOnNode("/dev/shm/epochd"), [`${NAMESPACE}-epochd`]);
     });

@@ -10,16 +10,16 @@ import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
 import { createConfigFixture } from "../integration/config/config_fixture.ts";
 import { findEvents } from "../integration/fixture.ts";
 import { freePorts } from "../support/ports.ts";
-import { bringSchemathesis } from "./schemathesis.ts";
+import { installSchemathesis } from "./schemathesis.ts";
 
 const tool = isOlderVersion(Deno.version.deno, minDenoForClientCerts)
-  ? { why: `no TCP listener on Deno ${Deno.version.deno}` }
-  : await bringSchemathesis();
-const reason = "why" in tool ? ` (skipped: ${tool.why})` : "";
+  ? { skipReason: `no TCP listener on Deno ${Deno.version.deno}` }
+  : await installSchemathesis();
+const reason = "skipReason" in tool ? ` (skipped: ${tool.skipReason})` : "";
 
 Deno.test({
   name: `every API response conforms to openapi.json and none is a 5xx${reason}`,
-  ignore: "why" in tool,
+  ignore: "skipReason" in tool,
   fn: async () => {
     await using stage = createConfigFixture();
     const [port] = freePorts(1) as [number];

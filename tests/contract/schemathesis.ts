@@ -12,10 +12,10 @@ const INSTALL_TIMEOUT_MS = 15 * 60_000;
 const root = decodeURIComponent(new URL("../../", import.meta.url).pathname);
 const home = `${Deno.env.get("TOOLS_DIR") ?? `${root}.tools`}/schemathesis`;
 
-/** Installs schemathesis if necessary. Returns the path of its executable, or the reason why it is unavailable. */
-export async function bringSchemathesis(): Promise<{ readonly path: string } | { readonly why: string }> {
+/** Installs schemathesis if necessary. Returns the path of its executable, or the reason skipReason it is unavailable. */
+export async function installSchemathesis(): Promise<{ readonly path: string } | { readonly skipReason: string }> {
   const path = `${home}/bin/st`;
-  if (await version(path) === pin) return { path };
+  if (await installedVersion(path) === pin) return { path };
   await using dir = tempDir();
   const log = dir.at("pip.log");
   try {
@@ -33,12 +33,12 @@ export async function bringSchemathesis(): Promise<{ readonly path: string } | {
       pin,
     ]);
   } catch (error) {
-    return { why: error instanceof Error ? error.message : String(error) };
+    return { skipReason: error instanceof Error ? error.message : String(error) };
   }
-  return await version(path) === pin ? { path } : { why: `${path} is not ${pin}` };
+  return await installedVersion(path) === pin ? { path } : { skipReason: `${path} is not ${pin}` };
 }
 
-async function version(path: string): Promise<string | undefined> {
+async function installedVersion(path: string): Promise<string | undefined> {
   try {
     const { success, stdout } = await new Deno.Command(path, { args: ["--version"], stdout: "piped", stderr: "null" })
       .output();

@@ -21,7 +21,7 @@ const program = join(clusterDir, "bin/control_plane");
  * Builds the control plane, and returns the reason to skip the tests if that fails. A clean build takes 75 s of CPU and
  * downloads 150 MB of modules.
  */
-export async function controlPlaneObstacle(): Promise<string | undefined> {
+export async function controlPlaneSkipReason(): Promise<string | undefined> {
   return await goSkipReason(() => runGo(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! }));
 }
 
@@ -67,15 +67,15 @@ export class ControlPlane implements AsyncDisposable {
   }
 
   async serve(version: string, resources: readonly Json[]): Promise<void> {
-    await this.#ask("PUT", `/snapshot?version=${version}`, JSON.stringify(resources));
+    await this.#request("PUT", `/snapshot?version=${version}`, JSON.stringify(resources));
   }
 
-  async behave({ delay = "0", answers = "all" }: Behaviour): Promise<void> {
-    await this.#ask("PUT", `/behaviour?delay=${delay}&answers=${answers}`);
+  async setBehaviour({ delay = "0", answers = "all" }: Behaviour): Promise<void> {
+    await this.#request("PUT", `/behaviour?delay=${delay}&answers=${answers}`);
   }
 
   async streams(): Promise<readonly Stream[]> {
-    return JSON.parse(await this.#ask("GET", "/streams")) ?? [];
+    return JSON.parse(await this.#request("GET", "/streams")) ?? [];
   }
 
   async kill(): Promise<void> {
@@ -89,10 +89,10 @@ export class ControlPlane implements AsyncDisposable {
     await this.kill();
   }
 
-  async #ask(method: string, path: string, body = ""): Promise<string> {
+  async #request(method: string, path: string, body = ""): Promise<string> {
     const headers = { "content-length": String(new TextEncoder().encode(body).length) };
-    const answer = await fetchOnce({ port: this.#control }, { method, path, headers, body, timeoutMs: 60_000 });
-    if (answer.status !== 200) throw new Error(`${method} ${path}: ${answer.status} ${answer.body}`);
-    return answer.body;
+    const response = await fetchOnce({ port: this.#control }, { method, path, headers, body, timeoutMs: 60_000 });
+    if (response.status !== 200) throw new Error(`${method} ${path}: ${response.status} ${response.body}`);
+    return response.body;
   }
 }

@@ -12,10 +12,10 @@ import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { pause, until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
-import { ControlPlane, controlPlaneObstacle } from "./control_plane.ts";
-import { addressOf, edge, managed } from "./resources.ts";
+import { ControlPlane, controlPlaneSkipReason } from "./control_plane.ts";
+import { edgeResources, listenerAddress, useControlPlane } from "./resources.ts";
 
-const obstacle = hasOpenssl ? await controlPlaneObstacle() : "openssl is missing";
+const skipReason = hasOpenssl ? await controlPlaneSkipReason() : "openssl is missing";
 const [LISTENERS, CLUSTERS] = [200, 1_000];
 const RUN = {
   drainTimeMs: 1_000,
@@ -24,32 +24,32 @@ const RUN = {
   extraArguments: ["--envoy-arg", "-l", "--envoy-arg", "error", "--control-plane-wait", "3m", "--live-timeout", "3m"],
 };
 /** Loading a thousand clusters is slow on a busy machine. */
-const PATIENT = { timeoutMs: 180_000 };
+const LONG_TIMEOUT = { timeoutMs: 180_000 };
 
 for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
   Deno.test({
     name: `${apiType}: no request fails in handoffs while the control plane is busy, slow or restarting${
-      obstacle === undefined ? "" : ` (${obstacle})`
+      skipReason === undefined ? "" : ` (${skipReason})`
     }`,
-    ignore: obstacle !== undefined,
+    ignore: skipReason !== undefined,
     async fn(t) {
       const [port, upstreamPort] = freePorts(2) as [number, number];
       await using _upstream = startUpstream(upstreamPort);
       const files = { caPath: "", certPath: "", keyPath: "" };
       const xdsPort = freePort();
       await using here = createFixture({
-        bootstrap: { change: (bootstrap) => managed(xdsPort, apiType, files)(bootstrap) },
+        bootstrap: { change: (bootstrap) => useControlPlane(xdsPort, apiType, files)(bootstrap) },
       });
       const authority = makeAuthority(here.directory);
       const own = makeCertificate(here.directory, "server", {
-        altNames: `IP:127.0.0.1,IP:${addressOf(LISTENERS - 1)}`,
+        altNames: `IP:127.0.0.1,IP:${listenerAddress(LISTENERS - 1)}`,
       });
       Object.assign(files, makeCertificate(here.directory, "envoy"), { caPath: authority.certPath });
       here.editBootstrap({});
       const certificate = { chain: Deno.readTextFileSync(own.certPath), key: Deno.readTextFileSync(own.keyPath) };
       const options = { listeners: LISTENERS, clusters: CLUSTERS, port, upstreamPort, certificate };
       await using xds = new ControlPlane(xdsPort, own, authority);
-      await xds.start("1", edge(options, "1"));
+      await xds.start("1", edgeResources(options, "1"));
 
       const epochd = await here.start(RUN);
       /** Reads an Envoy stat, retrying because a busy Envoy may not respond immediately. */
@@ -60,14 +60,14 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       assert.equal(await listening(), LISTENERS);
       // Use only new connections. Keep-alive connections could be cut by the short drain, which is not under test here.
       const load = { port, requestsPerSecond: 100, keepAliveClients: 0, timeoutMs: 60_000 };
-      await using first = startTraffic({ ...load, hostname: addressOf(0), path: "/0" });
-      await using last = startTraffic({ ...load, hostname: addressOf(LISTENERS - 2), path: `/${CLUSTERS - 1}` });
+      await using first = startTraffic({ ...load, hostname: listenerAddress(0), path: "/0" });
+      await using last = startTraffic({ ...load, hostname: listenerAddress(LISTENERS - 2), path: `/${CLUSTERS - 1}` });
       let epoch = 0;
       const handoff = async (beforeLive: () => unknown = () => {}) => {
         epoch++;
         epochd.signal("SIGHUP");
         await beforeLive();
-        await epochd.waitForEvent("handoff_live", (event) => event.to === epoch, PATIENT);
+        await epochd.waitForEvent("handoff_live", (event) => event.to === epoch, LONG_TIMEOUT);
         assert.equal(await listening(), LISTENERS);
         await epochd.waitForEvent("handoff_done", (event) => event.to === epoch);
         assert.deepEqual((await xds.streams()).flatMap(({ nacks }) => nacks), []);
@@ -77,12 +77,12 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         let isOver = false;
         const push = async () => {
           for (let version = 2; !isOver; version++) {
-            await xds.serve(String(version), edge(options, String(version)));
+            await xds.serve(String(version), edgeResources(options, String(version)));
             const served = async () => {
-              const { headers } = await fetchOnce({ hostname: addressOf(0), port }, { path: "/0" });
+              const { headers } = await fetchOnce({ hostname: listenerAddress(0), port }, { path: "/0" });
               return headers.get("x-generation") === String(version);
             };
-            await until(`version ${version} is served`, served, PATIENT);
+            await until(`version ${version} is served`, served, LONG_TIMEOUT);
             // Pause between pushes, which would otherwise saturate the machine.
             await pause(500);
           }
@@ -90,16 +90,16 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         await Promise.all([push(), handoff().finally(() => isOver = true)]);
       });
       await t.step("the control plane is slow and responds only to a node's newest stream", async () => {
-        await xds.behave({ delay: "200ms", answers: "newest" });
+        await xds.setBehaviour({ delay: "200ms", answers: "newest" });
         await handoff();
       });
       await t.step("the new epoch waits while the control plane responds only to the oldest stream", async () => {
-        await xds.behave({ answers: "oldest" });
+        await xds.setBehaviour({ answers: "oldest" });
         await handoff(async () => {
-          const isAsking = async () =>
+          const hasSentRequest = async () =>
             (await xds.streams()).some((one) => one.epoch === String(epoch) && one.requests > 0);
-          await until("the new epoch has sent a discovery request", isAsking);
-          await xds.behave({});
+          await until("the new epoch has sent a discovery request", hasSentRequest);
+          await xds.setBehaviour({});
         });
       });
       await t.step("the control plane restarts with a different configuration version", async () => {
@@ -107,7 +107,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         await until("Envoy has noticed the disconnect", async () => await stat("control_plane.connected_state") === 0);
         await handoff(async () => {
           await epochd.waitForEvent("control_plane_awaited");
-          await xds.start("after", edge(options, "after"));
+          await xds.start("after", edgeResources(options, "after"));
         });
       });
       await t.step("the control plane can tell the epochs' streams apart by their header", async () => {
@@ -121,7 +121,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         const { body } = await until("Envoy responds to /runtime", () => adminRequest(here.admin, "/runtime"));
         assert.equal(JSON.parse(body).entries["epochd.generation"].final_value, "after");
         const caCerts = [Deno.readTextFileSync(authority.certPath)];
-        const hostname = addressOf(LISTENERS - 1);
+        const hostname = listenerAddress(LISTENERS - 1);
         using connection = await Deno.connectTls({ hostname, port, caCerts });
         await connection.write(new TextEncoder().encode("GET /5 HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"));
         const answer = await new Response(connection.readable).text();
@@ -132,8 +132,8 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         assert.deepEqual([report.failures, report.failed], [[], 0]);
         assert.ok(report.requests > 0);
       }
-      const told = ["successor_has_fewer", "handoff_failed"];
-      assert.deepEqual(epochd.log.events.filter(({ event }) => told.includes(event)), []);
+      const unexpectedEvents = ["successor_has_fewer", "handoff_failed"];
+      assert.deepEqual(epochd.log.events.filter(({ event }) => unexpectedEvents.includes(event)), []);
     },
   });
 }

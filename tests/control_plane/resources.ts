@@ -18,7 +18,7 @@ const API = "type.googleapis.com/envoy";
 const ADS = { ads: {}, resource_api_version: "V3", initial_fetch_timeout: "0s" };
 
 /** Returns a unique loopback address for a listener index. */
-export function addressOf(listener: number): string {
+export function listenerAddress(listener: number): string {
   return `127.0.${1 + Math.floor(listener / 250)}.${1 + listener % 250}`;
 }
 
@@ -26,7 +26,7 @@ export function addressOf(listener: number): string {
  * Returns all resources of the edge proxy. The last listener uses TLS with an SDS secret. An ECDS filter returns
  * `generation` in the `x-generation` response header.
  */
-export function edge(
+export function edgeResources(
   { listeners, clusters, port, upstreamPort, certificate }: EdgeOptions,
   generation: string,
 ): Json[] {
@@ -75,7 +75,7 @@ function listener(number: number, port: number, isTls: boolean): Json {
   return {
     "@type": `${API}.config.listener.v3.Listener`,
     name: `listener-${number}`,
-    address: { socket_address: { address: addressOf(number), port_value: port } },
+    address: { socket_address: { address: listenerAddress(number), port_value: port } },
     filter_chains: [{
       filters: [{
         name: "http",
@@ -127,7 +127,7 @@ function cluster(number: number, upstreamPort: number): Json[] {
  * Returns a function that configures a bootstrap to fetch everything over ADS, with a client certificate and an epoch
  * header.
  */
-export function managed(
+export function useControlPlane(
   port: number,
   apiType: "GRPC" | "DELTA_GRPC",
   files: { readonly certPath: string; readonly keyPath: string; readonly caPath: string },

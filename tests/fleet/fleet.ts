@@ -9,7 +9,7 @@ import { distDir } from "../../tools/compile.ts";
 import { kubectlPath } from "../cluster/support/binaries.ts";
 import { Cluster } from "../cluster/support/cluster.ts";
 import { processesOfPod } from "../cluster/support/node.ts";
-import { podsOf, type PodView } from "../cluster/support/pods.ts";
+import { listPods, type PodView } from "../cluster/support/pods.ts";
 import { chartImages, Release } from "../cluster/support/release.ts";
 import { operatorImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -94,7 +94,7 @@ export class Fleet implements AsyncDisposable {
 
   /** Returns the Envoy pods, sorted by node name. */
   async pods(): Promise<PodView[]> {
-    const found = await podsOf(this.cluster, NAMESPACE, LABEL);
+    const found = await listPods(this.cluster, NAMESPACE, LABEL);
     return found.sort((a, b) => a.node < b.node ? -1 : 1);
   }
 
@@ -150,7 +150,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   async editBootstrap(readBootstrap: string): Promise<void> {
-    await this.#release.edit(readBootstrap);
+    await this.#release.editBootstrap(readBootstrap);
   }
 
   async editImage(tag: string): Promise<void> {
@@ -179,7 +179,7 @@ export class Fleet implements AsyncDisposable {
 
   async resume(): Promise<void> {
     const command = [`PATH=${dirname(kubectlPath)}`, join(distDir, "epochd"), "fleet", "resume", NAME, "-n", NAMESPACE];
-    const { code, stderr } = await this.cluster.onNode("env", command);
+    const { code, stderr } = await this.cluster.runOnNode("env", command);
     if (code !== 0) throw new Error(`epochd fleet resume exited with code ${code}: ${stderr}`);
   }
 

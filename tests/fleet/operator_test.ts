@@ -5,14 +5,14 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { clusterObstacle } from "../cluster/support/cluster.ts";
-import { endNode } from "../cluster/support/node.ts";
+import { clusterSkipReason } from "../cluster/support/cluster.ts";
+import { killNode } from "../cluster/support/node.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { assertOnlyOneNodeFailed, fleetBootstrap } from "./bad_versions.ts";
 import { envoyImageName, Fleet, NODES } from "./fleet.ts";
 import { assertNoFailedRequests } from "./fleet_traffic.ts";
 
-const skipReason = await clusterObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await clusterSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 
 let fleet: Fleet;
 /** False once a test has failed, so that the remaining tests fail immediately instead of timing out. */
@@ -149,7 +149,7 @@ fleetTest(
       await fleet.patchSpec({ canaryNodes: [gone], deadline: "40s" });
       await fleet.editBootstrap(good);
       await fleet.waitForPhase("Canary");
-      endNode(gone);
+      killNode(gone);
       const { failures } = await fleet.waitForPhase("Stopped");
       assert.deepEqual([failures.at(-1).node, failures.at(-1).reason], [gone, "DeadlineExceeded"]);
       await fleet.patchSpec({ deadline: "4m" });

@@ -9,9 +9,9 @@ import { copyFile } from "node:fs/promises";
 import { stringify } from "yaml";
 import { projectDir } from "../../tools/toolchain.ts";
 import { version } from "../../lib/base/version.ts";
-import { Cluster, clusterObstacle, NODE_ADDRESS } from "../cluster/support/cluster.ts";
-import { PodHistory, podsOf } from "../cluster/support/pods.ts";
-import { PATIENCE, SlotsPod } from "../cluster/support/slots_pod.ts";
+import { Cluster, clusterSkipReason, NODE_ADDRESS } from "../cluster/support/cluster.ts";
+import { listPods, PodHistory } from "../cluster/support/pods.ts";
+import { POLL_OPTIONS, SlotsPod } from "../cluster/support/slots_pod.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
@@ -23,7 +23,7 @@ const program = new GatewayController("github.com/projectcontour/contour", "v1.3
 const NAMESPACE = "projectcontour";
 const SELECTOR = "app=envoy";
 const INGRESS_ADDRESS = { hostname: NODE_ADDRESS, port: 80 } as const;
-const skipReason = await clusterObstacle() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
+const skipReason = await clusterSkipReason() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
 
 Deno.test({
   name: `Contour's Envoys hot restart under epochd${skipReason === undefined ? "" : ` (${skipReason})`}`,
@@ -64,7 +64,7 @@ Deno.test({
     await install("contour.yaml", [{ name: "envoy", env, readinessProbe: SLOW_PROBE }]);
     await cluster.apply(upstreamService());
     const controller = await until("the Contour controller pod has an IP address", async () => {
-      return (await podsOf(cluster, NAMESPACE, "app=contour")).find(({ ip }) => ip !== "");
+      return (await listPods(cluster, NAMESPACE, "app=contour")).find(({ ip }) => ip !== "");
     }, { timeoutMs: 180_000, everyMs: 250 });
     await using _names = startDnsServer(cluster, `contour.${NAMESPACE}`, controller.ip);
 
@@ -85,7 +85,7 @@ Deno.test({
 
     await t.step("with two slots, a running pod changes its image without a failed request", async () => {
       const slots = new SlotsPod(cluster, NAMESPACE, SELECTOR, { a: "envoy", b: "envoy-b" });
-      const old = await until("the old pod exists", () => slots.pod(), PATIENCE);
+      const old = await until("the old pod exists", () => slots.pod(), POLL_OPTIONS);
       await install("contour_slots.yaml", [
         { name: "shutdown-manager", readinessProbe: SLOW_PROBE },
         ...["envoy", "envoy-b"].map((name) => ({ name, env })),
@@ -93,24 +93,24 @@ Deno.test({
       await until("the DaemonSet controller has observed the two-slot template", async () => {
         const { metadata, status } = await cluster.json("-n", NAMESPACE, "get", "daemonset", "envoy");
         return status.observedGeneration === metadata.generation;
-      }, PATIENCE);
+      }, POLL_OPTIONS);
       await slots.kubectl("delete", "pod", old.name);
       await until(
         "the old pod has been replaced by one with two slots",
         async () => (await slots.pod()).uid !== old.uid,
-        PATIENCE,
+        POLL_OPTIONS,
       );
-      await slots.rest("a");
+      await slots.untilSteady("a");
 
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, SELECTOR);
       await using flow = await startSteadyTraffic(cluster, INGRESS_ADDRESS);
       await slots.setImage("b", "1.40.0");
-      await slots.able("b");
+      await slots.untilCanTakeOver("b");
       await flow.hold({ chunks: 30, everyMs: 100 });
       await slots.takeover("b");
-      await slots.rest("b");
-      assert.equal((await slots.serves("b"))?.version, "1.40.0");
+      await slots.untilSteady("b");
+      assert.equal((await slots.servingEpoch("b"))?.version, "1.40.0");
       const report = await flow.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
       assert.deepEqual([report.streamsComplete, report.streamsBroken], [1, 0]);

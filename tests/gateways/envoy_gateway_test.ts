@@ -7,7 +7,7 @@ import { cp } from "node:fs/promises";
 import { parse } from "yaml";
 import { projectDir } from "../../tools/toolchain.ts";
 import { version } from "../../lib/base/version.ts";
-import { Cluster, clusterObstacle } from "../cluster/support/cluster.ts";
+import { Cluster, clusterSkipReason } from "../cluster/support/cluster.ts";
 import { onlyPod } from "../cluster/support/pods.ts";
 import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -20,7 +20,7 @@ const IMAGE = `docker.io/envoyproxy/gateway:${program.version}`;
 const ENVOY = "localhost/envoy:1.39.3";
 /** The namespace used in deploy/gateways/envoy_gateway.yaml. */
 const NAMESPACE = "envoy-gateway-system";
-const skipReason = await clusterObstacle() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
+const skipReason = await clusterSkipReason() ?? dnsSkipReason() ?? await program.buildOrSkipReason();
 
 Deno.test({
   name: `Envoy Gateway's Envoys hot restart under epochd${skipReason === undefined ? "" : ` (${skipReason})`}`,

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
-import { onlyPod, PodHistory, podsOf } from "../cluster/support/pods.ts";
+import { listPods, onlyPod, PodHistory } from "../cluster/support/pods.ts";
 import { Release, UPSTREAM_PORT } from "../cluster/support/release.ts";
 import { RemoteTraffic } from "../cluster/support/remote_traffic.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -73,7 +73,7 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
   const traffic = async (clients?: Clients) =>
     await startSteadyTraffic(cluster, { hostname: await hostname(), port }, clients);
   const hasRoute = async (path: string) => {
-    const { stdout } = await cluster.onNode("curl", ["--silent", "-i", `http://${await hostname()}:${port}${path}`]);
+    const { stdout } = await cluster.runOnNode("curl", ["--silent", "-i", `http://${await hostname()}:${port}${path}`]);
     // Anything but 404 means that the route exists. It returns 503 while no upstream is running.
     return stdout !== "" && !stdout.startsWith("HTTP/1.1 404");
   };
@@ -128,7 +128,7 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
       await using flow = await traffic({ newConnectionClients: 0, keepAliveClients: 0 });
       await flow.hold({ chunks: 50, everyMs: 100 });
       await cluster.kubectl("-n", namespace, "delete", "pod", before.name, "--wait=false");
-      const isGone = async () => (await podsOf(cluster, namespace, selector)).every(({ uid }) => uid !== before.uid);
+      const isGone = async () => (await listPods(cluster, namespace, selector)).every(({ uid }) => uid !== before.uid);
       await until("the pod is deleted", isGone, WAIT_OPTIONS);
       const report = await flow.stop();
       assert.deepEqual([report.streamsComplete, report.streamsBroken], [1, 0], JSON.stringify(report.failures));

@@ -6,12 +6,12 @@
 import assert from "node:assert/strict";
 import { KubeConfig } from "@kubernetes/client-node";
 import { Kubernetes } from "../../lib/operator/kubernetes.ts";
-import { binariesObstacle } from "../cluster/support/binaries.ts";
+import { binariesSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
 import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./fixture.ts";
 
-const skipReason = await binariesObstacle() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await binariesSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 const suffix = skipReason === undefined ? "" : ` (${skipReason})`;
 const REPOSITORY = "envoyproxy/envoy";
 const NEW_IMAGE = `${REPOSITORY}:distroless-v1.41.0`;

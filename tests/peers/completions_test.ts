@@ -71,22 +71,26 @@ function lines(text: string): readonly string[] {
 
 const shells = { bash, zsh, fish };
 for (const name of ["bash", "zsh", "fish"] as const) {
-  const { skipReason: obstacle } = debianProgram(name);
+  const { skipReason } = debianProgram(name);
   const title = `${name} completes commands, options, values and files`;
-  Deno.test(obstacle === undefined ? title : `${title} (${obstacle})`, { ignore: obstacle !== undefined }, async () => {
-    await using dir = tempDir();
-    const { code, stdout } = await runEpochd(["completions", name]);
-    assert.equal(code, 0);
-    const script = dir.write(`epochd.${name}`, stdout);
-    dir.write("epochd.yaml", "");
-    for (const { words, some, none = [] } of cases) {
-      const found = await shells[name](script, words, dir.path);
-      for (const word of some) {
-        assert.ok(found.includes(word), `${words.join(" ")}: ${word} is missing from ${found.join(" ")}`);
+  Deno.test(
+    skipReason === undefined ? title : `${title} (${skipReason})`,
+    { ignore: skipReason !== undefined },
+    async () => {
+      await using dir = tempDir();
+      const { code, stdout } = await runEpochd(["completions", name]);
+      assert.equal(code, 0);
+      const script = dir.write(`epochd.${name}`, stdout);
+      dir.write("epochd.yaml", "");
+      for (const { words, some, none = [] } of cases) {
+        const found = await shells[name](script, words, dir.path);
+        for (const word of some) {
+          assert.ok(found.includes(word), `${words.join(" ")}: ${word} is missing from ${found.join(" ")}`);
+        }
+        for (const word of none) assert.ok(!found.includes(word), `${words.join(" ")}: ${word} should not be offered`);
       }
-      for (const word of none) assert.ok(!found.includes(word), `${words.join(" ")}: ${word} should not be offered`);
-    }
-  });
+    },
+  );
 }
 
 Deno.test("completions for an unknown shell exits with 2 and lists the supported shells", async () => {

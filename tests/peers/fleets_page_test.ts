@@ -11,17 +11,17 @@ import { chromiumSkipReason, openBrowser } from "../support/peers/chromium.ts";
 import { FleetWorld } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
 
-const obstacle = chromiumSkipReason();
+const skipReason = chromiumSkipReason();
 /** Optional directory in which to save screenshots of the page. */
-const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
+const screenshotDir = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
 const NODES = 200;
 const MARKUP = "<img src=x onerror=document.title='gotcha'>";
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 
 Deno.test({
-  name: "the fleet page tracks 200 nodes and loads no external resources" + (obstacle ? ` (${obstacle})` : ""),
-  ignore: obstacle !== undefined,
+  name: "the fleet page tracks 200 nodes and loads no external resources" + (skipReason ? ` (${skipReason})` : ""),
+  ignore: skipReason !== undefined,
   async fn() {
     const world = new FleetWorld(NODES, OLD, new Map());
     world.nowMs = Date.now();
@@ -41,7 +41,7 @@ Deno.test({
     };
     await using browser = await openBrowser();
     const text = () => browser.evaluate<string>("document.body.innerText");
-    const shows = (what: RegExp) =>
+    const untilPageShows = (what: RegExp) =>
       until(`the page shows ${what}`, async () => what.test(await text())).catch(async (error) => {
         assert.fail(`${error}\n${(await text()).slice(0, 2_000)}\n${browser.errors.join("\n")}`);
       });
@@ -49,14 +49,14 @@ Deno.test({
       browser.evaluate<string[]>("[...document.querySelectorAll('td:first-child')].map((one) => one.innerText)");
 
     await browser.navigate(`http://localhost:${listener.port}/`);
-    await shows(/has not read the fleets from the API server yet/);
+    await untilPageShows(/has not read the fleets from the API server yet/);
     operate();
-    await shows(/edge\s+Current\s+200 of 200 nodes/);
+    await untilPageShows(/edge\s+Current\s+200 of 200 nodes/);
     assert.equal((await rows()).length, NODES);
     await browser.evaluate("getSelection().selectAllChildren(document.querySelector('td'))");
-    const asked = () => browser.requests.filter((url) => url.endsWith("/fleets")).length;
-    const before = asked();
-    await until("the page has polled twice more", () => asked() >= before + 2);
+    const pollCount = () => browser.requests.filter((url) => url.endsWith("/fleets")).length;
+    const before = pollCount();
+    await until("the page has polled twice more", () => pollCount() >= before + 2);
     assert.equal(await browser.evaluate("getSelection().toString()"), "node1", "a text selection survives a refresh");
 
     // One node is unresponsive, and the canary refuses the change with a message that contains HTML.
@@ -64,25 +64,25 @@ Deno.test({
     world.nodes[7]!.refused.push({ bootstrap: "two", detail: MARKUP });
     world.goal = { ...OLD, bootstrap: "two" };
     operate();
-    await shows(/edge\s+Stopped\s+0 of 200 nodes\s+1 failed\s+1 silent\s+198 behind/);
+    await untilPageShows(/edge\s+Stopped\s+0 of 200 nodes\s+1 failed\s+1 silent\s+198 behind/);
     assert.ok((await text()).includes(`node8 (pod-node8): ${MARKUP}`));
     assert.equal(await browser.evaluate("document.querySelectorAll('img').length"), 0);
     assert.equal(await browser.evaluate("document.title"), "edge Stopped - epochd fleets");
     assert.deepEqual((await rows()).slice(0, 2), ["node8", "node151"], "nodes that need attention are listed first");
-    if (pictures !== undefined) {
-      await browser.screenshot(`${pictures}/fleets-light.png`, "light");
-      await browser.screenshot(`${pictures}/fleets-dark.png`, "dark");
+    if (screenshotDir !== undefined) {
+      await browser.screenshot(`${screenshotDir}/fleets-light.png`, "light");
+      await browser.screenshot(`${screenshotDir}/fleets-dark.png`, "dark");
     }
 
     const { now } = Date;
     try {
       Date.now = () => now() + 60_000;
-      await shows(/cannot reach the Kubernetes API server\. Showing data from \d/);
+      await untilPageShows(/cannot reach the Kubernetes API server\. Showing data from \d/);
     } finally {
       Date.now = now;
     }
     await listener.close();
-    await shows(/The operator is unreachable .* Showing data from \d/);
+    await untilPageShows(/The operator is unreachable .* Showing data from \d/);
     assert.equal((await rows()).length, NODES, "the last known status stays visible");
     assert.deepEqual(browser.errors, []);
     const own = `http://localhost:${listener.port}/`;

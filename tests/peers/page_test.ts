@@ -12,12 +12,12 @@ import { runEpochd } from "../support/epochd.ts";
 import { freePorts } from "../support/ports.ts";
 import { pause, until } from "../support/until.ts";
 
-const obstacle = chromiumSkipReason();
+const skipReason = chromiumSkipReason();
 /** Optional directory in which to save screenshots of the page. */
-const pictures = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
+const screenshotDir = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
 function test(name: string, run: () => Promise<void>): void {
-  Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, run);
+  Deno.test(skipReason === undefined ? name : `${name} (${skipReason})`, { ignore: skipReason !== undefined }, run);
 }
 
 test("the status page shows epochs, connections, a drain and a refusal as they happen", async () => {
@@ -26,37 +26,37 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   using forward = forwardPortToSocket(epochd.apiSocket);
   await using browser = await openBrowser();
   const text = () => browser.evaluate<string>("document.body.innerText");
-  const shows = (what: RegExp) =>
+  const untilPageShows = (what: RegExp) =>
     until(`the page shows ${what}`, async () => what.test(await text())).catch(async (error) => {
       assert.fail(`${error}\n${await text()}\n${browser.errors.join("\n")}`);
     });
   await browser.navigate(`http://localhost:${forward.port}/`);
-  await shows(/envoy\s+ready/);
-  await shows(/live/);
+  await untilPageShows(/envoy\s+ready/);
+  await untilPageShows(/live/);
   assert.match(await browser.evaluate("document.title"), /^ready - epochd$/);
   const stream = holdStream({ target: here.listener, everyMs: 50, stallMs: 20_000 });
   await stream.opened;
-  await shows(/\b1\s+connections/);
+  await untilPageShows(/\b1\s+connections/);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  await shows(/connections of epoch 0, which drains and ends in \d/);
-  if (pictures !== undefined) await browser.screenshot(`${pictures}/page-drain.png`, "dark");
-  await shows(/envoy 0 → 1\s+under way\s+SIGHUP/);
+  await untilPageShows(/connections of epoch 0, which drains and ends in \d/);
+  if (screenshotDir !== undefined) await browser.screenshot(`${screenshotDir}/page-drain.png`, "dark");
+  await untilPageShows(/envoy 0 → 1\s+under way\s+SIGHUP/);
   here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   // A change that is queued behind a drain is still validated immediately.
   await epochd.waitForEvent("trigger_dropped");
-  await shows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
+  await untilPageShows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
   assert.ok(await browser.evaluate<number>("document.querySelectorAll('.track .drain').length") >= 1);
-  if (pictures !== undefined) {
-    await browser.screenshot(`${pictures}/page-light.png`, "light");
-    await browser.screenshot(`${pictures}/page-dark.png`, "dark");
+  if (screenshotDir !== undefined) {
+    await browser.screenshot(`${screenshotDir}/page-light.png`, "light");
+    await browser.screenshot(`${screenshotDir}/page-dark.png`, "dark");
   }
   // Finish the drain explicitly instead of by timeout, because a busy browser may take arbitrarily long for the steps
   // above.
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   await waitForHandoff(epochd, 1, "done");
-  await shows(/envoy 0 → 1\s+done\s+SIGHUP/);
-  await shows(/epoch 0 ended/);
+  await untilPageShows(/envoy 0 → 1\s+done\s+SIGHUP/);
+  await untilPageShows(/epoch 0 ended/);
   stream.abandon();
   assert.deepEqual(browser.errors, []);
   const foreign = browser.requests.filter((url) =>
@@ -64,7 +64,7 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   );
   assert.deepEqual(foreign, [], "the page sends no requests to other hosts");
   epochd.signal("SIGTERM");
-  await shows(/no connection, trying again/);
+  await untilPageShows(/no connection, trying again/);
 });
 
 test("the status page escapes HTML, and the API rejects cross-origin requests", async () => {

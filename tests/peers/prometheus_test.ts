@@ -17,7 +17,7 @@ import { until, within } from "../support/until.ts";
 await provideStandIn();
 
 const prometheus = debianProgram("prometheus");
-const { skipReason: obstacle } = prometheus;
+const { skipReason } = prometheus;
 const name =
   "rate() and increase() match a real Prometheus across handoffs, and counters scraped through epochd never reset";
 /** The same counter as scraped from Envoy's admin interface and from epochd's metrics listener. */
@@ -26,54 +26,61 @@ const [FROM_ENVOY, FROM_EPOCHD] = ["envoy", "epochd"].map((job) => REQUESTS.repl
   string,
 ];
 
-Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, async () => {
-  await using here = createFixture();
-  const metricsPort = freePort();
-  const epochd = await here.start({
-    drainTimeMs: 1_000,
-    // Keep the predecessor running long enough for epochd to read its counters, even on a busy machine.
-    parentShutdownTimeMs: 60_000,
-    extraArguments: ["--metrics-listen", `127.0.0.1:${metricsPort}`],
-  });
-  here.startTraffic({ requestsPerSecond: 100 });
-  await using directory = tempDir();
-  await using server = startPrometheus(directory, (here.admin as { port: number }).port, metricsPort);
-  for (const number of [1, 2]) {
-    await until("Prometheus has scraped this epoch twice", async () => {
-      const points = await server.samples(FROM_ENVOY);
-      return findResets(points).length === number - 1 && points.length >= 3 * number;
+Deno.test(
+  skipReason === undefined ? name : `${name} (${skipReason})`,
+  { ignore: skipReason !== undefined },
+  async () => {
+    await using here = createFixture();
+    const metricsPort = freePort();
+    const epochd = await here.start({
+      drainTimeMs: 1_000,
+      // Keep the predecessor running long enough for epochd to read its counters, even on a busy machine.
+      parentShutdownTimeMs: 60_000,
+      extraArguments: ["--metrics-listen", `127.0.0.1:${metricsPort}`],
     });
-    epochd.signal("SIGHUP");
-    await waitForHandoff(epochd, number);
-    // This request returns only once epochd has carried the counters over to the new epoch.
-    await fetchOnce({ port: metricsPort }, { path: "/v1/services/envoy/envoy/metrics" });
-    assert.equal((await epochd.command("drain", "--finish")).code, 0);
-    await waitForHandoff(epochd, number, "done");
-  }
-  const samples = await until("Prometheus has scraped both counter resets and a second of later samples", async () => {
-    const points = await server.samples(FROM_ENVOY);
-    return findResets(points).length === 2 && points.at(-1)!.atMs - findResets(points)[1]!.atMs > 1_000
-      ? points
-      : undefined;
-  });
-  let compared = 0;
-  for (const rangeMs of [2_000, 5_000, 60_000]) {
-    // Avoid evaluating at a sample's timestamp, because Prometheus versions treat the edge of a range differently.
-    for (let atMs = samples[1]!.atMs + 137; atMs < samples.at(-1)!.atMs; atMs += 211) {
-      const range = `${FROM_ENVOY}[${rangeMs}ms]`;
-      assertSame(increase(samples, atMs, rangeMs), await server.query(`increase(${range})`, atMs));
-      assertSame(rate(samples, atMs, rangeMs), await server.query(`rate(${range})`, atMs));
-      compared++;
+    here.startTraffic({ requestsPerSecond: 100 });
+    await using directory = tempDir();
+    await using server = startPrometheus(directory, (here.admin as { port: number }).port, metricsPort);
+    for (const number of [1, 2]) {
+      await until("Prometheus has scraped this epoch twice", async () => {
+        const points = await server.samples(FROM_ENVOY);
+        return findResets(points).length === number - 1 && points.length >= 3 * number;
+      });
+      epochd.signal("SIGHUP");
+      await waitForHandoff(epochd, number);
+      // This request returns only once epochd has carried the counters over to the new epoch.
+      await fetchOnce({ port: metricsPort }, { path: "/v1/services/envoy/envoy/metrics" });
+      assert.equal((await epochd.command("drain", "--finish")).code, 0);
+      await waitForHandoff(epochd, number, "done");
     }
-  }
-  assert.ok(compared > 20, `only ${compared} windows`);
-  // Poll, because some scrapes time out on a busy machine.
-  const continued = await until("the counter scraped through epochd exceeds the latest epoch's own", async () => {
-    const points = await server.samples(FROM_EPOCHD);
-    return points.length > 5 && points.at(-1)!.value > samples.at(-1)!.value ? points : undefined;
-  });
-  assert.deepEqual(findResets(continued), []);
-});
+    const samples = await until(
+      "Prometheus has scraped both counter resets and a second of later samples",
+      async () => {
+        const points = await server.samples(FROM_ENVOY);
+        return findResets(points).length === 2 && points.at(-1)!.atMs - findResets(points)[1]!.atMs > 1_000
+          ? points
+          : undefined;
+      },
+    );
+    let compared = 0;
+    for (const rangeMs of [2_000, 5_000, 60_000]) {
+      // Avoid evaluating at a sample's timestamp, because Prometheus versions treat the edge of a range differently.
+      for (let atMs = samples[1]!.atMs + 137; atMs < samples.at(-1)!.atMs; atMs += 211) {
+        const range = `${FROM_ENVOY}[${rangeMs}ms]`;
+        assertSame(increase(samples, atMs, rangeMs), await server.query(`increase(${range})`, atMs));
+        assertSame(rate(samples, atMs, rangeMs), await server.query(`rate(${range})`, atMs));
+        compared++;
+      }
+    }
+    assert.ok(compared > 20, `only ${compared} windows`);
+    // Poll, because some scrapes time out on a busy machine.
+    const continued = await until("the counter scraped through epochd exceeds the latest epoch's own", async () => {
+      const points = await server.samples(FROM_EPOCHD);
+      return points.length > 5 && points.at(-1)!.value > samples.at(-1)!.value ? points : undefined;
+    });
+    assert.deepEqual(findResets(continued), []);
+  },
+);
 
 function assertSame(own: number | undefined, theirs: number | undefined): void {
   if (own === undefined || theirs === undefined) return assert.equal(own, theirs);
@@ -108,20 +115,20 @@ function startPrometheus(directory: TempDir, adminPort: number, metricsPort: num
     stdout: "null",
     stderr: "null",
   }).spawn();
-  const ask = async (query: string, atMs: number) => {
+  const runQuery = async (query: string, atMs: number) => {
     const parameters = new URLSearchParams({ query, time: String(atMs / 1000) });
     const { status, body } = await fetchOnce({ port }, { path: `/api/v1/query?${parameters}` });
     if (status !== 200) throw new Error(`${query}: ${status} ${body}`);
     return JSON.parse(body).data.result as { value?: [number, string]; values?: [number, string][] }[];
   };
   const samples = async (series: string): Promise<Point[]> => {
-    const [result] = await ask(`${series}[10m]`, Date.now());
+    const [result] = await runQuery(`${series}[10m]`, Date.now());
     return (result?.values ?? []).map(([second, text]) => ({ atMs: Math.round(second * 1000), value: Number(text) }));
   };
   return {
     samples,
     async query(expression: string, atMs: number): Promise<number | undefined> {
-      const [result] = await ask(expression, atMs);
+      const [result] = await runQuery(expression, atMs);
       return result?.value === undefined ? undefined : Number(result.value[1]);
     },
     async [Symbol.asyncDispose]() {

@@ -10,7 +10,7 @@ import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 
 const promtool = debianProgram("promtool", "prometheus");
-const { skipReason: obstacle } = promtool;
+const { skipReason } = promtool;
 
 async function check(text: string): Promise<string> {
   const child = new Deno.Command(promtool.path, {
@@ -28,7 +28,7 @@ async function check(text: string): Promise<string> {
 }
 
 function test(name: string, run: () => Promise<void>): void {
-  Deno.test(obstacle === undefined ? name : `${name} (${obstacle})`, { ignore: obstacle !== undefined }, run);
+  Deno.test(skipReason === undefined ? name : `${name} (${skipReason})`, { ignore: skipReason !== undefined }, run);
 }
 
 test("promtool accepts the metrics of an epochd that runs a real Envoy", async () => {

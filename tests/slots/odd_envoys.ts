@@ -15,25 +15,33 @@ const ENVOY = "/usr/local/bin/envoy";
 const CRASHES_AFTER_S = 3;
 
 export async function crashingImage(name: string, directory: TempDir): Promise<ImageSpec> {
-  return await wrapped(name, directory, `if (!strcmp(args[i], "--restart-epoch")) alarm(${CRASHES_AFTER_S});`);
+  return await wrappedEnvoyImage(
+    name,
+    directory,
+    `if (!strcmp(args[i], "--restart-epoch")) alarm(${CRASHES_AFTER_S});`,
+  );
 }
 
 export async function incompatibleImage(name: string, directory: TempDir): Promise<ImageSpec> {
-  return await wrapped(name, directory, `if (!strcmp(args[i], "--hot-restart-version")) return puts("99.104") < 0;`);
+  return await wrappedEnvoyImage(
+    name,
+    directory,
+    `if (!strcmp(args[i], "--hot-restart-version")) return puts("99.104") < 0;`,
+  );
 }
 
 /**
  * Builds an Envoy image with a wrapper that runs the C statement `statement` for each argument and then execs Envoy.
  * The wrapper is written in C because the image has no shell.
  */
-async function wrapped(name: string, directory: TempDir, look: string): Promise<ImageSpec> {
+async function wrappedEnvoyImage(name: string, directory: TempDir, statement: string): Promise<ImageSpec> {
   const source = directory.write(
     `${name.replaceAll(/\W/g, "_")}.c`,
     `#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 int main(int count, char **args) {
-  for (int i = 1; i < count; i++) ${look}
+  for (int i = 1; i < count; i++) ${statement}
   return execv("${ENVOY}-itself", args);
 }
 `,

@@ -5,10 +5,10 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { OWN_CONTAINER, writeOwnWorkload } from "../cluster/support/own_workload.ts";
+import { USER_CONTAINER, writeUserWorkload } from "../cluster/support/own_workload.ts";
 import { PodHistory } from "../cluster/support/pods.ts";
 import { clusterTest, NAMESPACE } from "../cluster/support/scene.ts";
-import { other, PATIENCE, type Slot, SlotsPod } from "../cluster/support/slots_pod.ts";
+import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "../cluster/support/slots_pod.ts";
 import { writeImages } from "../support/images.ts";
 import { until } from "../support/until.ts";
 import { crashingImage, incompatibleImage } from "./odd_envoys.ts";
@@ -25,19 +25,19 @@ const DRAIN = { "settings.drain": "full_time", "settings.parent_shutdown_time": 
  */
 const MOMENTS: Readonly<Record<string, (slots: SlotsPod, to: Slot) => Promise<unknown>>> = {
   "the image has just been changed": () => Promise.resolve(),
-  "the new slot is ready to take over": (slots, to) => slots.able(to),
+  "the new slot is ready to take over": (slots, to) => slots.untilCanTakeOver(to),
   "the new Envoy is starting": async (slots, to) => {
     await slots.takeover(to);
     await until(
       `slot ${to} has started its takeover`,
       async () => (await slots.status(to))?.phase !== "standing_by",
-      PATIENCE,
+      POLL_OPTIONS,
     );
   },
   "the predecessor is draining": async (slots, to) => {
     await slots.takeover(to);
     const drains = async () => (await slots.status(to))?.step === "predecessor_drains";
-    await until(`slot ${to} serves, and the other epoch drains`, drains, PATIENCE);
+    await until(`slot ${to} serves, and the other epoch drains`, drains, POLL_OPTIONS);
   },
 };
 
@@ -53,15 +53,15 @@ await clusterTest(
       `${UPGRADES} upgrades at 500 requests/s with ${STREAMS} open streams each fail no requests`,
       async () => {
         await using history = new PodHistory(cluster, NAMESPACE, NAME);
-        await using flow = await slots.traffic();
+        await using flow = await slots.startTraffic();
         let slot: Slot = "a";
         for (let upgrade = 1; upgrade <= UPGRADES; upgrade++) {
-          slot = other(slot);
+          slot = otherSlot(slot);
           await slots.setImage(slot, upgrade % 2 === 1 ? "1.40.0" : "1.39.3");
-          await slots.able(slot);
+          await slots.untilCanTakeOver(slot);
           for (let held = 0; held < STREAMS; held++) await flow.hold({ chunks: 30, everyMs: 100 });
-          await slots.annotate(slot);
-          await slots.rest(slot);
+          await slots.setActiveSlot(slot);
+          await slots.untilSteady(slot);
         }
         const report = await flow.stop();
         assert.equal(report.failed, 0, JSON.stringify(report.failures));
@@ -75,14 +75,14 @@ await clusterTest(
         ...await writeImages([await crashingImage("localhost/envoy:crashes", directory)], directory.path),
       );
       await slots.setImage("b", "crashes");
-      await slots.able("b");
-      await slots.annotate("b");
+      await slots.untilCanTakeOver("b");
+      await slots.setActiveSlot("b");
       await until(
         "slot b has tried to take over and failed",
         async () => (await slots.status("b"))?.step === "unable",
-        PATIENCE,
+        POLL_OPTIONS,
       );
-      await until("slot a serves", () => slots.serves("a"), PATIENCE);
+      await until("slot a serves", () => slots.servingEpoch("a"), POLL_OPTIONS);
       const { name } = await slots.pod();
       // The handoff history is shared within the pod, so slot a can read why slot b failed.
       const { stdout } = await slots.releases.a.exec(name, "epochd", "history", "--json", "--kind", "handoff");
@@ -98,46 +98,46 @@ await clusterTest(
       await until(
         "slot b reports that it cannot take over by hot restart",
         async () => (await slots.status("b"))?.step === "unable",
-        PATIENCE,
+        POLL_OPTIONS,
       );
       const { name } = await slots.pod();
       for (const slot of ["b", "a"] as const) {
         const { code, stderr } = await slots.releases[slot].exec(name, "epochd", "takeover", "--drained", "--wait");
         assert.equal(code, 0, stderr);
-        await until(`slot ${slot} serves`, () => slots.serves(slot), PATIENCE);
+        await until(`slot ${slot} serves`, () => slots.servingEpoch(slot), POLL_OPTIONS);
       }
     });
 
     await step("the standby recovers once its image is compatible again", async () => {
       await slots.setImage("b", "1.40.0");
-      await slots.rest("a");
+      await slots.untilSteady("a");
     });
 
     for (const [moment, reach] of Object.entries(MOMENTS)) {
       for (const victim of ["the serving slot", "the new slot"]) {
         await step(`the pod recovers from kill -9 of ${victim} when ${moment}`, async () => {
-          const from = await slots.rest();
-          const to = other(from);
+          const from = await slots.untilSteady();
+          const to = otherSlot(from);
           const image = (await slots.images(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
           await slots.setImage(to, image);
           await reach(slots, to);
           await slots.kill(victim === "the serving slot" ? from : to);
-          await slots.rest();
+          await slots.untilSteady();
           assert.equal((await slots.pod()).uid, uid);
         });
       }
     }
 
     await step("the Kustomize components add two slots to an existing DaemonSet", async () => {
-      const { withEpochd } = writeOwnWorkload(directory, ["epochd", "slots"]);
-      const own = new SlotsPod(cluster, NAMESPACE, "own", { a: OWN_CONTAINER, b: "epochd-slot-b" });
+      const { withEpochd } = writeUserWorkload(directory, ["epochd", "slots"]);
+      const own = new SlotsPod(cluster, NAMESPACE, "own", { a: USER_CONTAINER, b: "epochd-slot-b" });
       await slots.kubectl("apply", "-k", withEpochd);
-      await until("the DaemonSet's pod exists", () => own.pod(), PATIENCE);
-      await own.rest("a");
+      await until("the DaemonSet's pod exists", () => own.pod(), POLL_OPTIONS);
+      await own.untilSteady("a");
       await own.setImage("b", "1.39.3");
-      await own.able("b");
-      await own.annotate("b");
-      await own.rest("b");
+      await own.untilCanTakeOver("b");
+      await own.setActiveSlot("b");
+      await own.untilSteady("b");
     });
   },
 );

@@ -18,10 +18,10 @@ export const kubectlPath: string = join(clusterDir, "bin/kubectl");
  * Builds helm and Kubernetes if they are missing or outdated. Returns the reason to skip the tests if that is
  * impossible.
  */
-export async function binariesObstacle(): Promise<string | undefined> {
+export async function binariesSkipReason(): Promise<string | undefined> {
   if (Deno.build.os !== "linux") return "Linux is needed";
-  if (!await has("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
-  if (!await has("go")) return undefined;
+  if (!await hasProgram("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
+  if (!await hasProgram("go")) return undefined;
   if (!existsSync(kubectlPath)) {
     const text = "building helm and Kubernetes from Go modules, which takes minutes the first time\n";
     Deno.stderr.writeSync(new TextEncoder().encode(text));
@@ -36,7 +36,7 @@ export async function binariesObstacle(): Promise<string | undefined> {
   return success ? undefined : `cannot build helm and Kubernetes: ${lastLine(stderr)}`;
 }
 
-export async function has(program: string): Promise<boolean> {
+export async function hasProgram(program: string): Promise<boolean> {
   const { success } = await new Deno.Command("sh", { args: ["-c", `command -v ${program}`], stdout: "null" }).output();
   return success;
 }

@@ -8,14 +8,14 @@ import { join } from "node:path";
 import { CLUSTER_PACKAGES, findMissingPackages } from "../../../tools/test/requirements.ts";
 import { writeImage } from "../../support/image.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { binariesObstacle, clusterDir, has, helmPath, kubectlPath, lastLine, nodeDir } from "./binaries.ts";
+import { binariesSkipReason, clusterDir, hasProgram, helmPath, kubectlPath, lastLine, nodeDir } from "./binaries.ts";
 
 /** IP address of node1, which runs the control plane and the test traffic. */
 export const NODE_ADDRESS = "10.99.0.1";
 const NETNS = "/run/netns/epochd-cluster";
 const decoder = new TextDecoder();
 
-export interface Ended {
+export interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -25,16 +25,16 @@ export interface Ended {
  * Returns why a cluster cannot run on this machine, or undefined if it can. Builds Kubernetes if needed, but installs
  * no packages.
  */
-export async function clusterObstacle(): Promise<string | undefined> {
+export async function clusterSkipReason(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a cluster needs root";
   for (const program of ["unshare", "nsenter"]) {
-    if (!await has(program)) return `a cluster needs ${program}`;
+    if (!await hasProgram(program)) return `a cluster needs ${program}`;
   }
   const missing = await findMissingPackages(CLUSTER_PACKAGES);
   if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
   const namespaces = await run("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
-  const binaries = await binariesObstacle();
+  const binaries = await binariesSkipReason();
   if (binaries !== undefined) return binaries;
   const pause = await new Deno.Command("bash", { args: [join(nodeDir, "pause.sh")], stdout: "null" }).output();
   return pause.success ? undefined : `pause.sh failed: ${lastLine(pause.stderr)}`;
@@ -42,8 +42,8 @@ export async function clusterObstacle(): Promise<string | undefined> {
 
 /** The error for a command that exited with a non-zero code. Its message includes the command's output. */
 export class CommandFailure extends Error {
-  constructor(readonly command: string, readonly ended: Ended) {
-    super(`${command} exited with ${ended.code}: ${ended.stderr.trim() || ended.stdout.trim()}`);
+  constructor(readonly command: string, readonly result: CommandResult) {
+    super(`${command} exited with ${result.code}: ${result.stderr.trim() || result.stdout.trim()}`);
   }
 }
 
@@ -62,14 +62,14 @@ export class Cluster implements AsyncDisposable {
       throw new Error("the local cluster is up: run `make cluster-down` first");
     }
     try {
-      await script("down.sh");
+      await runNodeScript("down.sh");
       const size = { CLUSTER_NODES: `${nodes}` };
-      await script("pki.sh", [], size);
+      await runNodeScript("pki.sh", [], size);
       await using directory = tempDir();
       const pause = directory.at("pause.tar");
       const files = [{ path: "/pause", from: join(clusterDir, "img/pause"), mode: 0o755 }];
       await writeImage({ name: "localhost/pause:1", files, entrypoint: ["/pause"] }, pause);
-      await script("up.sh", [pause, ...archives], size);
+      await runNodeScript("up.sh", [pause, ...archives], size);
       return cluster;
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
@@ -78,17 +78,17 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Leaves the cluster running after this process exits. Run down.sh to stop it. */
-  async keep(): Promise<void> {
+  async keepRunning(): Promise<void> {
     await Deno.writeTextFile(join(clusterDir, "run/kept"), "");
     this.lock.close();
   }
 
   async load(...archives: string[]): Promise<void> {
-    await script("load.sh", archives);
+    await runNodeScript("load.sh", archives);
   }
 
   /** Runs a command in node1's network namespace. Does not throw on a non-zero exit code. */
-  async onNode(command: string, args: readonly string[]): Promise<Ended> {
+  async runOnNode(command: string, args: readonly string[]): Promise<CommandResult> {
     return await run("nsenter", [`--net=${NETNS}`, command, ...args]);
   }
 
@@ -105,11 +105,11 @@ export class Cluster implements AsyncDisposable {
   }
 
   async kubectl(...args: string[]): Promise<string> {
-    return (await this.must(kubectlPath, args)).stdout;
+    return (await this.runOrThrow(kubectlPath, args)).stdout;
   }
 
-  async tryKubectl(...args: string[]): Promise<Ended> {
-    return await this.onNode(kubectlPath, args);
+  async tryKubectl(...args: string[]): Promise<CommandResult> {
+    return await this.runOnNode(kubectlPath, args);
   }
 
   // deno-lint-ignore no-explicit-any
@@ -123,11 +123,11 @@ export class Cluster implements AsyncDisposable {
   }
 
   async apply(manifest: unknown, namespace = "default"): Promise<void> {
-    await this.pipe(JSON.stringify(manifest), "-n", namespace, "apply", "-f", "-");
+    await this.kubectlWithInput(JSON.stringify(manifest), "-n", namespace, "apply", "-f", "-");
   }
 
   /** Runs kubectl with `input` on its stdin, and throws if it fails. */
-  async pipe(input: string, ...args: string[]): Promise<void> {
+  async kubectlWithInput(input: string, ...args: string[]): Promise<void> {
     const child = this.spawnOnNode(kubectlPath, args);
     const writer = child.stdin.getWriter();
     await writer.write(new TextEncoder().encode(input));
@@ -137,7 +137,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Runs kubectl with a file as its stdin, like `kubectl ... < FILE`. */
-  async kubectlFrom(path: string, ...args: string[]): Promise<Ended> {
+  async kubectlFrom(path: string, ...args: string[]): Promise<CommandResult> {
     const child = this.spawnOnNode(kubectlPath, args);
     const file = await Deno.open(path);
     const [{ code, stdout }] = await Promise.all([
@@ -166,25 +166,25 @@ export class Cluster implements AsyncDisposable {
   }
 
   async helm(...args: string[]): Promise<string> {
-    return (await this.must(helmPath, args)).stdout;
+    return (await this.runOrThrow(helmPath, args)).stdout;
   }
 
-  async tryHelm(...args: string[]): Promise<Ended> {
-    return await this.onNode(helmPath, args);
+  async tryHelm(...args: string[]): Promise<CommandResult> {
+    return await this.runOnNode(helmPath, args);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     try {
-      await script("down.sh");
+      await runNodeScript("down.sh");
     } finally {
       this.lock.close();
     }
   }
 
-  private async must(command: string, args: readonly string[]): Promise<Ended> {
-    const ended = await this.onNode(command, args);
-    if (ended.code !== 0) throw new CommandFailure(`${command} ${args.join(" ")}`, ended);
-    return ended;
+  private async runOrThrow(command: string, args: readonly string[]): Promise<CommandResult> {
+    const result = await this.runOnNode(command, args);
+    if (result.code !== 0) throw new CommandFailure(`${command} ${args.join(" ")}`, result);
+    return result;
   }
 }
 
@@ -203,12 +203,16 @@ function environment(): Record<string, string> {
   };
 }
 
-async function script(name: string, args: readonly string[] = [], env: Record<string, string> = {}): Promise<void> {
-  const ended = await run("bash", [join(nodeDir, name), ...args], env);
-  if (ended.code !== 0) throw new CommandFailure(name, ended);
+async function runNodeScript(
+  name: string,
+  args: readonly string[] = [],
+  env: Record<string, string> = {},
+): Promise<void> {
+  const result = await run("bash", [join(nodeDir, name), ...args], env);
+  if (result.code !== 0) throw new CommandFailure(name, result);
 }
 
-async function run(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<Ended> {
+async function run(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<CommandResult> {
   const child = new Deno.Command(command, {
     args: [...args],
     cwd: "/",

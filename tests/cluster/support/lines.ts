@@ -12,6 +12,6 @@ export class TextLineStream extends TransformStream<string, string> {
   }
 }
 
-export function linesOf(stream: ReadableStream<Uint8Array>): ReadableStream<string> {
+export function readLines(stream: ReadableStream<Uint8Array>): ReadableStream<string> {
   return stream.pipeThrough(new TextDecoderStream()).pipeThrough(new TextLineStream());
 }

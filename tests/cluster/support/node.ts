@@ -29,7 +29,7 @@ export function processesOfPod(uid: string): NodeProcess[] {
 /** Lists a directory in a node's mount namespace. Each node has its own /run and /dev/shm. */
 export function listOnNode(path: string, node = "node1"): string[] {
   try {
-    return Array.from(Deno.readDirSync(`/proc/${initOf(node)}/root${path}`), ({ name }) => name).sort();
+    return Array.from(Deno.readDirSync(`/proc/${nodeInitPid(node)}/root${path}`), ({ name }) => name).sort();
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return [];
     throw error;
@@ -40,11 +40,11 @@ export function listOnNode(path: string, node = "node1"): string[] {
  * Simulates a power failure by killing pid 1 of the node's namespaces. Do not use it on node1, which runs the control
  * plane.
  */
-export function endNode(node: string): void {
-  Deno.kill(initOf(node), "SIGKILL");
+export function killNode(node: string): void {
+  Deno.kill(nodeInitPid(node), "SIGKILL");
 }
 
-function initOf(node: string): number {
+function nodeInitPid(node: string): number {
   const directory = node === "node1" ? clusterDir : `${clusterDir}/${node}`;
   const outer = Deno.readTextFileSync(`${directory}/run/ns.pid`).trim();
   return Number(Deno.readTextFileSync(`/proc/${outer}/task/${outer}/children`).trim().split(" ")[0]);

@@ -10,12 +10,12 @@ import type { TempDir } from "../../support/tempdir.ts";
 import { LISTEN_PORT, releaseBootstrap } from "./release.ts";
 
 const NAME = "own";
-export const OWN_CONTAINER = "gate";
+export const USER_CONTAINER = "gate";
 /** The container security context that the `restricted` Pod Security level requires. */
 const CONTAINER = { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } };
 const POD = { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: { type: "RuntimeDefault" } };
 
-export function ownBootstrap(generation: string): unknown {
+export function userBootstrapConfigMap(generation: string): unknown {
   const metadata = { name: `${NAME}-bootstrap` };
   return { apiVersion: "v1", kind: "ConfigMap", metadata, data: { "envoy.yaml": releaseBootstrap(generation) } };
 }
@@ -33,7 +33,7 @@ function daemonSet(): unknown {
         spec: {
           securityContext: POD,
           containers: [{
-            name: OWN_CONTAINER,
+            name: USER_CONTAINER,
             image: "localhost/envoy:1.40.0",
             imagePullPolicy: "Never",
             args: ["-c", "/srv/edge/envoy.yaml"],
@@ -52,11 +52,11 @@ function daemonSet(): unknown {
  * Writes two kustomizations, one for the plain DaemonSet and one that adds the named epochd components. Returns their
  * paths.
  */
-export function writeOwnWorkload(
+export function writeUserWorkload(
   directory: TempDir,
   names: readonly string[] = ["epochd"],
 ): { readonly plain: string; readonly withEpochd: string } {
-  directory.write("plain/workload.yaml", `${stringify(ownBootstrap("first"))}---\n${stringify(daemonSet())}`);
+  directory.write("plain/workload.yaml", `${stringify(userBootstrapConfigMap("first"))}---\n${stringify(daemonSet())}`);
   directory.write("plain/kustomization.yaml", stringify({ resources: ["workload.yaml"] }));
   const withEpochd = directory.at("with");
   const from = `${Deno.realPathSync(directory.path)}/with`;

@@ -6,7 +6,7 @@
  */
 import { until } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
-import { linesOf } from "./lines.ts";
+import { readLines } from "./lines.ts";
 
 export interface PodView {
   readonly name: string;
@@ -22,13 +22,13 @@ export interface PodView {
   readonly exitCode?: number;
 }
 
-export async function podsOf(cluster: Cluster, namespace: string, release: string): Promise<PodView[]> {
-  const { items } = await cluster.json("-n", namespace, "get", "pods", "-l", labelOf(release));
-  return items.map(viewOf);
+export async function listPods(cluster: Cluster, namespace: string, release: string): Promise<PodView[]> {
+  const { items } = await cluster.json("-n", namespace, "get", "pods", "-l", labelSelector(release));
+  return items.map(toPodView);
 }
 
 export async function onlyPod(cluster: Cluster, namespace: string, release: string): Promise<PodView> {
-  const pods = await podsOf(cluster, namespace, release);
+  const pods = await listPods(cluster, namespace, release);
   if (pods.length !== 1) throw new Error(`expected one pod, found ${JSON.stringify(pods)}`);
   return pods[0]!;
 }
@@ -49,7 +49,7 @@ export class PodHistory implements AsyncDisposable {
     private readonly namespace: string,
     private readonly release: string,
   ) {
-    const query = `watch=1&labelSelector=${encodeURIComponent(labelOf(release))}`;
+    const query = `watch=1&labelSelector=${encodeURIComponent(labelSelector(release))}`;
     this.#child = cluster.watch(`/api/v1/namespaces/${namespace}/pods?${query}`);
     this.#read = this.#collect();
   }
@@ -71,10 +71,10 @@ export class PodHistory implements AsyncDisposable {
   }
 
   /** Waits until the watch has reported the current set of pods, and therefore the deletion of all others. */
-  async caughtUp(): Promise<void> {
+  async untilCaughtUp(): Promise<void> {
     const uidsOf = (pods: readonly PodView[] = []) => pods.map(({ uid }) => uid).sort().join();
     await until("the watch has caught up with the API server", async () => {
-      const now = await podsOf(this.cluster, this.namespace, this.release);
+      const now = await listPods(this.cluster, this.namespace, this.release);
       return uidsOf(this.changes.at(-1)?.pods) === uidsOf(now);
     });
   }
@@ -87,9 +87,9 @@ export class PodHistory implements AsyncDisposable {
 
   async #collect(): Promise<void> {
     const pods = new Map<string, PodView>();
-    for await (const line of linesOf(this.#child.stdout)) {
+    for await (const line of readLines(this.#child.stdout)) {
       const { type, object } = JSON.parse(line);
-      const view = viewOf(object);
+      const view = toPodView(object);
       if (type === "DELETED") pods.delete(view.uid);
       else pods.set(view.uid, view);
       this.changes.push({ atMs: Date.now(), pods: [...pods.values()] });
@@ -97,12 +97,12 @@ export class PodHistory implements AsyncDisposable {
   }
 }
 
-function labelOf(release: string): string {
+function labelSelector(release: string): string {
   return release.includes("=") ? release : `app.kubernetes.io/instance=${release}`;
 }
 
 // deno-lint-ignore no-explicit-any
-function viewOf(pod: any): PodView {
+function toPodView(pod: any): PodView {
   const container = pod.status.containerStatuses?.[0];
   return {
     name: pod.metadata.name,

@@ -9,7 +9,7 @@ import { bootstrapText } from "../../support/envoy/bootstrap.ts";
 import type { EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { envoyImage, epochdImage, writeImages } from "../../support/images.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { type Cluster, type Ended, NODE_ADDRESS } from "./cluster.ts";
+import { type Cluster, type CommandResult, NODE_ADDRESS } from "./cluster.ts";
 
 export const chartDir: string = join(projectDir, "charts/epochd");
 export const UPSTREAM_PORT = 18_080;
@@ -58,20 +58,20 @@ export class Release {
 
   /** Installs or upgrades the release and waits for the rollout. Throws with helm's error output on failure. */
   async upgrade(values: ReleaseValues, ...more: string[]): Promise<void> {
-    const ended = await this.tryUpgrade(values, ...more);
-    if (ended.code !== 0) throw new Error(`helm upgrade failed: ${ended.stderr}`);
-    await this.rolled();
+    const result = await this.tryUpgrade(values, ...more);
+    if (result.code !== 0) throw new Error(`helm upgrade failed: ${result.stderr}`);
+    await this.waitForRollout();
   }
 
   /**
    * Waits for the DaemonSet's rollout. `helm --wait` is not enough: it allows maxUnavailable, so on one node it returns
    * immediately.
    */
-  async rolled(): Promise<void> {
+  async waitForRollout(): Promise<void> {
     await this.cluster.kubectl("-n", this.namespace, "rollout", "status", `ds/${this.name}`, "--timeout=180s");
   }
 
-  async tryUpgrade(values: ReleaseValues, ...more: string[]): Promise<Ended> {
+  async tryUpgrade(values: ReleaseValues, ...more: string[]): Promise<CommandResult> {
     await using directory = tempDir();
     const bootstrap = directory.write("envoy.yaml", releaseBootstrap(values.generation, values.listenPort));
     const settings = {
@@ -101,12 +101,12 @@ export class Release {
   }
 
   /** Patches the bootstrap ConfigMap directly, bypassing helm, as `kubectl edit` would. */
-  async edit(bootstrap: string): Promise<void> {
+  async editBootstrap(bootstrap: string): Promise<void> {
     const patch = JSON.stringify({ data: { "envoy.yaml": bootstrap } });
     await this.cluster.kubectl("-n", this.namespace, "patch", "configmap", `${this.name}-bootstrap`, "-p", patch);
   }
 
-  async exec(pod: string, ...command: string[]): Promise<Ended> {
+  async exec(pod: string, ...command: string[]): Promise<CommandResult> {
     return await this.cluster.tryKubectl("-n", this.namespace, "exec", pod, "-c", this.container, "--", ...command);
   }
 

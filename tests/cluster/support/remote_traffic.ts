@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { TrafficOptions, TrafficReport } from "../../support/traffic/traffic.ts";
 import { within } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
-import { linesOf } from "./lines.ts";
+import { readLines } from "./lines.ts";
 
 export interface RemoteTrafficOptions extends Omit<TrafficOptions, "onFailure"> {
   readonly upstreamPort: number;
@@ -21,29 +21,29 @@ export class RemoteTraffic implements AsyncDisposable {
   #report: TrafficReport | undefined;
 
   private constructor(private readonly child: Deno.ChildProcess) {
-    this.#lines = linesOf(child.stdout).getReader();
+    this.#lines = readLines(child.stdout).getReader();
     this.#commands = child.stdin.getWriter();
   }
 
   static async start(cluster: Cluster, options: RemoteTrafficOptions): Promise<RemoteTraffic> {
     const args = ["run", "--quiet", "--allow-all", MAIN, JSON.stringify(options)];
     const traffic = new RemoteTraffic(cluster.spawnOnNode(Deno.execPath(), args));
-    await traffic.#answer();
+    await traffic.#readResponse();
     return traffic;
   }
 
   /** Opens a streaming response and resolves on its first chunk. Its outcome is included in the report. */
   async hold(stream: { readonly chunks: number; readonly everyMs: number }): Promise<void> {
-    await this.#ask({ hold: stream });
+    await this.#request({ hold: stream });
   }
 
   async snapshot(): Promise<TrafficReport> {
-    return await this.#ask({ snapshot: true }) as TrafficReport;
+    return await this.#request({ snapshot: true }) as TrafficReport;
   }
 
   async stop(): Promise<TrafficReport> {
     if (this.#report === undefined) {
-      this.#report = await this.#ask({ stop: true }) as TrafficReport;
+      this.#report = await this.#request({ stop: true }) as TrafficReport;
       await this.#commands.close();
       await this.child.status;
     }
@@ -56,12 +56,12 @@ export class RemoteTraffic implements AsyncDisposable {
     await this.#lines.cancel().catch(() => {});
   }
 
-  async #ask(command: unknown): Promise<unknown> {
+  async #request(command: unknown): Promise<unknown> {
     await this.#commands.write(new TextEncoder().encode(`${JSON.stringify(command)}\n`));
-    return await this.#answer();
+    return await this.#readResponse();
   }
 
-  async #answer(): Promise<unknown> {
+  async #readResponse(): Promise<unknown> {
     const { value } = await within("a response from the traffic generator", this.#lines.read());
     if (value === undefined) throw new Error("the traffic generator exited unexpectedly");
     return JSON.parse(value);

@@ -5,20 +5,20 @@
  */
 import type { EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
-import { Cluster, clusterObstacle } from "./cluster.ts";
+import { Cluster, clusterSkipReason } from "./cluster.ts";
 import { chartImages } from "./release.ts";
 
 export const NAMESPACE = "edge";
 const ENVOYS: readonly EnvoyVersion[] = ["1.39.3", "1.40.0"];
 
-export interface Scene {
+export interface ClusterFixture {
   readonly cluster: Cluster;
   readonly directory: TempDir;
   /** Runs a test step. A failed step aborts the test, because later steps depend on it. */
   readonly step: (name: string, act: () => Promise<void>) => Promise<void>;
 }
 
-export interface SceneOptions {
+export interface ClusterTestOptions {
   /** The Pod Security level that is enforced in the namespace. */
   readonly level: "restricted" | "privileged";
   /** Number of nodes. Default: 1. */
@@ -31,19 +31,19 @@ export interface SceneOptions {
  */
 export async function clusterTest(
   name: string,
-  { level, nodes }: SceneOptions,
-  act: (scene: Scene) => Promise<void>,
+  { level, nodes }: ClusterTestOptions,
+  act: (scene: ClusterFixture) => Promise<void>,
 ): Promise<void> {
-  const obstacle = await clusterObstacle();
+  const skipReason = await clusterSkipReason();
   Deno.test({
-    name: obstacle === undefined ? name : `${name} (${obstacle})`,
-    ignore: obstacle !== undefined,
+    name: skipReason === undefined ? name : `${name} (${skipReason})`,
+    ignore: skipReason !== undefined,
     async fn(t) {
       await using directory = tempDir();
       await using cluster = await Cluster.up(await chartImages(ENVOYS, directory.path), nodes);
       const labels = { "pod-security.kubernetes.io/enforce": level };
       await cluster.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: NAMESPACE, labels } });
-      const step: Scene["step"] = async (title, of) => {
+      const step: ClusterFixture["step"] = async (title, of) => {
         if (!await t.step(title, of)) {
           throw new Error(`step "${title}" failed; skipping the remaining steps, which depend on it`);
         }

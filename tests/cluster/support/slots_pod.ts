@@ -11,9 +11,9 @@ import { LISTEN_PORT, Release, UPSTREAM_PORT } from "./release.ts";
 import { RemoteTraffic } from "./remote_traffic.ts";
 
 export type Slot = "a" | "b";
-export const PATIENCE = { timeoutMs: 120_000, everyMs: 100 };
+export const POLL_OPTIONS = { timeoutMs: 120_000, everyMs: 100 };
 
-export function other(slot: Slot): Slot {
+export function otherSlot(slot: Slot): Slot {
   return slot === "a" ? "b" : "a";
 }
 
@@ -36,8 +36,8 @@ export class SlotsPod {
     const set = { "hotRestart.slots": true, "settings.drain_time": "2s", ...more };
     const { code, stderr } = await this.releases.a.tryUpgrade({ generation: "first", envoyVersion, set });
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
-    await until("the pod is Ready", async () => (await this.pod().catch(() => undefined))?.ready, PATIENCE);
-    await this.rest("a");
+    await until("the pod is Ready", async () => (await this.pod().catch(() => undefined))?.ready, POLL_OPTIONS);
+    await this.untilSteady("a");
   }
 
   pod(): Promise<PodView> {
@@ -56,7 +56,7 @@ export class SlotsPod {
   }
 
   /** Returns the slot's serving epoch, or undefined if the slot is not serving or a handoff is in progress. */
-  async serves(slot: Slot): Promise<{ readonly epoch: number; readonly version: string } | undefined> {
+  async servingEpoch(slot: Slot): Promise<{ readonly epoch: number; readonly version: string } | undefined> {
     const { phase, step, epochs } = await this.status(slot) ?? {};
     return phase === "serving" && step === undefined ? epochs[0] : undefined;
   }
@@ -65,25 +65,27 @@ export class SlotsPod {
    * Returns whether the slot is on standby with the requested image. After an image change, the old container responds
    * briefly.
    */
-  async isAble(slot: Slot): Promise<boolean> {
+  async canTakeOver(slot: Slot): Promise<boolean> {
     const { wanted, runs } = await this.images(slot);
     if (wanted !== runs) return false;
     const { phase, step } = await this.status(slot) ?? {};
     return phase === "standing_by" && step === "able";
   }
 
-  async able(slot: Slot): Promise<void> {
-    await until(`slot ${slot} is ready to take over`, () => this.isAble(slot), PATIENCE);
+  async untilCanTakeOver(slot: Slot): Promise<void> {
+    await until(`slot ${slot} is ready to take over`, () => this.canTakeOver(slot), POLL_OPTIONS);
   }
 
   /** Waits until one slot serves, the other is ready to take over, and the pod is Ready. Returns the serving slot. */
-  async rest(slot?: Slot): Promise<Slot> {
+  async untilSteady(slot?: Slot): Promise<Slot> {
     const expected: readonly Slot[] = slot === undefined ? ["a", "b"] : [slot];
     const found = await until(`slot ${slot ?? "a or b"} serves, and the other one stands by`, async () => {
-      for (const one of expected) if (await this.serves(one) && await this.isAble(other(one))) return one;
+      for (const one of expected) {
+        if (await this.servingEpoch(one) && await this.canTakeOver(otherSlot(one))) return one;
+      }
       return undefined;
-    }, PATIENCE);
-    await until("the pod is Ready", async () => (await this.pod()).ready, PATIENCE);
+    }, POLL_OPTIONS);
+    await until("the pod is Ready", async () => (await this.pod()).ready, POLL_OPTIONS);
     return found;
   }
 
@@ -101,7 +103,7 @@ export class SlotsPod {
   }
 
   /** Requests that this slot serves, by setting the pod's `epochd.dev/active-slot` annotation. */
-  async annotate(slot: Slot): Promise<void> {
+  async setActiveSlot(slot: Slot): Promise<void> {
     await this.kubectl("annotate", "pod", (await this.pod()).name, "--overwrite", `epochd.dev/active-slot=${slot}`);
   }
 
@@ -110,7 +112,7 @@ export class SlotsPod {
    * slot.
    */
   async takeover(slot: Slot): Promise<void> {
-    await this.able(slot);
+    await this.untilCanTakeOver(slot);
     const { code, stderr } = await this.releases[slot].exec((await this.pod()).name, "epochd", "takeover");
     if (code !== 0) throw new Error(`epochd takeover in slot ${slot} exited with ${code}: ${stderr}`);
   }
@@ -120,11 +122,11 @@ export class SlotsPod {
     const { uid } = await this.pod();
     const epochd = await until(`epochd of slot ${slot} runs`, () => {
       return processesOfPod(uid).find(({ command }) => command.includes(`--slot ${slot}`));
-    }, PATIENCE);
+    }, POLL_OPTIONS);
     Deno.kill(epochd.pid, "SIGKILL");
   }
 
-  async traffic(): Promise<RemoteTraffic> {
+  async startTraffic(): Promise<RemoteTraffic> {
     const { ip: hostname } = await this.pod();
     const options = { hostname, port: LISTEN_PORT, upstreamPort: UPSTREAM_PORT, requestsPerSecond: 500 };
     return await RemoteTraffic.start(this.cluster, options);

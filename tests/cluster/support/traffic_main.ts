@@ -13,20 +13,20 @@ import { startUpstream } from "../../support/traffic/upstream.ts";
 
 const { upstreamPort, ...options } = JSON.parse(Deno.args[0]!);
 const encoder = new TextEncoder();
-const answer = (value: unknown) => void Deno.stdout.writeSync(encoder.encode(`${JSON.stringify(value)}\n`));
+const reply = (value: unknown) => void Deno.stdout.writeSync(encoder.encode(`${JSON.stringify(value)}\n`));
 
 await using _upstream = startUpstream(upstreamPort, "0.0.0.0");
 await using traffic = startTraffic(options);
 let held = 0;
-answer({ started: true });
+reply({ started: true });
 for await (const line of Deno.stdin.readable.pipeThrough(new TextDecoderStream()).pipeThrough(new TextLineStream())) {
   const command = JSON.parse(line);
   if (command.hold !== undefined) {
     await traffic.hold(command.hold).opened;
-    answer({ held: ++held });
-  } else if (command.snapshot === true) answer(traffic.snapshot());
+    reply({ held: ++held });
+  } else if (command.snapshot === true) reply(traffic.snapshot());
   else break;
 }
-answer(await traffic.stop());
+reply(await traffic.stop());
 // Exit explicitly, because a pending connect to a dead node would keep the process alive for two minutes.
 Deno.exit();
