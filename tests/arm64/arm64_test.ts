@@ -27,7 +27,7 @@ const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
 
 /** A start under emulation takes ten seconds even on an idle machine, so the usual timeouts are too short. */
 const SLOW = { timeoutMs: 300_000 };
-const stage = () => createFixture({ startTimeoutMs: SLOW.timeoutMs });
+const createSlowFixture = () => createFixture({ startTimeoutMs: SLOW.timeoutMs });
 const EMULATION_FLAGS = [
   "--live-timeout",
   "5m",
@@ -59,7 +59,7 @@ test("each executable starts and produces the expected output", async (machine) 
 });
 
 test("no request fails across SIGHUP, an edit, a push and a killed predecessor", async (machine) => {
-  await using here = stage();
+  await using here = createSlowFixture();
   const path = here.directory.at("envoy");
   installByRename(machine.envoy, path);
   const epochd = await startWithBinaryStore(here, {
@@ -96,7 +96,7 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
 });
 
 test("with epochd-launch, Envoy survives a killed epochd and the next epochd takes over", async (machine) => {
-  await using here = stage();
+  await using here = createSlowFixture();
   const options = {
     program: machine.program("epochd"),
     envoyPath: machine.envoy,

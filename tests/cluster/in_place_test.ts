@@ -9,11 +9,11 @@ import { join } from "node:path";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { processesOfPod } from "./support/node.ts";
-import { USER_CONTAINER, userBootstrapConfigMap, writeUserWorkload } from "./support/own_workload.ts";
+import { USER_CONTAINER, userBootstrapConfigMap, writeUserWorkload } from "./support/user_workload.ts";
 import { listPods, onlyPod, PodHistory } from "./support/pods.ts";
 import { chartDir, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
-import { clusterTest, NAMESPACE } from "./support/scene.ts";
+import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 
 /** Store pushed binaries in the pod's emptyDir. */
 const binaryStoreValues = { "settings.binary_dir": "/run/epochd/slots" };

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { PodHistory } from "./support/pods.ts";
 import { LISTEN_PORT, releaseBootstrap } from "./support/release.ts";
-import { clusterTest, NAMESPACE } from "./support/scene.ts";
+import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "./support/slots_pod.ts";
 
 const NAME = "epochd";

@@ -12,7 +12,7 @@ import { listOnNode, processesOfPod } from "./support/node.ts";
 import { listPods, onlyPod, PodHistory, type PodView } from "./support/pods.ts";
 import { ADMIN_PORT, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
-import { clusterTest, NAMESPACE } from "./support/scene.ts";
+import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 
 const POLL_OPTIONS = { timeoutMs: 120_000, everyMs: 250 };
 const ROLLS = 5;
@@ -168,7 +168,7 @@ await clusterTest(
       }, POLL_OPTIONS);
     });
 
-    await step("after that `kubectl rollout restart` rolls as before", async () => {
+    await step("kubectl rollout restart still drops no requests after the crash", async () => {
       const before = await pod();
       const { exitCodes } = await assertNoDowntime(async () => {
         await cluster.kubectl("-n", NAMESPACE, "rollout", "restart", "ds/epochd");

@@ -12,7 +12,7 @@ const INSTALL_TIMEOUT_MS = 15 * 60_000;
 const root = decodeURIComponent(new URL("../../", import.meta.url).pathname);
 const home = `${Deno.env.get("TOOLS_DIR") ?? `${root}.tools`}/schemathesis`;
 
-/** Installs schemathesis if necessary. Returns the path of its executable, or the reason skipReason it is unavailable. */
+/** Installs schemathesis if necessary. Returns the path of its executable, or the reason why it is unavailable. */
 export async function installSchemathesis(): Promise<{ readonly path: string } | { readonly skipReason: string }> {
   const path = `${home}/bin/st`;
   if (await installedVersion(path) === pin) return { path };

@@ -5,13 +5,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { USER_CONTAINER, writeUserWorkload } from "../cluster/support/own_workload.ts";
+import { USER_CONTAINER, writeUserWorkload } from "../cluster/support/user_workload.ts";
 import { PodHistory } from "../cluster/support/pods.ts";
-import { clusterTest, NAMESPACE } from "../cluster/support/scene.ts";
+import { clusterTest, NAMESPACE } from "../cluster/support/fixture.ts";
 import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "../cluster/support/slots_pod.ts";
 import { writeImages } from "../support/images.ts";
 import { until } from "../support/until.ts";
-import { crashingImage, incompatibleImage } from "./odd_envoys.ts";
+import { crashingImage, incompatibleImage } from "./faulty_envoys.ts";
 
 const NAME = "epochd";
 const UPGRADES = 10;
