@@ -20,7 +20,7 @@ let opened: { readonly calls: Libc; readonly errnoAt: Deno.PointerObject | null 
 /** Throws where libc can't be called: another libc than glibc, or no right to. */
 export function libc(): Libc {
   if (opened === undefined) {
-    const calls = open();
+    const calls = Deno.dlopen("libc.so.6", FUNCTIONS).symbols;
     // Asked for now: a call between a failure and its number could change it.
     opened = { calls, errnoAt: calls.__errno_location() };
   }
@@ -78,21 +78,6 @@ export function cTexts(list: readonly string[]): Uint8Array<ArrayBuffer> {
     at += text.length;
   }
   return bytes;
-}
-
-/**
- * By their addresses: Deno.dlopen compiles machine code for each function that it binds, 7 ms for these. A call by address takes 2 microseconds
- * longer (2.6.10).
- */
-function open(): Libc {
-  const functions: readonly [string, Deno.ForeignFunction][] = Object.entries(FUNCTIONS);
-  const wanted = functions.map(([name, { optional = false }]) => [name, { type: "pointer", optional }] as const);
-  const { symbols } = Deno.dlopen("libc.so.6", Object.fromEntries(wanted));
-  return Object.fromEntries(functions.map(([name, definition]) => {
-    const address = symbols[name] as Deno.PointerValue<Deno.ForeignFunction>;
-    const pointer = address && new Deno.UnsafeFnPointer(address, definition);
-    return [name, pointer && pointer.call.bind(pointer)];
-  })) as Libc;
 }
 
 const FUNCTIONS = {
