@@ -11,7 +11,6 @@ import { endAsOthers, endFirst } from "./first_to_end.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
-import { spawn, type Started } from "../system/spawn.ts";
 import { ownSession } from "../../base/start_directory.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 
@@ -107,28 +106,24 @@ export interface Starter {
 
 /** Envoy (1.38 to 1.40) ends at once by SIGINT, so it has a session of its own. */
 export const ownChildren: Starter = {
-  start: (path, args, env) => new EnvoyProcess(spawn(path, args, env) ?? fork(path, args, env)),
+  start: (path, args, env) =>
+    new EnvoyProcess(new Deno.Command(path, { args: [...args], env: { ...env }, ...ownSession() }).spawn()),
 };
-
-function fork(path: string, args: readonly string[], env: Readonly<Record<string, string>>): Started {
-  const { pid, status } = new Deno.Command(path, { args: [...args], env: { ...env }, ...ownSession() }).spawn();
-  const exit = status.then(
-    ({ code, signal }) => signal === null ? { code } : { code, signal },
-    () => ({ code: 255 }),
-  );
-  return { pid, exit };
-}
 
 class EnvoyProcess implements ChildProcess {
   readonly pid: number;
   readonly exit: Promise<Exit>;
   #ended = false;
 
-  constructor({ pid, exit }: Started) {
+  constructor({ pid, status }: Deno.ChildProcess) {
     this.pid = pid;
-    this.exit = exit.then((how) => {
+    this.exit = status.then(
+      ({ code, signal }): Exit => signal === null ? { code } : { code, signal },
+      // Deno rejects if the child was killed by a signal that it has no name for, such as a real-time signal.
+      () => ({ code: 255 }),
+    ).then((exit) => {
       this.#ended = true;
-      return how;
+      return exit;
     });
   }
 

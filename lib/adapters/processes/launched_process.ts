@@ -8,7 +8,7 @@ import { ownSession } from "../../base/start_directory.ts";
 import { followSupervisorEnv } from "../../native/preload/preload.ts";
 import { ownChildren, type Starter } from "./child_process.ts";
 import { osError } from "../system/libc.ts";
-import { exitOf } from "../system/spawn.ts";
+import { signalName } from "../system/signals.ts";
 import { isAlive, type LaunchRecords, type ProcessName, signalProcess } from "./launch_records.ts";
 
 /** What epochd-launch ends with beside the errno of an exec (lib/native/launch/launch.c). */
@@ -116,5 +116,8 @@ export function parseExit(word: string): Exit | undefined {
   if (word === "unknown\n" || word === "gone\n") return { code: "unknown" };
   const match = /^exit (\d{1,10})\n$/.exec(word);
   if (match === null) return undefined;
-  return exitOf(Number(match[1]));
+  // The number is a wait(2) status.
+  const status = Number(match[1]);
+  const signal = status & 0x7f;
+  return signal === 0 ? { code: (status >> 8) & 0xff } : { code: 128 + signal, signal: signalName(signal) };
 }

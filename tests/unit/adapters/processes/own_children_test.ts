@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
 import { ownChildren } from "../../../../lib/adapters/processes/child_process.ts";
+import { cleanSignals } from "../../../../lib/adapters/system/inherited_signals.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
 const sh = (script: string) => ownChildren.start("/bin/sh", ["-c", script], {}, 0);
 const endOf = (script: string) => within("its end", sh(script).exit);
 
-Deno.test("ownChildren + a child has what Deno.Command gives one: arguments, environment, directory, session, signals", async () => {
+Deno.test("a child gets its arguments and environment, its own session and default signal handling", async () => {
+  // As main.ts does at startup: a child inherits the signal mask of the thread that spawns it.
+  cleanSignals();
   await using dir = tempDir();
   const script = [
     'exec > "$1"',
@@ -20,13 +23,8 @@ Deno.test("ownChildren + a child has what Deno.Command gives one: arguments, env
   const args = (name: string) => ["-c", script, "sh", dir.at(name), "two words", ""];
   const env = { MINE: "a=b c" };
   assert.deepEqual(await within("its end", ownChildren.start("/bin/sh", args("ours"), env, 0).exit), { code: 0 });
-  const options = { env, detached: true, stdin: "null", stdout: "inherit", stderr: "inherit" } as const;
-  await new Deno.Command("/bin/sh", { args: args("deno"), ...options }).spawn().status;
   const said = Deno.readTextFileSync(dir.at("ours"));
   assert.match(said, /^3:two words:a=b c:path\n[^]*\nits own session\nSigBlk 0000000\nSigIgn 0000000\n$/);
-  // What this thread blocks is blocked for a child of Deno.Command.
-  const withoutBlocked = (text: string) => text.replace(/SigBlk .*/, "");
-  assert.equal(withoutBlocked(said), withoutBlocked(Deno.readTextFileSync(dir.at("deno"))));
 });
 
 Deno.test("ownChildren + each end as it was, also of many at once; a signal reaches a living one alone", async () => {
