@@ -7,7 +7,6 @@
 import { createHash } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import { minify } from "terser";
 import { type Build, buildFile, describeRuntime } from "../lib/base/build.ts";
 import { digestOf as sha256Of } from "../lib/install/file_copy.ts";
 import { formatManifest, type Manifest, manifestName, programFiles } from "../lib/install/manifest.ts";
@@ -121,7 +120,6 @@ async function build(
   const bundle = `${output}.bundle`;
   // Chunks, so that a command evaluates only what it uses: in a single file every `node:` import runs at each start.
   await deno(bundler, ["bundle", "--quiet", "--code-splitting", "--outdir", bundle, entry]);
-  if (entry === "main.ts") { for (const path of filesUnder(bundle)) await shorten(path); }
   // No code cache: it would be read from a guessable name in /tmp, by a supervisor that often is root.
   const flags = ["--quiet", "--allow-all", "--no-check", "--no-config", "--no-lock", "--no-code-cache"];
   flags.push(`--v8-flags=${V8_FLAGS.join(",")}`);
@@ -133,22 +131,6 @@ async function build(
   // Each chunk by name: Deno leaves out a lazily imported module that it can't parse, without an error (2.6.10).
   const included = filesUnder(bundle).flatMap((path) => ["--include", path]);
   await deno(compiler, ["compile", ...flags, ...included, "--output", output, main], { DENORT_BIN: denort });
-}
-
-/** Deno keeps the whole bundle in memory, and V8 parses it at each start. Functions and classes keep their names, for stack traces. */
-async function shorten(path: string): Promise<void> {
-  const text = await Deno.readTextFile(path);
-  // The bundler writes `var Name = class`, and keep_classnames does not cover that form (terser 5.51.4).
-  const reserved = text.match(/(?<=^var )[\w$]+(?= = class\b)/gm) ?? [];
-  const { code } = await minify(text, {
-    mangle: { reserved },
-    module: true,
-    compress: false,
-    keep_fnames: true,
-    keep_classnames: true,
-    format: { max_line_len: 200, ascii_only: true },
-  });
-  await Deno.writeTextFile(path, code!);
 }
 
 async function digestOf({ compiler, denort, library }: Toolchain, built: Build): Promise<string> {
