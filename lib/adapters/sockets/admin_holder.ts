@@ -6,8 +6,7 @@ import { addressText } from "../../base/address.ts";
 import { distrust, thisTrust } from "../files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { type InetRow, listeningUnixRows, reached, readTable, type UnixRow } from "./socket_tables.ts";
-import { tcpListeners } from "./tcp_listeners.ts";
+import { type InetRow, listeningUnixRows, reached, readTable, tcpListeners, type UnixRow } from "./socket_tables.ts";
 import { descriptorLink } from "../processes/descriptor_link.ts";
 
 /**

@@ -1,8 +1,7 @@
 // Owns: which sockets of this network namespace are bound where another one wants to be. Must not: connect to any, or judge.
 
 import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
-import { type InetRow, listeningUnixRows, readTable, unconnectedRows, type UnixRow } from "./socket_tables.ts";
-import { tcpListeners } from "./tcp_listeners.ts";
+import { type InetRow, listeningUnixRows, readTable, tcpListeners, unconnectedRows, type UnixRow } from "./socket_tables.ts";
 
 export type Place =
   | { readonly kind: "inet"; readonly protocol: "tcp" | "udp"; readonly host: string; readonly port: number }

@@ -1,8 +1,7 @@
 // Owns: which sockets a process holds that listen, and how many that were accepted. Must not: connect to any, or judge.
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { type InetRow, listeningUnixRows, readTable, unconnectedRows, type UnixRow } from "./socket_tables.ts";
-import { OWN_NET_DIR, tcpListeners } from "./tcp_listeners.ts";
+import { type InetRow, listeningUnixRows, readTable, tcpListeners, unconnectedRows, type UnixRow } from "./socket_tables.ts";
 import { type Descriptor, descriptorLink } from "../processes/descriptor_link.ts";
 
 export interface Listening {
@@ -51,8 +50,7 @@ export async function findListening(
       // What is missing may be younger than the tables.
       if (seen.admin && seen.traffic) return seen;
     }
-    const isOwn = namespace !== "" && namespace === descriptorLink("/proc/self/ns/net");
-    const tables = readTables(isOwn ? OWN_NET_DIR : `${procDir}/${pid}/net`);
+    const tables = readTables(`${procDir}/${pid}/net`);
     if (namespace !== "") lately.set(namespace, { atMs: performance.now(), tables });
     return held(`${procDir}/${pid}/fd`, kindsOf(await tables, admin));
   } catch {

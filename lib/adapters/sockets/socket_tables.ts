@@ -61,6 +61,16 @@ export async function readTable(path: string): Promise<string> {
   }
 }
 
+/** Undefined where the kernel has no such table. `port` leaves out the sockets of other ports. */
+export async function tcpListeners(
+  netDir: string,
+  table: "tcp" | "tcp6",
+  port?: number,
+): Promise<InetRow[] | undefined> {
+  const text = await readListeningTable(`${netDir}/${table}`, port);
+  return text === "" ? undefined : listeningRows(text).filter((row) => port === undefined || row.port === port);
+}
+
 /**
  * The kernel lists listening TCP sockets first, before what may be 100,000 connections, which are not even asked for. `port`: rows of others are
  * left out before they cost anything: 1,000 listeners of 16 workers are 16,000 of them, and any user may open as many.
