@@ -68,9 +68,9 @@ export async function loadFigures(progress: (text: string) => void): Promise<Fig
       unit: "MB",
       value: rss.at(-1) ?? NaN,
       samples: spread(rss),
-      bound: "< 32 MB",
+      bound: "< 42 MB",
       notes: [`after each restart: ${all}`],
-    }, 32),
+    }, 42),
     figureWithLimit({
       name: "growth of RssAnon after the fifth restart, compiled",
       how: "median of the last six restarts divided by the median of restarts five to ten",

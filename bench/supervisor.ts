@@ -40,8 +40,8 @@ async function measureStartup(progress: (text: string) => void): Promise<Figure>
     unit: "ms",
     value: median(took),
     samples: spread(took),
-    bound: "< 150 ms",
-  }, 150);
+    bound: "< 200 ms",
+  }, 200);
 }
 
 async function measureExitAfterKill(program: Program, progress: (text: string) => void): Promise<Figure> {

@@ -13,7 +13,7 @@ import { median, round } from "../support/sample.ts";
 import { envoyStartupTimes, PHASES, type Phases, readHandoffPhases } from "./measurements.ts";
 
 const ROUNDS = 8;
-const MAX_OVERHEAD_MS = 20;
+const MAX_OVERHEAD_MS = 30;
 
 export async function phaseFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();

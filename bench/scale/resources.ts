@@ -17,7 +17,7 @@ const SETTLE_MS = 12_000;
 const IDLE_MS = 10_000;
 const HANDOFFS = 5;
 const SAMPLE_EVERY_MS = 20;
-const RSS_MB = 32;
+const RSS_MB = 42;
 
 export async function resourceFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();

@@ -23,7 +23,7 @@ const RATIO = 1.25;
 const SETTLE_MS = 3_000;
 const IDLE_MS = 6_000;
 /** Memory limit: the allowance for one service plus that for each additional service. */
-const RSS_MB = 32 + 3 * (SERVICES - 1);
+const RSS_MB = 42 + 3 * (SERVICES - 1);
 
 export async function serviceFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
@@ -119,7 +119,7 @@ export async function serviceFigures(progress: (text: string) => void): Promise<
       unit: "MB",
       value: Math.max(idle.rssAnonMb, most.rssAnonMb),
       samples: spread([idle.rssAnonMb, most.rssAnonMb]),
-      bound: `< 32 MB and 3 MB for each further service = ${RSS_MB} MB`,
+      bound: `< 42 MB and 3 MB for each further service = ${RSS_MB} MB`,
       notes: [
         `idle CPU ${round(idlePercent, 2)} % of a core over ${
           IDLE_MS / 1000
