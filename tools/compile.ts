@@ -1,8 +1,9 @@
 /**
- * Builds dist/epochd, dist/epochd-probe, dist/epochd-launch, dist/epochd-stand-in, dist/epochd-operator, the libgcc_s.so.1 beside them and SHA256SUMS;
- * cheap when nothing has changed. `--arch arm64` builds for another processor, into dist/arm64/.
- * epochd-probe is native; epochd-probe-portable is the same in TypeScript, for where the native one can't run.
- * Owns dist/. Expects the toolchain of `setup.py --compile`.
+ * Builds the executables (epochd, epochd-probe, epochd-launch, epochd-stand-in, epochd-operator), libgcc_s.so.1 and
+ * SHA256SUMS into dist/. Does nothing if the inputs are unchanged. `--arch arm64` cross-compiles into dist/arm64/.
+ * epochd-probe-portable is the TypeScript version of the native probe, for systems where that one cannot run.
+ *
+ * Requires the toolchain that `setup.py --compile` installs. @module
  */
 import { createHash } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
@@ -20,7 +21,7 @@ import { projectDir, toolsDir } from "./toolchain.ts";
 
 export const distDir: string = join(projectDir, "dist");
 
-/** dist/ is for this machine. */
+/** Returns the output directory for an architecture: dist/ for the host's, and a subdirectory for any other. */
 export function distOf(processor: Processor): string {
   return processor === OWN_PROCESSOR ? distDir : join(distDir, PROCESSORS[processor].image);
 }
@@ -52,7 +53,7 @@ export const INPUTS: readonly string[] = [
   ...TOOLS,
 ];
 
-/** Returns true when it built, false when its folder was current. */
+/** Builds all executables for an architecture. Returns false if they were already up to date. */
 export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boolean> {
   const output = distOf(processor);
   await Deno.mkdir(distDir, { recursive: true });
@@ -81,7 +82,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   const work = join(output, ".work");
   rmSync(work, { recursive: true, force: true });
   await Deno.mkdir(work, { recursive: true });
-  // One after the other: two that bundle for the first time get in each other's way where Deno keeps its esbuild.
+  // Build sequentially: two first-time `deno bundle` runs conflict in Deno's esbuild cache.
   for (const { entry, executable } of PROGRAMS) await build(entry, join(work, executable), toolchain, built);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
   await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
@@ -90,7 +91,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   const digests = await Promise.all(programFiles.map(async (name) => [name, await sha256Of(join(work, name))]));
   await Deno.writeTextFile(join(work, manifestName), formatManifest(Object.fromEntries(digests) as Manifest));
 
-  // No stamp while old and new outputs are mixed: a build that is killed here is done again.
+  // Remove the stamp while old and new outputs are mixed, so that a build killed here is repeated.
   rmSync(stamp, { force: true });
   for (const name of names) await Deno.rename(join(work, name), join(output, name));
   await Deno.writeTextFile(join(work, "digest"), digest);
@@ -99,13 +100,16 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   return true;
 }
 
-/** For a small heap, and for code of which most runs a few times. docs/adr/0005-footprint.md has the figures. */
+/**
+ * V8 flags tuned for a small heap and for code that mostly runs only a few times. Measurements are in
+ * docs/adr/0005-footprint.md.
+ */
 const V8_FLAGS = [
-  // V8 would let the space of young objects grow to 16 MB and more, and keep it.
+  // By default V8 grows the young generation to 16 MB or more and never shrinks it.
   "--max-semi-space-size=1",
-  // Each helper thread keeps memory of its own.
+  // Each V8 helper thread would retain its own memory.
   "--single-threaded",
-  // Profile and optimize later than a browser does.
+  // Start profiling and optimizing functions later than V8's browser defaults.
   "--no-maglev",
   "--invocation-count-for-feedback-allocation=32",
   "--invocation-count-for-turbofan=30000",
@@ -118,17 +122,18 @@ async function build(
   built: Build,
 ): Promise<void> {
   const bundle = `${output}.bundle`;
-  // Chunks, so that a command evaluates only what it uses: in a single file every `node:` import runs at each start.
+  // Split the bundle so that each command evaluates only the code it uses. In a single file, every `node:` import would
+  // run at startup.
   await deno(bundler, ["bundle", "--quiet", "--code-splitting", "--outdir", bundle, entry]);
-  // No code cache: it would be read from a guessable name in /tmp, by a supervisor that often is root.
+  // Disable the code cache: epochd often runs as root, and Deno would read the cache from a predictable path in /tmp.
   const flags = ["--quiet", "--allow-all", "--no-check", "--no-config", "--no-lock", "--no-code-cache"];
   flags.push(`--v8-flags=${V8_FLAGS.join(",")}`);
   const [main, record] = [join(bundle, entry.replace(/\.ts$/, ".js")), join(bundle, buildFile)];
   await Deno.writeTextFile(record, JSON.stringify(built));
-  // The executable holds the times of these files: one and the same, so that the same inputs give the same bytes.
+  // The executable embeds the mtimes of these files. Fix them so that the build is reproducible.
   const timeSeconds = Number(Deno.env.get("SOURCE_DATE_EPOCH") ?? 0);
   for (const path of filesUnder(bundle)) await Deno.utime(path, timeSeconds, timeSeconds);
-  // Each chunk by name: Deno leaves out a lazily imported module that it can't parse, without an error (2.6.10).
+  // Include every chunk explicitly: Deno 2.6.10 silently omits a lazily imported module that it cannot parse.
   const included = filesUnder(bundle).flatMap((path) => ["--include", path]);
   await deno(compiler, ["compile", ...flags, ...included, "--output", output, main], { DENORT_BIN: denort });
 }
@@ -149,7 +154,10 @@ async function digestOf({ compiler, denort, library }: Toolchain, built: Build):
   return hash.digest("hex");
 }
 
-/** Of the last commit that changed one of these; EPOCHD_COMMIT says it where there is no repository (an image's build). */
+/**
+ * Returns the last commit that changed `inputs`, with `+changes` if they have uncommitted edits. Without a git
+ * repository, as in an image build, returns EPOCHD_COMMIT.
+ */
 async function commitOf(inputs: readonly string[]): Promise<string> {
   const git = async (...args: string[]) =>
     (await captureStdout("git", ["-C", projectDir, ...args, "--", ...inputs])).trim();
@@ -158,17 +166,23 @@ async function commitOf(inputs: readonly string[]): Promise<string> {
   return await git("status", "--porcelain") === "" ? commit : `${commit}+changes`;
 }
 
-/** In chunks, a lazy import of a CommonJS package has lost its named exports; that would show only once compiled. */
+/**
+ * Throws if a source file imports a package dynamically. In a split bundle, a dynamically imported CommonJS package
+ * loses its named exports, and only the compiled executable would fail.
+ */
 function refuseLazyPackage(name: string, text: string): void {
   const found = text.match(/\bimport\(\s*"(?![./]|node:)([^"]+)"/)?.[1];
   if (found) {
     throw new Error(
-      `${name} imports "${found}" lazily: import it statically in a file of its own, and that file lazily`,
+      `${name} imports "${found}" dynamically: import it statically in a separate file, and import that file dynamically`,
     );
   }
 }
 
-/** By its `z`, zod comes with the messages of forty languages: 20 ms of every start, 5 MB of memory. */
+/**
+ * Throws if a source file imports `{ z }` from zod. That import bundles the messages of forty languages, which costs 20
+ * ms at startup and 5 MB of memory.
+ */
 function refuseWholeZod(name: string, text: string): void {
   if (/\bimport \{[^}]*\bz\b[^}]*\} from "zod(\/mini)?"/.test(text)) {
     throw new Error(`${name} imports { z } from "zod": write import * as z from "zod"`);
@@ -181,7 +195,7 @@ function filesUnder(path: string): string[] {
 }
 
 async function deno(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<void> {
-  // One cache wherever it is started from (the bundle names its modules by their path), and one for each version.
+  // Use a fixed cache directory for each Deno version, because the bundle names its modules by their cache path.
   await run(command, args, { cwd: projectDir, env: { DENO_DIR: join(toolsDir, "cache", basename(command)), ...env } });
 }
 
@@ -196,11 +210,11 @@ if (import.meta.main) Deno.exit(await main(Deno.args));
 async function main([flag, name = "", ...rest]: readonly string[]): Promise<number> {
   const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? parseProcessor(name) : undefined;
   if (processor === undefined || rest.length > 0) {
-    say(`${[flag, name, ...rest].join(" ")}: expected nothing, or --arch with amd64 or arm64`);
+    say(`invalid arguments "${[flag, name, ...rest].join(" ")}": expected none, or --arch with amd64 or arm64`);
     return 2;
   }
   try {
-    const text = (await compile(processor)) ? `built ${distOf(processor)}` : `${distOf(processor)} is current`;
+    const text = (await compile(processor)) ? `built ${distOf(processor)}` : `${distOf(processor)} is up to date`;
     Deno.stdout.writeSync(new TextEncoder().encode(`${text}${substituteWarning(await findToolchain(processor))}\n`));
     return 0;
   } catch (error) {

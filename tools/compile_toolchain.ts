@@ -31,9 +31,10 @@ export const ALLOW_SUBSTITUTE_FLAG = "--allow-substitute-runtime";
 
 export const LIBRARY = "libgcc_s.so.1";
 
-/** How `ldconfig -p` marks what is for this processor. */
+/** The label that `ldconfig -p` prints for libraries of the host's architecture. */
 const LIBRARY_MARK = OWN_PROCESSOR === "aarch64" ? "AArch64" : "x86-64";
 
+/** Returns the paths of the tools that build for `processor`. Downloads the cross toolchain if needed. */
 export async function findToolchain(processor: Processor): Promise<Toolchain> {
   const { compiler, ...runtime } = readRuntimeRecord();
   const isOwn = processor === OWN_PROCESSOR;
@@ -46,7 +47,10 @@ export async function findToolchain(processor: Processor): Promise<Toolchain> {
   };
 }
 
-/** The C library and libgcc of another processor, as its Debian has them; with an Envoy beside `system` where one is asked for. */
+/**
+ * Downloads Debian's libc and libgcc for another architecture, and with `--envoy` also an Envoy binary. Returns the
+ * library directory.
+ */
 export async function bringOther(processor: Processor, ...flags: readonly "--envoy"[]): Promise<string> {
   await runPython("tools/other_processor.py", processor, ...flags);
   return join(otherDir(processor), "system/usr", PROCESSORS[processor].triplet, "lib");
@@ -62,7 +66,10 @@ function readRuntimeRecord(): Runtime & { readonly compiler: string } {
   return JSON.parse(Deno.readTextFileSync(path));
 }
 
-/** The run path of denort names the executable's own directory; Envoy's distroless image has no libgcc of its own. */
+/**
+ * Finds the host's libgcc_s.so.1. It is shipped next to epochd, where denort's RUNPATH finds it, because Envoy's
+ * distroless image has no libgcc.
+ */
 async function findLibrary(): Promise<string> {
   const { triplet } = PROCESSORS[OWN_PROCESSOR];
   const dirs = [`/lib/${triplet}`, `/usr/lib/${triplet}`, "/lib64", "/usr/lib64", "/usr/lib", "/lib"];
@@ -76,7 +83,7 @@ async function findLibrary(): Promise<string> {
   ];
   const found = candidates.find((path) => path.startsWith("/") && existsSync(path));
   if (!found) {
-    throw new Error(`${LIBRARY} is nowhere on this machine: install gcc's runtime (Debian: libgcc-s1, Fedora: libgcc)`);
+    throw new Error(`${LIBRARY} was not found: install the gcc runtime (Debian: libgcc-s1, Fedora: libgcc)`);
   }
   return await Deno.realPath(found);
 }

@@ -1,11 +1,15 @@
-// Owns: a whole file as a stream: its digest, and its copy on disk. Must not: know which files epochd consists of.
+/**
+ * Hashes and copies large files in chunks.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { writeNewFile } from "../base/new_file.ts";
 
 const CHUNK_BYTES = 1_048_576;
 
-/** Undefined where there is no such file. */
+/** Returns the SHA-256 of a file in hex, or undefined if the file does not exist. */
 export async function digestOf(path: string): Promise<string | undefined> {
   try {
     using file = await Deno.open(path);
@@ -24,7 +28,7 @@ export async function copyToNew(from: string, to: string, mode: number): Promise
   await writeNewFile(to, readChunks(source), { mode });
 }
 
-/** Each chunk is valid until the next one is read. */
+/** Reads a file in chunks. The buffer is reused, so each chunk is valid only until the next one is read. */
 async function* readChunks(file: Deno.FsFile): AsyncGenerator<Uint8Array> {
   const buffer = new Uint8Array(CHUNK_BYTES);
   for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {

@@ -1,4 +1,8 @@
-// Owns: handing a directory of the node to the user that epochd runs as. Must not: touch what lies in it.
+/**
+ * Prepares a hostPath directory for the user that epochd runs as.
+ *
+ * @module
+ */
 
 import { closeSync, constants, fchmodSync, openSync } from "node:fs";
 import { lchown } from "node:fs/promises";
@@ -9,6 +13,7 @@ export interface Owner {
   readonly gid: number;
 }
 
+/** Parses `UID:GID`. Returns undefined if the text is malformed or an id is out of range. */
 export function parseOwner(text: string): Owner | undefined {
   const [, uid, gid] = /^(\d{1,10}):(\d{1,10})$/.exec(text) ?? [];
   const [u, g] = [Number(uid), Number(gid)];
@@ -19,22 +24,26 @@ export type Prepared =
   | { readonly kind: "prepared"; readonly path: string; readonly changed: boolean }
   | { readonly kind: "failed"; readonly problem: string };
 
-/** kubelet makes host paths for root; others may neither read snapshots of bootstraps there nor plant their own. */
+/** Only the owner gets access, so that other users can neither read bootstrap snapshots nor plant their own. */
 const MODE = 0o700;
 
+/**
+ * Creates a directory if needed and gives it to `owner` with mode 0700, because kubelet creates hostPath directories as
+ * root. The directory's contents are not changed.
+ */
 export async function prepareHostDir(path: string, owner: Owner): Promise<Prepared> {
-  const failed = (why: string): Prepared => ({ kind: "failed", problem: `prepare ${path}: ${why}` });
+  const failed = (why: string): Prepared => ({ kind: "failed", problem: `cannot prepare ${path}: ${why}` });
   try {
     await Deno.mkdir(path, { recursive: true, mode: MODE });
     const info = await Deno.lstat(path);
-    // Through a link, a user who may write beside it would choose what root gives away.
+    // Refuse a symlink: a user who can write to the parent directory could make root chown any path.
     if (info.isSymlink) return failed("it is a symbolic link, expected a directory");
     if (!info.isDirectory) return failed("it is not a directory");
     const isOwned = info.uid === owner.uid && info.gid === owner.gid;
     const isClosed = ((info.mode ?? 0) & 0o7777) === MODE;
-    // While it still belongs to root: afterwards chmod would need one more capability.
+    // Run chmod while root still owns the directory. After the chown it would need an additional capability.
     if (!isClosed) chmodDirectory(path, MODE);
-    // Not through a descriptor: with only CAP_CHOWN, root cannot open a private directory of another user.
+    // Use lchown instead of fchown: with only CAP_CHOWN, root cannot open another user's private directory.
     if (!isOwned) await lchown(path, owner.uid, owner.gid);
     return { kind: "prepared", path, changed: !isOwned || !isClosed };
   } catch (error) {
@@ -43,7 +52,7 @@ export async function prepareHostDir(path: string, owner: Owner): Promise<Prepar
   }
 }
 
-/** Fails instead of following a symbolic link that has replaced the directory. */
+/** Changes a directory's mode. Fails if the directory has been replaced by a symlink. */
 function chmodDirectory(path: string, mode: number): void {
   const directory = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
   try {

@@ -1,5 +1,8 @@
-// Owns: putting epochd's files into a directory: all checked and staged before the first is renamed into its place.
-// Must not: write to the terminal, or change anything but that directory.
+/**
+ * Implements `epochd install`, which copies epochd's executables and library into a directory.
+ *
+ * @module
+ */
 
 import { dirname, join } from "node:path";
 import { readText } from "../base/content.ts";
@@ -17,7 +20,10 @@ import { syncDirectory } from "../base/sync_directory.ts";
 
 export interface InstalledFile {
   readonly name: Name;
-  /** `current`: content and mode were right, the file is untouched. */
+  /**
+   * What the installation did. `current` means that the content and mode were already correct and the file was not
+   * touched.
+   */
   readonly action: "installed" | "replaced" | "current";
   readonly bytes: number;
   readonly sha256: string;
@@ -29,9 +35,16 @@ export type Installation =
 
 class Failure extends Error {}
 
-/** Only our names end so: what a killed installation left is told apart from what others keep in the directory. */
+/**
+ * Suffix of staged files. It is specific to epochd, so that cleaning up after a killed installation never deletes other
+ * files.
+ */
 const STAGED = ".epochd-install.tmp";
 
+/**
+ * Installs the files listed in `sourceDir`'s SHA256SUMS into `targetDir`. All files are verified and staged before the
+ * first one is renamed into place. Concurrent installations are serialized by a lock on `targetDir`.
+ */
 export async function install(sourceDir: string, targetDir: string): Promise<Installation> {
   try {
     const wanted = await checkSource(sourceDir);
@@ -47,7 +60,7 @@ export async function install(sourceDir: string, targetDir: string): Promise<Ins
 
 async function makeDirectory(path: string): Promise<void> {
   const info = await Deno.stat(path).catch(() => undefined);
-  if (info !== undefined && !info.isDirectory) throw new Failure(`install into ${path}: it is not a directory`);
+  if (info !== undefined && !info.isDirectory) throw new Failure(`cannot install into ${path}: it is not a directory`);
   await attempt(`create ${path}`, () => Deno.mkdir(path, { recursive: true, mode: 0o755 }));
 }
 
@@ -56,20 +69,23 @@ interface Wanted {
   readonly sha256: string;
 }
 
-/** A copy that was cut short on its way here must not go further. */
+/**
+ * Verifies the source files against SHA256SUMS, so that a truncated copy is not installed. Returns the files to
+ * install.
+ */
 async function checkSource(sourceDir: string): Promise<readonly Wanted[]> {
   const path = join(sourceDir, manifestName);
   const text = await attempt(`read ${path}`, () => readText(path));
   const manifest: Manifest | string = parseManifest(text);
-  if (typeof manifest === "string") throw new Failure(`read ${path}: ${manifest}`);
+  if (typeof manifest === "string") throw new Failure(`cannot read ${path}: ${manifest}`);
   for (const name of programFiles) {
     const source = join(sourceDir, name);
     const found = await attempt(`read ${source}`, () => digestOf(source));
-    if (found === undefined) throw new Failure(`read ${source}: it does not exist, expected it beside ${path}`);
+    if (found === undefined) throw new Failure(`cannot read ${source}: it does not exist, expected it next to ${path}`);
     if (found !== manifest[name]) {
       const { size } = await Deno.stat(source);
       throw new Failure(
-        `read ${source}: it is cut short or altered: ${size} bytes with sha256 ${found}, expected ${manifest[name]}`,
+        `${source} is truncated or modified: ${size} bytes with sha256 ${found}, expected ${manifest[name]}`,
       );
     }
   }
@@ -107,10 +123,10 @@ async function installAll(
 async function actionFor(target: string, name: Name, sha256: string): Promise<InstalledFile["action"]> {
   const info = await Deno.lstat(target).catch((error) => {
     if (error instanceof Deno.errors.NotFound) return undefined;
-    throw new Failure(`look at ${target}: ${reason(error)}`);
+    throw new Failure(`cannot stat ${target}: ${reason(error)}`);
   });
   if (info === undefined) return "installed";
-  if (info.isDirectory) throw new Failure(`install ${target}: a directory is in its place`);
+  if (info.isDirectory) throw new Failure(`cannot install ${target}: a directory exists at that path`);
   const isRight = info.isFile && ((info.mode ?? 0) & 0o7777) === modeOf(name) &&
     await attempt(`read ${target}`, () => digestOf(target)) === sha256;
   return isRight ? "current" : "replaced";
@@ -121,7 +137,7 @@ async function stage(source: string, staged: string, name: Name, sha256: string)
   await attempt(`write ${staged} (${size} bytes)`, () => copyToNew(source, staged, modeOf(name)));
   const written = await attempt(`read ${staged}`, () => digestOf(staged));
   if (written !== sha256) {
-    throw new Failure(`write ${staged}: it reads back with sha256 ${written}, expected ${sha256}`);
+    throw new Failure(`cannot write ${staged}: it reads back with sha256 ${written}, expected ${sha256}`);
   }
 }
 
@@ -136,11 +152,11 @@ async function attempt<T>(what: string, act: () => Promise<T>): Promise<T> {
   try {
     return await act();
   } catch (error) {
-    throw new Failure(`${what}: ${reason(error)}`);
+    throw new Failure(`cannot ${what}: ${reason(error)}`);
   }
 }
 
-/** Where the running executable and what belongs to it lie; undefined when it runs from source. */
+/** Returns the directory of the running epochd executable, or undefined if epochd runs from source. */
 export async function ownDirectory(): Promise<string | undefined> {
   return Deno.build.standalone ? dirname(await Deno.realPath(Deno.execPath())) : undefined;
 }

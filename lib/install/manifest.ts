@@ -1,6 +1,13 @@
-// Owns: SHA256SUMS, the list of what belongs together and how each file must read. Must not: read or write files.
+/**
+ * Formats and parses SHA256SUMS, the manifest of the files in an epochd installation.
+ *
+ * @module
+ */
 
-/** Everything a node or an image needs; the supervisor comes last, so that it never runs beside an older library. */
+/**
+ * The files of an installation, in the order they are installed. `epochd` is last, so that it never runs with an older
+ * library.
+ */
 export const programFiles = ["libgcc_s.so.1", "epochd-probe", "epochd-launch", "epochd-stand-in", "epochd"] as const;
 export type ProgramFile = typeof programFiles[number];
 export const manifestName = "SHA256SUMS" as const;
@@ -8,12 +15,15 @@ export type InstalledName = ProgramFile | typeof manifestName;
 
 export type Manifest = Readonly<Record<ProgramFile, string>>;
 
-/** As `sha256sum` writes and checks it. */
+/** Formats the manifest in the format of `sha256sum`. */
 export function formatManifest(manifest: Manifest): string {
   return programFiles.map((name) => `${manifest[name]}  ${name}\n`).join("");
 }
 
-/** The manifest, or what is wrong with the text. Names that are not ours are left alone. */
+/**
+ * Parses `sha256sum` output and ignores files that are not part of epochd. Returns an error message if a line is
+ * malformed or a file is not listed.
+ */
 export function parseManifest(text: string): Manifest | string {
   const digests = new Map<string, string>();
   for (const line of text.split("\n")) {
@@ -23,11 +33,11 @@ export function parseManifest(text: string): Manifest | string {
     digests.set(name, digest);
   }
   const missing = programFiles.find((name) => !digests.has(name));
-  if (missing !== undefined) return `it does not name ${missing}`;
+  if (missing !== undefined) return `it does not list ${missing}`;
   return Object.fromEntries(programFiles.map((name) => [name, digests.get(name)!])) as Manifest;
 }
 
-/** Executables are for everyone to run, the library is for them to load. */
+/** Returns the mode of an installed file: 0755 for executables and 0644 for the rest. */
 export function modeOf(name: InstalledName | "epochd-operator"): number {
   return name.startsWith("epochd") ? 0o755 : 0o644;
 }

@@ -1,5 +1,9 @@
-// Owns: the installed executable while another one takes its place: staged beside it, then put in place, the old one kept.
-// Must not: run or check either. At every moment, killed wherever it may be, a startable file is at the installed path.
+/**
+ * Replaces the installed epochd executable during an upgrade, and keeps the old one as `<path>.previous`. The installed
+ * path always holds a runnable file, even if epochd is killed halfway.
+ *
+ * @module
+ */
 
 import { basename, dirname, join } from "node:path";
 import { readText } from "../base/content.ts";
@@ -8,12 +12,18 @@ import { formatManifest, manifestName, parseManifest } from "./manifest.ts";
 import { reason } from "../base/errors.ts";
 import { syncDirectory } from "../base/sync_directory.ts";
 
-/** The directory of the staged files, named by the pid of the process that stages them. */
+/** Matches a staging directory. Its name ends with the pid of the process that created it. */
 const STAGED = /\.next-(\d{1,10})$/;
-/** What the executable finds beside itself; the library may as well be the machine's. */
+/**
+ * Files that epochd expects next to its executable, and that are therefore linked into the staging directory. The
+ * library may be absent if the system provides it.
+ */
 const BESIDE = ["libgcc_s.so.1", "epochd-stand-in"];
 
-/** The place of a supervisor's file, also where it is still that of an upgrade that was cut short. */
+/**
+ * Returns the installed path for a running executable, even if the file has been deleted or is still in the staging
+ * directory of an interrupted upgrade.
+ */
 export function installedPath(running: string): string {
   const path = running.replace(/ \(deleted\)$/, "");
   const [above, name] = [dirname(path), basename(path)];
@@ -30,23 +40,26 @@ export function runningExecutable(): string {
   }
 }
 
+/** Returns the path at which an upgrade keeps the replaced executable. */
 export function previousPath(installed: string): string {
   return `${installed}.previous`;
 }
 
-/** Where the minisign signature of an executable stands. */
+/** Returns the path of an executable's minisign signature. */
 export function signatureOf(path: string): string {
   return `${path}.minisig`;
 }
 
+/** Returns whether both paths exist and refer to the same inode. */
 export async function isSameFile(one: string, other: string): Promise<boolean> {
   const [a, b] = await Promise.all([one, other].map((path) => Deno.stat(path).catch(() => undefined)));
   return a !== undefined && b !== undefined && a.dev === b.dev && a.ino === b.ino;
 }
 
 /**
- * A copy beside the installed one, on disk, in a directory of its own: a process has its file's name for life, and `pidof epochd` is to
- * find it. The problem where it can't be had, and nothing is left then.
+ * Copies `file` and its signature into a staging directory next to the installed executable. The copy keeps the
+ * installed base name, because a process is named after its file and `pidof epochd` must find it. On failure, removes
+ * the directory and returns an error message.
  */
 export async function stage(file: string, installed: string): Promise<{ readonly path: string } | string> {
   const directory = `${installed}.next-${Deno.pid}`;
@@ -63,7 +76,7 @@ export async function stage(file: string, installed: string): Promise<{ readonly
     return { path };
   } catch (error) {
     await discard(path);
-    return `copy ${file} to ${path}: ${reason(error)}`;
+    return `cannot copy ${file} to ${path}: ${reason(error)}`;
   }
 }
 
@@ -77,14 +90,17 @@ function makePublicDirectory(path: string): void {
   }
 }
 
-/** With its directory, in which nothing else is. */
+/** Removes a staged executable together with its staging directory. */
 export async function discard(staged: string): Promise<void> {
   const directory = dirname(staged);
   if (!STAGED.test(directory)) return;
   await Deno.remove(directory, { recursive: true }).catch(() => {});
 }
 
-/** The problem, or undefined. */
+/**
+ * Renames the staged executable over the installed one, keeps the old one as `.previous`, and updates the signatures
+ * and SHA256SUMS. Returns an error message, or undefined on success.
+ */
 export async function putInPlace(staged: string, installed: string): Promise<string | undefined> {
   const kept = `${installed}.kept-${Deno.pid}`;
   try {
@@ -97,14 +113,14 @@ export async function putInPlace(staged: string, installed: string): Promise<str
     await discard(staged);
     return undefined;
   } catch (error) {
-    return `put ${staged} in the place of ${installed}: ${reason(error)}`;
+    return `cannot replace ${installed} with ${staged}: ${reason(error)}`;
   } finally {
-    // A rename onto another name of the same file leaves both.
+    // rename(2) leaves the source in place if both names are hard links to the same file.
     await Deno.remove(kept).catch(() => {});
   }
 }
 
-/** A signature goes with its executable; one of another is worth nothing. */
+/** Moves an executable's signature along with it. If it has none, removes the stale signature at the destination. */
 async function moveSignature(from: string, to: string): Promise<void> {
   const [before, after] = [signatureOf(from), signatureOf(to)];
   if (await exists(before)) await Deno.rename(before, after);
@@ -116,13 +132,16 @@ async function keep(installed: string, kept: string): Promise<void> {
     await Deno.link(installed, kept);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return;
-    // A file system without links.
+    // The file system does not support hard links, so copy the file.
     await copyToNew(installed, kept, 0o755);
   }
   await Deno.rename(kept, previousPath(installed));
 }
 
-/** `epochd install` takes from this directory only what the list beside it says. */
+/**
+ * Updates the digest of `epochd` in SHA256SUMS. Otherwise a later `epochd install` from this directory would reject the
+ * new file.
+ */
 async function retellManifest(installed: string): Promise<void> {
   const path = join(dirname(installed), manifestName);
   if (basename(installed) !== "epochd") return;
@@ -137,7 +156,7 @@ async function retellManifest(installed: string): Promise<void> {
   await Deno.rename(temporary, path);
 }
 
-/** What killed upgrades have left, and no process runs. */
+/** Removes the staging directories left by killed upgrades, unless a process is still running from them. */
 async function removeLeft(installed: string): Promise<void> {
   const directory = dirname(installed);
   const running = new Set<string>();

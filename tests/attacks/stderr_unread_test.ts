@@ -40,7 +40,10 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
     await fillPipe(fifo);
     const restart = await runCommand("restart", "--wait");
     assert.notEqual(restart.code, 0);
-    assert.match(restart.stdout + restart.stderr, /process \d+ waits to write to its stderr, which is not read/);
+    assert.match(
+      restart.stdout + restart.stderr,
+      /process \d+ is blocked writing to its stderr, which nothing is reading/,
+    );
     // The serving epoch's admin has also been unresponsive for longer than the watchdog timeout.
     const { ready, lastRefusal } = await fetchServiceStatus();
     assert.equal(ready, true, JSON.stringify(lastRefusal));

@@ -42,7 +42,7 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   await epochd.waitForEvent("publish_failed");
   Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
   const { problem } = await epochd.waitForEvent("launch_record_failed");
-  assert.equal(problem, `${disk.path}/state/launched-0 can't be written: no space left on device`);
+  assert.equal(problem, `${disk.path}/state/launched-0 cannot be written: no space left on device`);
   await until("epoch 0 is LIVE again", () => findEvents(epochd, "epoch_live").length === 2);
   await waitForGeneration(fixture.listener, "first");
 

@@ -96,9 +96,9 @@ Deno.test({
     ].join("\n");
     const { stdout, stderr } = await run("unshare", "--mount", "sh", "-c", script, "sh", directory.at("small"), epochd);
     const [report, ...rest] = stdout.trim().split("\n");
-    const problem = /^write \S+\/small\/epochd\.epochd-install\.tmp \(\d+ bytes\): no space left on device$/;
+    const problem = /^cannot write \S+\/small\/epochd\.epochd-install\.tmp \(\d+ bytes\): no space left on device$/;
     assert.match(JSON.parse(report!).detail, problem);
-    assert.match(stderr, /^error: write .*: no space left on device\n$/);
+    assert.match(stderr, /^error: cannot write .*: no space left on device\n$/);
     assert.deepEqual(rest, ["code 1", "old", "epochd"]);
   },
 });
@@ -119,9 +119,12 @@ Deno.test({
     if (reachable.code !== 0) return;
     const { code, stderr } = await installUnprivileged("--to", directory.at("to"));
     assert.equal(code, 1);
-    assert.match(stderr, /^error: write \S+\/to\/libgcc_s\.so\.1\S* \(\d+ bytes\): permission denied\n$/);
+    assert.match(stderr, /^error: cannot write \S+\/to\/libgcc_s\.so\.1\S* \(\d+ bytes\): permission denied\n$/);
     const handed = await installUnprivileged("--host-dir", directory.at("host"), "--owner", "65532:65532");
-    assert.deepEqual([handed.code, handed.stderr], [1, `error: prepare ${directory.at("host")}: permission denied\n`]);
+    assert.deepEqual([handed.code, handed.stderr], [
+      1,
+      `error: cannot prepare ${directory.at("host")}: permission denied\n`,
+    ]);
     assert.deepEqual(listDirectory(directory.at("to")), []);
   },
 });

@@ -49,17 +49,17 @@ Deno.test("an unusable upgrade target is refused with a specific reason and noth
   );
   assert.match(await expectRefusal(fixture.directory.path), /\(executable_wrong\): .* is not a regular file$/);
   const script = fixture.directory.write("script", "#!/bin/sh\necho epochd 9.9.9 '(deno 2)'\n");
-  assert.match(await expectRefusal(script), /\(executable_not_executable\): .* may not be executed by uid \d+/);
+  assert.match(await expectRefusal(script), /\(executable_not_executable\): .* cannot be executed by uid \d+/);
   Deno.chmodSync(script, 0o755);
   assert.match(await expectRefusal(script), /\(executable_wrong\): .*: a script, not an executable$/);
   assert.match(
     await expectRefusal(envoyPath()),
-    /\(executable_wrong\): .* --version says ".*", expected `epochd VERSION/,
+    /\(executable_wrong\): .* --version printed ".*", expected `epochd VERSION/,
   );
-  assert.match(await expectRefusal("/bin/false"), /\(executable_fails\): \/bin\/false --version ended with 1/);
+  assert.match(await expectRefusal("/bin/false"), /\(executable_fails\): \/bin\/false --version exited with 1/);
   const cut = fixture.directory.at("cut");
   Deno.writeFileSync(cut, Deno.readFileSync(fixture.other).subarray(0, 1_000_000), { mode: 0o755 });
-  assert.match(await expectRefusal(cut), /\(executable_wrong\): .* is cut short: 1000000 bytes, expected \d+ or more$/);
+  assert.match(await expectRefusal(cut), /\(executable_wrong\): .* is truncated: 1000000 bytes, expected \d+ or more$/);
   assert.equal((await fixture.upgrade("")).code, 2);
   assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
   assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
@@ -75,7 +75,7 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
   const missing = await fixture.upgrade(fixture.other);
   assert.match(
     missing.stderr,
-    /refused \(signature_missing\): .*epochd\.minisig does not exist, upgrade\.public_keys asks/,
+    /refused \(signature_missing\): .*epochd\.minisig does not exist, but upgrade\.public_keys requires/,
   );
   signFile(fixture.other, stranger);
   const foreign = await fixture.upgrade(fixture.other);
@@ -165,7 +165,7 @@ Deno.test({
       ],
     }).output();
     const decoder = new TextDecoder();
-    assert.match(decoder.decode(stderr), /refused \(install_failed\): copy .*: no space left on device/);
+    assert.match(decoder.decode(stderr), /refused \(install_failed\): cannot copy .*: no space left on device/);
     assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nlibgcc_s\.so\.1\n$/);
     assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
   },

@@ -1,6 +1,7 @@
 /**
- * Builds lib/native/launch/launch.c into an executable that needs nothing but the kernel.
- * Owns its flags, and the copy that runs from source use. Must not: use a compiler of the machine.
+ * Builds lib/native/launch/launch.c into the static executable epochd-launch, using the pinned zig toolchain.
+ *
+ * @module
  */
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -15,7 +16,10 @@ export async function buildLauncher(output: string, target: NativeTarget = nativ
   await compileC(zig, ["cc", "-target", target, ...flags], source, output);
 }
 
-/** Where epochd runs from source: EPOCHD_LAUNCHER names this one. Built once for each text of its source. */
+/**
+ * Returns the path of a cached epochd-launch, and builds it if its source has changed. Set EPOCHD_LAUNCHER to this path
+ * when running epochd from source.
+ */
 export async function cachedLauncher(): Promise<string> {
   const digest = createHash("sha256").update(await Deno.readTextFile(source)).update(flags.join(" ")).digest("hex");
   const directory = join(toolsDir, "cache/launcher");

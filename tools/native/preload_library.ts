@@ -1,7 +1,8 @@
 /**
- * Builds the C of lib/native/preload for every processor and writes the library down in lib/native/preload/library.ts:
- * `preload_library.ts`; `preload_library.ts --check` writes nothing and fails where it is old.
- * Owns the flags. Expects the toolchain of `setup.py --compile`.
+ * Compiles lib/native/preload for every architecture and embeds the results in lib/native/preload/library.ts. With
+ * `--check`, it only fails if that file is out of date. Requires the toolchain of `setup.py --compile`.
+ *
+ * @module
  */
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
@@ -25,7 +26,7 @@ const flags = [
 
 export const written: string = join(folder, "library.ts");
 
-/** The text of library.ts as it should be. */
+/** Compiles the preload library and returns the expected content of library.ts. */
 export async function libraryText(): Promise<string> {
   const [x86_64, aarch64] = [await build("x86_64"), await build("aarch64")];
   return [
@@ -57,7 +58,9 @@ if (import.meta.main) {
   const text = await libraryText();
   if (!Deno.args.includes("--check")) await Deno.writeTextFile(written, text);
   else if (await Deno.readTextFile(written) !== text) {
-    await Deno.stderr.write(new TextEncoder().encode(`${written} is old: run tools/native/preload_library.ts\n`));
+    await Deno.stderr.write(
+      new TextEncoder().encode(`${written} is out of date: run tools/native/preload_library.ts\n`),
+    );
     Deno.exit(1);
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Builds lib/native/probe/probe.c into an executable that needs nothing but the kernel.
- * Owns the flags and the header of words. Must not: choose where the result goes, or use a compiler of the machine.
+ * Builds lib/native/probe/probe.c into the static executable epochd-probe, using the pinned zig toolchain.
+ *
+ * @module
  */
 import { join } from "node:path";
 import { version } from "../../lib/base/version.ts";
@@ -19,8 +20,8 @@ export type NativeTarget = typeof nativeTargets[number];
 
 export const zig: string = join(toolsDir, "zig/zig");
 const source = join(projectDir, "lib/native/probe/probe.c");
-// The processor is the oldest that Envoy's own builds run on, not the one that builds; without contraction, so that
-// doubles round as in JavaScript on both processors.
+// -mcpu=baseline targets the oldest CPU that Envoy's own builds support, instead of the build host's. -ffp-contract=off
+// makes doubles round as in JavaScript on both architectures.
 const flags = [
   "-std=c11",
   "-Os",
@@ -37,12 +38,12 @@ export async function buildNativeProbe(output: string, target: NativeTarget = na
   await compileC(zig, ["cc", "-target", target, ...flags], source, output);
 }
 
-/** With a compiler and flags of the caller's: for sanitizers. */
+/** Compiles the probe with a custom compiler and flags, for sanitizer builds. */
 export async function compileProbe(compiler: string, args: readonly string[], output: string): Promise<void> {
   await compileC(compiler, args, source, output);
 }
 
-/** Any single C file, with the words in reach. */
+/** Compiles one C file, with the generated messages.h on the include path. */
 export async function compileC(
   compiler: string,
   args: readonly string[],
@@ -52,7 +53,7 @@ export async function compileC(
   const include = `${output}.include`;
   await Deno.mkdir(include, { recursive: true });
   try {
-    await Deno.writeTextFile(join(include, "words.h"), wordsHeader());
+    await Deno.writeTextFile(join(include, "messages.h"), wordsHeader());
     const child = new Deno.Command(compiler, {
       args: [...args, "-I", include, "-o", output, input],
       env: { ZIG_GLOBAL_CACHE_DIR: join(toolsDir, "cache/zig"), ZIG_LOCAL_CACHE_DIR: join(include, "cache") },
@@ -61,7 +62,7 @@ export async function compileC(
       stderr: "piped",
     });
     const { success, code, stderr } = await child.output();
-    if (!success) throw new Error(`${compiler} ended with ${code}:\n${new TextDecoder().decode(stderr)}`);
+    if (!success) throw new Error(`${compiler} exited with ${code}:\n${new TextDecoder().decode(stderr)}`);
   } finally {
     await Deno.remove(include, { recursive: true });
   }
@@ -74,14 +75,14 @@ function wordsHeader(): string {
     DEFAULT_MAX_AGE: defaultMaxAge,
     MAX_AGE_EXPECTED: maxAgeExpected,
     PATH_MISSING: pathMissing,
-    ...Object.fromEntries(Object.entries(errorWords).map(([name, text]) => [`WORDS_${name}`, text])),
+    ...Object.fromEntries(Object.entries(errorWords).map(([name, text]) => [`MESSAGE_${name}`, text])),
   };
   const defines = Object.entries(words).map(([name, text]) => `#define ${name} ${cString(text)}\n`);
   return [...defines, `#define FUTURE_MS INT64_C(${futureMs})\n`].join("");
 }
 
 function cString(text: string): string {
-  // Of JSON's escapes, plain ASCII uses only those that C has too.
+  // For printable ASCII and newlines, a JSON string is also a valid C string literal.
   if (/[^\n\x20-\x7e]/.test(text)) throw new Error(`not plain ASCII: ${JSON.stringify(text)}`);
   return JSON.stringify(text);
 }

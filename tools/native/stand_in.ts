@@ -1,7 +1,8 @@
 /**
- * Builds lib/native/stand_in/stand_in.c into an executable that needs nothing but the kernel; run as a program, this file puts it where an epochd
- * that runs from source looks for it, and is cheap when it is there.
- * Owns the flags. Must not: use a compiler of the machine.
+ * Builds lib/native/stand_in/stand_in.c into the static executable epochd-stand-in, using the pinned zig toolchain.
+ * When run as a script, it builds the copy that epochd uses when running from source, unless that exists.
+ *
+ * @module
  */
 import { basename, dirname, join } from "node:path";
 import { existsSync } from "node:fs";
@@ -16,17 +17,17 @@ export async function buildStandIn(output: string, target: NativeTarget = native
   await compileC(zig, ["cc", "-target", target, ...flags], source, output);
 }
 
-/** With a compiler and flags of the caller's: for sanitizers. */
+/** Compiles the stand-in with a custom compiler and flags, for sanitizer builds. */
 export async function compileStandIn(compiler: string, args: readonly string[], output: string): Promise<void> {
   await compileC(compiler, args, source, output);
 }
 
-/** For an epochd that runs from source; resolves to its path. */
+/** Builds the stand-in that epochd uses when running from source, unless it exists, and returns its path. */
 export async function provideStandIn(): Promise<string> {
   const path = sourceProgram();
   if (existsSync(path)) return path;
   await Deno.mkdir(dirname(path), { recursive: true });
-  // Two may build it at once.
+  // Build in a temporary directory, because several processes may build the stand-in concurrently.
   const work = await Deno.makeTempDir({ dir: dirname(path), prefix: ".work-" });
   try {
     const built = join(work, basename(path));

@@ -1,18 +1,24 @@
-// Owns: what the first bytes of an executable say. Must not: open files, or run anything.
+/**
+ * Inspects the ELF header of an executable.
+ *
+ * @module
+ */
 
-/** e_machine of the ELF header, by the names that `Deno.build.arch` has. */
+/** ELF `e_machine` values, keyed by the architecture names of `Deno.build.arch`. */
 const MACHINES: Readonly<Record<string, number>> = { x86_64: 62, aarch64: 183 };
 
-/** The whole header of a 64-bit ELF file. */
+/** Size of a 64-bit ELF header. */
 export const ELF_HEADER_BYTES = 64;
 
-/** Text, an image, an archive: no executable of any machine. */
+/** The problem reported for a file that is neither an ELF file nor a script. */
 export const notElf = "not an ELF executable";
 
 /**
- * Why the kernel can't run this, or undefined. A script (`#!`) is taken at its word.
- * Needed before every exec: glibc's execvp hands a file of a wrong format to /bin/sh (seen on Deno 2.6.10 and 2.9.8),
- * which ends with 127 as if the file were missing.
+ * Returns the reason why the kernel cannot execute a file with this header on `arch`, or undefined if it can. Scripts
+ * (`#!`) are accepted without further checks.
+ *
+ * Call this before every exec: glibc's execvp passes a file in an unknown format to /bin/sh (seen on Deno 2.6.10 and
+ * 2.9.8), which exits with 127 as if the file were missing.
  */
 export function foreignHeader(header: Uint8Array, arch: string): string | undefined {
   if (isScript(header)) return undefined;
@@ -24,7 +30,10 @@ export function foreignHeader(header: Uint8Array, arch: string): string | undefi
   return `built for ${name}, this machine is ${arch}`;
 }
 
-/** How long a 64-bit ELF file must be at least, by where its section headers end (its last bytes); 0 where that can't be told. */
+/**
+ * Returns the minimum size in bytes of a complete ELF file with this header, which is where its section header table
+ * ends. Returns 0 unless the header is that of a little-endian 64-bit ELF file.
+ */
 export function elfSize(header: Uint8Array): number {
   if (!isElf(header) || header.length < ELF_HEADER_BYTES || header[4] !== 2 || header[5] !== 1) return 0;
   const at = Number(view(header).getBigUint64(40, true));

@@ -1,5 +1,9 @@
-// Owns: the links `current` and `previous` of a directory of slots and the record of a switch that is on trial: whatever ends a process
-// in between, the record says how to get back. Must not: decide when, or look into a slot.
+/**
+ * Manages the `current` and `previous` symlinks of the binary store. A switch is first recorded in trial.json, so that
+ * it can be rolled back even if epochd is killed halfway.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
@@ -12,29 +16,38 @@ import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
 type Links = SlotLinkTargets;
 type Name = keyof Links;
 
-/** Undefined for what is no record of a switch: nothing is undone by half of one. Throws where it is no JSON. */
+/**
+ * Parses trial.json. Returns undefined if any field is invalid, so that a partial record never causes a rollback.
+ *
+ * @throws {SyntaxError} If the text is not JSON.
+ */
 export function parseTrial(text: string): SlotTrial | undefined {
   const { digest, before, proven } = JSON.parse(text) as Partial<SlotTrial>;
   if (!areTargets(before) || !(proven === undefined || areTargets(proven)) || !isDigestOrNone(digest)) return undefined;
-  return {
-    before,
-    ...(digest === undefined ? {} : { digest }),
-    ...(proven === undefined ? {} : { proven }),
-  };
+  return { before, digest, proven };
 }
 
+/** Reads and atomically updates the symlinks that select the current and the previous stored binary. */
 export class SlotLinks {
   constructor(private readonly root: string) {}
 
-  /** A link that names no digest counts as none: nothing outside the directory is ever followed. */
+  /**
+   * Returns the digests that the symlinks point to. A target that is not a digest is ignored, so no link can lead
+   * outside the store.
+   */
   async read(): Promise<Links> {
+    const links: { current?: string; previous?: string } = {};
     const [current, previous] = await Promise.all([this.#target("current"), this.#target("previous")]);
-    return { ...(current === undefined ? {} : { current }), ...(previous === undefined ? {} : { previous }) };
+    if (current !== undefined) links.current = current;
+    if (previous !== undefined) links.previous = previous;
+    return links;
   }
 
   /**
-   * Record, `previous`, `current`: in this order, so that the record is there before anything has changed. Rejects as files do; links
-   * and the record of a trial that goes on are then as they were.
+   * Points `current` at `digest` and `previous` at the old binary. trial.json is written first, so that it exists
+   * before any link changes.
+   *
+   * @throws {Error} If a write fails. The links and any earlier trial.json are restored.
    */
   async switchTo(digest: string | undefined): Promise<SlotTrial> {
     const before = await this.read();
@@ -42,8 +55,8 @@ export class SlotLinks {
     const isOnTrial = earlier !== undefined && earlier.digest === before.current;
     const trial: SlotTrial = {
       before,
-      ...(digest === undefined ? {} : { digest }),
-      ...(isOnTrial ? { proven: earlier.proven ?? earlier.before } : {}),
+      digest,
+      proven: isOnTrial ? earlier.proven ?? earlier.before : undefined,
     };
     await this.#writeRecord(trial);
     try {
@@ -56,10 +69,14 @@ export class SlotLinks {
     return trial;
   }
 
-  /** Both as they were, unless another tool has moved `current` meanwhile. False: left as it is. */
+  /**
+   * Restores both symlinks to `to` and removes trial.json. Returns false and leaves the symlinks alone if another tool
+   * has changed `current` in the meantime.
+   */
   async goBack({ digest, before }: SlotTrial, to: Links = before): Promise<boolean> {
     const now = await this.read();
-    // Killed between the two, on the way there or back, `current` is still what it was, or again.
+    // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
+    // restored one.
     const isOurs = [digest, before.current, to.current].includes(now.current);
     if (isOurs) {
       await this.#set("current", to.current);
@@ -69,20 +86,23 @@ export class SlotLinks {
     return isOurs;
   }
 
-  /** After a kill: what had not passed its trial is not taken for proven because something else was tried after it. */
+  /**
+   * Rolls back a switch that a killed epochd left unfinished, to the last binary that passed probation. Returns the
+   * restored targets, or undefined if another tool has changed `current`.
+   */
   async mend(trial: SlotTrial): Promise<SlotLinkTargets | undefined> {
     const to = trial.proven ?? trial.before;
     return await this.goBack(trial, to) ? to : undefined;
   }
 
-  /** Of no use any more: links, and the record of the trial that was before. */
+  /** Undoes a failed switch: restores the symlinks and the trial.json that existed before it. */
   async takeBack(trial: SlotTrial, earlier: SlotTrial | undefined): Promise<boolean> {
     const isOurs = await this.goBack(trial);
     if (earlier !== undefined) await this.#writeRecord(earlier);
     return isOurs;
   }
 
-  /** Without a trial: `current` is put where it should be. */
+  /** Sets both symlinks directly, without recording a switch that could be rolled back. */
   async point(links: Links): Promise<void> {
     await this.#set("previous", links.previous);
     await this.#set("current", links.current);

@@ -1,5 +1,3 @@
-// Owns: the public keys that settings name, as base64 or as files. Must not: verify anything.
-
 import { type MinisignKey, parsePublicKey } from "../../base/minisign.ts";
 import { readOwnerWritableText } from "../files/owner_writable_file.ts";
 import { reason } from "../../base/errors.ts";
@@ -9,7 +7,11 @@ export type Keys = { readonly kind: "read"; readonly keys: readonly MinisignKey[
   readonly problem: string;
 };
 
-/** Files are read each time, so that a key may be replaced. One that can't be used makes all unusable: fewer keys are other rules. */
+/**
+ * Loads minisign public keys, each given as base64 or as a file path. Files are read on every call, so keys can be
+ * rotated. One unusable key fails the whole list, because ignoring it would silently change which signatures are
+ * accepted.
+ */
 export async function readKeys(values: readonly string[]): Promise<Keys> {
   const keys: MinisignKey[] = [];
   for (const value of values) {
@@ -19,10 +21,10 @@ export async function readKeys(values: readonly string[]): Promise<Keys> {
       continue;
     }
     const key = await readOwnerWritableText(value).then(
-      (text) => parsePublicKey(text) ?? "it holds no minisign public key",
+      (text) => parsePublicKey(text) ?? "the file contains no minisign public key",
       (error) => reason(error),
     );
-    if (typeof key === "string") return { kind: "unusable", problem: `read the public key ${value}: ${key}` };
+    if (typeof key === "string") return { kind: "unusable", problem: `cannot read the public key ${value}: ${key}` };
     keys.push(key);
   }
   return { kind: "read", keys };

@@ -1,5 +1,8 @@
-// Owns: where binaries lie as data (DIR/envoy/<sha256>/envoy), and whether another user can have put them there.
-// Must not: read content, or change anything.
+/**
+ * The on-disk layout of the binary store (`<binary_dir>/envoy/<sha256>/envoy`) and its ownership checks.
+ *
+ * @module
+ */
 
 import { join, resolve } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
@@ -14,15 +17,20 @@ export type Entry = { readonly kind: "there"; readonly info: Deno.FileInfo } | {
 const WRITABLE_BY_OTHERS = 0o022;
 const SET_ID = 0o6000;
 
+/** Returns whether `text` is a SHA-256 digest in lowercase hex. */
 export function isDigest(text: string): boolean {
   return /^[0-9a-f]{64}$/.test(text);
 }
 
+/** Builds the paths inside the binary store and checks that no other user could have written to them. */
 export class SlotFiles {
-  /** Holds slots and links. */
+  /** The directory that contains the stored binaries and the `current` and `previous` symlinks. */
   readonly root: string;
 
-  /** `inPod`: kubelet makes an emptyDir 0777; only the containers that the pod mounts it in may write there. */
+  /**
+   * @param inPod Whether epochd runs in a Kubernetes pod. kubelet creates an emptyDir with mode 0777, which is safe
+   *   because only the containers that mount it can write to it.
+   */
   constructor(directory: string, readonly uid = Deno.uid(), readonly inPod = thisTrust().inPod) {
     this.root = join(resolve(directory), "envoy");
   }
@@ -44,9 +52,12 @@ export class SlotFiles {
     return join(this.directoryOf(digest), "version");
   }
 
-  /** Why the directory can't be trusted: a user who may write on the way to it chooses what runs. */
+  /**
+   * Returns a refusal if the store's root is missing, or if another user can write to it or to a parent directory and
+   * could therefore choose which binary runs.
+   */
   async problem(): Promise<Refusal | undefined> {
-    const no = (why: string) => refusal("slots_unsafe", `use slots in ${this.root}: ${why}`);
+    const no = (why: string) => refusal("slots_unsafe", `cannot use the binary store ${this.root}: ${why}`);
     const wrong = distrust(this.root, this, "refused");
     if (wrong !== undefined) return no(wrong);
     try {
@@ -57,31 +68,31 @@ export class SlotFiles {
     return undefined;
   }
 
-  /** The slot's own directory and the file in it, never through a link. */
+  /** Checks the type, owner and mode of a stored binary's directory and of one file in it. Symlinks are refused. */
   async file(digest: string, path = this.binaryOf(digest)): Promise<Entry> {
     const no = (why: string): Entry => ({ kind: "refused", refusal: refusal("slot_unsafe", why) });
     const directory = this.directoryOf(digest);
     try {
       const info = await Deno.lstat(directory);
-      if (!info.isDirectory) return no(`use slot ${directory}: is not a directory`);
+      if (!info.isDirectory) return no(`cannot use stored binary ${directory}: is not a directory`);
       const wrong = ownerProblem(info, this) ??
         (((info.mode ?? 0) & WRITABLE_BY_OTHERS) !== 0 ? modeProblem(info.mode ?? 0) : undefined);
-      if (wrong !== undefined) return no(`use slot ${directory}: ${wrong}`);
+      if (wrong !== undefined) return no(`cannot use stored binary ${directory}: ${wrong}`);
     } catch (error) {
       const name = isMissing(error) ? "slot_unknown" : "slot_unsafe";
-      return { kind: "refused", refusal: refusal(name, `use slot ${directory}: ${reason(error)}`) };
+      return { kind: "refused", refusal: refusal(name, `cannot use stored binary ${directory}: ${reason(error)}`) };
     }
     try {
       const info = await Deno.lstat(path);
       const mode = info.mode ?? 0;
-      if (!info.isFile) return no(`use ${path}: is not a regular file`);
+      if (!info.isFile) return no(`cannot use ${path}: is not a regular file`);
       const wrong = ownerProblem(info, this) ??
         ((mode & WRITABLE_BY_OTHERS) !== 0 ? modeProblem(mode) : undefined) ??
         ((mode & SET_ID) !== 0 ? `has mode ${octal(mode)}: expected one without setuid and setgid` : undefined);
-      return wrong === undefined ? { kind: "there", info } : no(`use ${path}: ${wrong}`);
+      return wrong === undefined ? { kind: "there", info } : no(`cannot use ${path}: ${wrong}`);
     } catch (error) {
-      if (!isMissing(error)) return no(`use ${path}: ${reason(error)}`);
-      return { kind: "refused", refusal: refusal("slot_unknown", `use ${path}: ${reason(error)}`) };
+      if (!isMissing(error)) return no(`cannot use ${path}: ${reason(error)}`);
+      return { kind: "refused", refusal: refusal("slot_unknown", `cannot use ${path}: ${reason(error)}`) };
     }
   }
 }

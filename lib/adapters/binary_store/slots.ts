@@ -1,5 +1,8 @@
-// Owns: a directory of binaries by digest: which one runs, that it may run, taking in, listing and pruning.
-// Must not: run any, or decide when to switch.
+/**
+ * The binary store: a directory of pushed Envoy binaries, each stored under its SHA-256 digest.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -36,23 +39,28 @@ export const MAX_BINARY_BYTES = 1_073_741_824;
 export interface SlotRules {
   readonly publicKeys: readonly string[];
   readonly maxBytes: number;
-  /** What was installed (`envoy_path`). */
+  /** Path of the installed Envoy (`envoy_path`), which runs when no stored binary is selected. */
   readonly installed: string;
 }
 
-/** Kept beside the current, the previous and the running ones. */
+/** Pruning keeps this many of the newest stored binaries, in addition to the current, previous and running ones. */
 const KEPT = 3;
-/** Another supervisor holds it for moments at its start, and for as long as it has a switch on trial. */
+/**
+ * Timeout for the store's lock. Another supervisor holds it briefly at startup, and while a new binary is on probation.
+ */
 const LOCK_MS = 500;
 const oldPrefix = ".old-";
 const temporaryName = /^(current|previous|trial\.json)\.[0-9a-f]{8}\.tmp$/;
 const BUFFER = 262_144;
-/** A write in the same tick of the kernel's clock leaves mtime as it is. */
+/**
+ * The mtime of a file modified this recently is not trusted: a second write in the same kernel tick would not change
+ * it.
+ */
 const RACY_MS = 100;
 
-/** By a service's settings; undefined where it has no slots. */
+/** Creates the binary store for a service, or returns undefined if `binary_dir` is not set. */
 export function slotsOf(config: {
-  readonly binaryDir?: string | undefined;
+  readonly binaryDir?: string;
   readonly binaryPublicKeys: readonly string[];
   readonly envoyPath: string;
 }): BinarySlots | undefined {
@@ -62,11 +70,14 @@ export function slotsOf(config: {
     : new BinarySlots(binaryDir, () => ({ publicKeys, maxBytes: MAX_BINARY_BYTES, installed }));
 }
 
+/** Receives, verifies, lists and prunes stored Envoy binaries, and switches the symlink that selects one. */
 export class BinarySlots implements Slots {
   readonly #files: SlotFiles;
   readonly #links: SlotLinks;
   readonly #lock: FileLock;
-  /** By digest: the file's stat and the keys that it was found good with. */
+  /**
+   * Cache of successful verifications: maps a digest to the file's stat and the ids of the public keys that were used.
+   */
   readonly #good = new Map<string, string>();
 
   constructor(readonly directory: string, private readonly rules: () => SlotRules, files = new SlotFiles(directory)) {
@@ -75,23 +86,26 @@ export class BinarySlots implements Slots {
     this.#lock = new FileLock(join(this.#files.root, ".lock"));
   }
 
-  /** Makes the directory where there is none, and mends what a killed process has left. */
+  /**
+   * Creates the store's directory if needed and cleans up after a killed supervisor. Returns a log line for each
+   * repair.
+   */
   async prepare(): Promise<{ readonly problem: string } | { readonly mended: readonly string[] }> {
     const { root } = this.#files;
     try {
       await Deno.mkdir(root, { recursive: true, mode: 0o755 });
     } catch (error) {
-      if (!(error instanceof Deno.errors.AlreadyExists)) return { problem: `make ${root}: ${reason(error)}` };
+      if (!(error instanceof Deno.errors.AlreadyExists)) return { problem: `cannot create ${root}: ${reason(error)}` };
     }
     const unsafe = await this.#files.problem();
     if (unsafe !== undefined) return { problem: unsafe.detail };
     try {
-      // A living supervisor of the same directory is in the middle of a switch, whose files are no remains; or this user may only read,
-      // and another tool fills the slots.
+      // Repair nothing without the lock. Either another supervisor is switching binaries and still needs its temporary
+      // files, or this user has read-only access and another tool fills the store.
       if (await this.take() !== undefined) return { mended: [] };
       return { mended: await this.#mend() };
     } catch (error) {
-      return { problem: `use slots in ${root}: ${reason(error)}` };
+      return { problem: `cannot use the binary store ${root}: ${reason(error)}` };
     } finally {
       this.#lock.release();
     }
@@ -102,7 +116,9 @@ export class BinarySlots implements Slots {
     if (current === undefined) {
       const strange = await Deno.lstat(join(this.#files.root, "current")).then(() => true, () => false);
       if (!strange) return { kind: "found", path: installed };
-      const detail = `${join(this.#files.root, "current")} does not name a slot: expected a link to a sha256`;
+      const detail = `${
+        join(this.#files.root, "current")
+      } does not point to a stored binary: expected a link to a sha256`;
       return { kind: "refused", refusal: refusal("slot_unsafe", detail) };
     }
     const wrong = await this.verify(current);
@@ -111,7 +127,7 @@ export class BinarySlots implements Slots {
       : { kind: "refused", refusal: wrong };
   }
 
-  /** Where a change of what runs would show. */
+  /** Path of the selected binary through the `current` symlink. Watch this path to detect a switch. */
   get currentPath(): string {
     return join(this.#files.root, "current", "envoy");
   }
@@ -120,13 +136,16 @@ export class BinarySlots implements Slots {
     return digest === undefined ? this.rules().installed : this.#files.binaryOf(digest);
   }
 
-  /** The slot that this path is the binary of; undefined where it is none. */
+  /** Returns the digest of the stored binary at `path`, or undefined if the path is not in the store. */
   digestOf(path: string): string | undefined {
     const digest = path.split("/").at(-2) ?? "";
     return isDigest(digest) && this.#files.binaryOf(digest) === path ? digest : undefined;
   }
 
-  /** Place, owner, modes, digest and signature; read again only when its stat changed. */
+  /**
+   * Verifies the location, owner, mode, digest and signature of a stored binary. The content is read again only if the
+   * file's stat or the public keys have changed.
+   */
   async verify(digest: string): Promise<Refusal | undefined> {
     const unsafe = await this.#files.problem();
     if (unsafe !== undefined) return unsafe;
@@ -137,7 +156,7 @@ export class BinarySlots implements Slots {
     const good = `${statKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
     if (this.#good.get(digest) === good) return undefined;
     const wrong = await this.#verifyContent(digest, keys.keys).catch((error) =>
-      refusal("slot_unsafe", `read ${this.#files.binaryOf(digest)}: ${reason(error)}`)
+      refusal("slot_unsafe", `cannot read ${this.#files.binaryOf(digest)}: ${reason(error)}`)
     );
     const isRacy = Math.abs(Date.now() - (entry.info.mtime?.getTime() ?? Infinity)) < RACY_MS;
     if (wrong === undefined && !isRacy) this.#good.set(digest, good);
@@ -181,7 +200,7 @@ export class BinarySlots implements Slots {
     const { path } = this.#lock;
     return await this.#lock.take(LOCK_MS).then(
       (taken) => taken ? undefined : `another supervisor holds ${path}`,
-      (error) => `open ${path}: ${reason(error)}`,
+      (error) => `cannot open ${path}: ${reason(error)}`,
     );
   }
 
@@ -210,10 +229,7 @@ export class BinarySlots implements Slots {
     const digest = this.digestOf(path);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
-    const links: SlotLinkTargets = {
-      ...(digest === undefined ? {} : { current: digest }),
-      ...(previous === undefined ? {} : { previous }),
-    };
+    const links: SlotLinkTargets = { current: digest, previous };
     return await this.#links.point(links).then(() => undefined, reason);
   }
 
@@ -228,7 +244,7 @@ export class BinarySlots implements Slots {
       const binary = this.#files.binaryOf(digest);
       slots.push({
         digest,
-        ...(version === "" ? {} : { version: version.trim().slice(0, 100) }),
+        version: version === "" ? undefined : version.trim().slice(0, 100),
         sizeBytes: entry.info.size,
         atMs: entry.info.mtime?.getTime() ?? 0,
         current: digest === current,
@@ -240,7 +256,11 @@ export class BinarySlots implements Slots {
     return slots.sort((one, other) => other.atMs - one.atMs);
   }
 
-  /** `running`: paths of executables that epochs run, or may be started from again. */
+  /**
+   * Deletes old stored binaries.
+   *
+   * @param running Paths of binaries that an epoch is running or may be restarted from. These are kept.
+   */
   async prune(running: readonly string[]): Promise<void> {
     const { current, previous } = await this.#links.read();
     const record = await this.#links.readRecord();
@@ -250,7 +270,7 @@ export class BinarySlots implements Slots {
     const slots = await this.list(undefined);
     for (const { digest } of slots.slice(KEPT)) {
       if (kept.has(digest) || running.includes(this.#files.binaryOf(digest))) continue;
-      // Whole or gone: half a slot under its digest would be one that does not keep its word.
+      // Rename before deleting, so that a partly deleted binary never appears under its digest.
       const aside = join(this.#files.root, `${oldPrefix}${crypto.randomUUID()}`);
       await Deno.rename(this.#files.directoryOf(digest), aside).catch(() => {});
       await discard(aside);
@@ -265,27 +285,27 @@ export class BinarySlots implements Slots {
       const isLeft = name.startsWith(incomingPrefix) || name.startsWith(oldPrefix) || temporaryName.test(name);
       if (!isLeft) continue;
       await discard(join(root, name));
-      mended.push(`removed ${name}, which a push that did not end has left`);
+      mended.push(`removed ${name}, left over from an interrupted push`);
     }
     const trial = await this.#links.readRecord();
     const back = trial === undefined ? undefined : await this.#links.mend(trial);
     if (trial !== undefined && back !== undefined) {
       const to = back.current ?? this.rules().installed;
-      mended.push(`went back to ${to}: ${trial.digest ?? this.rules().installed} had not passed its trial`);
+      mended.push(`rolled back to ${to}: ${trial.digest ?? this.rules().installed} had not passed probation`);
     }
     const { current, previous } = await this.#links.read();
     const wrong = current === undefined ? undefined : await this.verify(current);
     if (current !== undefined && wrong !== undefined) {
       const isGood = previous !== undefined && await this.verify(previous) === undefined;
       const next = isGood ? previous : undefined;
-      await this.#links.point(next === undefined ? {} : { current: next });
+      await this.#links.point({ current: next });
       mended.push(`current is now ${next ?? this.rules().installed} instead of ${current}: ${wrong.detail}`);
       return mended;
     }
     const entry = previous === undefined ? undefined : await this.#files.file(previous);
     if (entry?.kind === "refused" && entry.refusal.name === "slot_unknown") {
-      await this.#links.point(current === undefined ? {} : { current });
-      mended.push(`removed the link previous: ${entry.refusal.detail}`);
+      await this.#links.point({ current });
+      mended.push(`removed the "previous" symlink: ${entry.refusal.detail}`);
     }
     return mended;
   }
@@ -295,7 +315,7 @@ export class BinarySlots implements Slots {
     try {
       for await (const { name } of Deno.readDir(this.#files.root)) if (isDigest(name)) names.push(name);
     } catch {
-      // Removed meanwhile: there is none.
+      // The store's directory has been removed, so there are no stored binaries.
     }
     return names;
   }
@@ -317,7 +337,10 @@ export class BinarySlots implements Slots {
     }
     const found = sha256.digest("hex");
     if (found !== digest) {
-      return refusal("digest_differs", `${path} has sha256 ${found}: expected the one in its path, is it whole?`);
+      return refusal(
+        "digest_differs",
+        `${path} has sha256 ${found}: expected the digest in its path; the file may be truncated`,
+      );
     }
     if (blake2b === undefined) return undefined;
     const signature = this.#files.signatureOf(digest);

@@ -1,5 +1,8 @@
-// Owns: taking in the bytes of a pushed binary: bounded, whole, with the right digest and signature, or nothing is left of it.
-// Must not: run it, or give it a name under which it could be run by others.
+/**
+ * Receives a pushed Envoy binary into a private directory and checks its size, digest and signature.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { statfs } from "node:fs/promises";
@@ -12,7 +15,7 @@ import { syncDirectory } from "../../base/sync_directory.ts";
 
 export interface UploadRules {
   readonly maxBytes: number;
-  /** With any, what is not signed by one of them is refused. */
+  /** Trusted public keys. If the list is not empty, a binary must be signed by one of them. */
   readonly keys: readonly MinisignKey[];
 }
 
@@ -20,13 +23,16 @@ export type Received =
   | { readonly kind: "received"; readonly directory: string; readonly digest: string; readonly signed: boolean }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-/** Of a directory that is not a slot yet. */
+/** Name prefix of an upload's temporary directory, until the binary is moved into the store. */
 export const incomingPrefix = ".incoming-";
-/** More is no signature file. */
+/** Size limit for a minisign signature file. */
 export const MOST_SIGNATURE_BYTES = 4_096;
-/** For links, the record, and other tools that write there. */
+/** Disk space that an upload must leave free for the symlinks, trial.json and other tools that write to the store. */
 const SPARE_BYTES = 1_048_576;
 
+/**
+ * Writes an upload to a new temporary directory under `root` and verifies it. A refused upload leaves no files behind.
+ */
 export async function receive(root: string, upload: Upload, rules: UploadRules): Promise<Received> {
   const directory = join(root, `${incomingPrefix}${crypto.randomUUID()}`);
   try {
@@ -45,6 +51,7 @@ export async function receive(root: string, upload: Upload, rules: UploadRules):
   }
 }
 
+/** Removes a directory recursively and ignores errors. */
 export async function discard(directory: string): Promise<undefined> {
   await Deno.remove(directory, { recursive: true }).catch(() => {});
 }
@@ -60,7 +67,7 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
     for (;;) {
       const next = await pieces.next().catch((error) => ({ broken: reason(error) }));
       if ("broken" in next) {
-        return refused(refusal("upload_broken", `receive the binary: ${next.broken} after ${bytes} bytes`));
+        return refused(refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`));
       }
       if (next.done) break;
       const piece: Uint8Array = next.value;
@@ -74,14 +81,16 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
     }
     if (upload.sizeBytes !== undefined && bytes !== upload.sizeBytes) {
       const got = bytes > upload.sizeBytes ? "more" : String(bytes);
-      return refused(refusal("size_differs", `receive the binary: ${got} bytes came, expected ${upload.sizeBytes}`));
+      return refused(
+        refusal("size_differs", `cannot receive the binary: got ${got} bytes, expected ${upload.sizeBytes}`),
+      );
     }
-    if (bytes === 0) return refused(refusal("size_differs", "receive the binary: it is empty"));
+    if (bytes === 0) return refused(refusal("size_differs", "cannot receive the binary: it is empty"));
     await file.sync();
   }
   const digest = sha256.digest("hex");
   if (upload.sha256 !== undefined && digest !== upload.sha256) {
-    const detail = `receive the binary: its sha256 is ${digest}, expected ${upload.sha256}`;
+    const detail = `cannot receive the binary: its sha256 is ${digest}, expected ${upload.sha256}`;
     return refused(refusal("digest_differs", detail));
   }
   const wrong = await checkSignature(upload.signature, rules.keys, {
@@ -91,13 +100,18 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
   }, "the pushed binary");
   if (wrong !== undefined) return refused(wrong);
   if (upload.signature !== undefined) await writeWhole(join(directory, "envoy.minisig"), upload.signature);
-  // By its descriptor's name alone until now; from here on it may be run, which is asked for next.
+  // Make the file executable only now that it is verified. The preflight runs it next.
   await Deno.chmod(path, 0o755);
   await syncDirectory(directory);
   return { kind: "received", directory, digest, signed: upload.signature !== undefined && rules.keys.length > 0 };
 }
 
-/** Without keys nothing is said about a signature: it is kept for a supervisor that has keys. */
+/**
+ * Returns a refusal if the minisign signature `text` is missing or was not made by one of `keys`. If `keys` is empty,
+ * nothing is checked.
+ *
+ * @param subject Names the signed file in the refusal.
+ */
 export async function checkSignature(
   text: string | undefined,
   keys: readonly MinisignKey[],
@@ -107,15 +121,20 @@ export async function checkSignature(
   if (keys.length === 0) return undefined;
   if (text === undefined) {
     const ids = keys.map(({ id }) => id).join(", ");
-    return refusal("signature_missing", `${what} has no signature, binary_public_keys wants one by ${ids}`);
+    return refusal("signature_missing", `${what} has no signature, but binary_public_keys requires one by ${ids}`);
   }
   const signature = parseSignature(text);
   const why = signature === undefined
-    ? "is no minisign signature"
+    ? "is not a minisign signature"
     : await verifySignature(signature, keys, signed).catch((error) => reason(error));
   return why === undefined ? undefined : refusal("signature_invalid", `the signature of ${what} ${why}`);
 }
 
+/**
+ * Creates a text file with mode 0644 and syncs it to disk.
+ *
+ * @throws {Error} If the file already exists or cannot be written.
+ */
 export async function writeWhole(path: string, text: string): Promise<void> {
   using file = await Deno.open(path, { write: true, createNew: true, mode: 0o600 });
   const bytes = new TextEncoder().encode(text);
@@ -129,7 +148,9 @@ function tooLarge(bytes: number, { maxBytes }: UploadRules): Refusal | undefined
   return refusal("binary_too_large", `the binary has ${bytes} bytes or more, the limit is ${maxBytes}`);
 }
 
-/** Else it would be taken in, and refused wherever it is read again. */
+/**
+ * Refuses an oversized signature at upload time. Otherwise it would be stored and then fail every later verification.
+ */
 function signatureTooLarge(text = ""): Refusal | undefined {
   const { length } = new TextEncoder().encode(text);
   if (length <= MOST_SIGNATURE_BYTES) return undefined;
@@ -140,14 +161,17 @@ function signatureTooLarge(text = ""): Refusal | undefined {
 async function noRoom(root: string, bytes: number): Promise<Refusal | undefined> {
   const free = await statfs(root).then(({ bavail, bsize }) => Number(bavail) * Number(bsize), () => undefined);
   if (free === undefined || free >= bytes + SPARE_BYTES) return undefined;
-  return refusal("disk_full", `the binary has ${bytes} bytes, ${root} has ${free} free`);
+  return refusal("disk_full", `the binary has ${bytes} bytes, but ${root} has only ${free} free`);
 }
 
-/** An errno by its number, since texts differ by locale and runtime. */
+/**
+ * Converts a write error into a refusal. A full disk is detected by errno (ENOSPC, EDQUOT, EFBIG), because error texts
+ * vary by locale and runtime.
+ */
 export function writeRefusal(path: string, error: unknown): Refusal {
   const errno = errnoOf(error);
   const isFull = errno === 28 || errno === 122 || errno === 27;
-  return refusal(isFull ? "disk_full" : "slots_unwritable", `write ${path}: ${reason(error)}`);
+  return refusal(isFull ? "disk_full" : "slots_unwritable", `cannot write ${path}: ${reason(error)}`);
 }
 
 function refused(why: Refusal): Received {

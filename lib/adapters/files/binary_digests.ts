@@ -1,4 +1,8 @@
-// Owns: telling equal from other content of Envoy's binaries, as cheaply as 107 MB allow. Must not: run them, or watch them.
+/**
+ * Detects whether two Envoy binaries have the same content, hashing the 107 MB files as rarely as possible.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { sha256, statKey } from "../../base/content.ts";
@@ -10,43 +14,53 @@ export type Look =
   | { readonly kind: "usable"; readonly digest: string }
   | { readonly kind: "unusable"; readonly why: "missing" | "not_executable" | "unreadable"; readonly problem: string };
 
-/** One content that was seen, whatever files have had it. */
+/** One distinct binary content, with the stats of all files that were found to contain it. */
 interface Known {
   readonly digest: string;
   readonly size: number;
   readonly stats: Set<string>;
   sha256?: string;
-  /** Keeps the content readable until it must be hashed, even when its file is replaced. */
+  /** An open descriptor that keeps the content readable until it is hashed, even if the file is replaced. */
   held?: Deno.FsFile;
 }
 
-/** Contents that are remembered; a forgotten one that returns gets another name. */
+/** Maximum number of remembered binaries. One that is evicted and then seen again may get a different digest. */
 const MAX_KNOWN = 32;
 
-/** By stat, for all services of this process: they mostly run one executable, and forty hashes of it would keep everything waiting. */
+/**
+ * SHA-256 hashes by file stat, shared by all services in this process. Services usually run the same binary, and
+ * hashing it forty times would delay everything else.
+ */
 const hashes = new Map<string, Promise<string>>();
 
-/** A write in the same tick of the kernel's clock leaves mtime as it is; a tick has up to 10 ms. */
+/**
+ * The mtime of a file modified this recently is not trusted: a second write in the same kernel tick (up to 10 ms) would
+ * not change it.
+ */
 const RACY_MS = 100;
 
 /**
- * Digests of binaries, by name: equal content always gets the name that it had first in this process. The first content is named by
- * its file's stat and hashed only when another file of its size shows up, so that a start never waits for a hash (70 to 250 ms).
+ * Assigns each Envoy binary a digest that is equal for equal content, for the lifetime of this process. Hashing takes
+ * 70 to 250 ms, so the digest of the first binary is derived from its stat and startup does not wait. That binary is
+ * hashed later, or when another file of the same size appears.
  */
 export class BinaryDigests {
   readonly #known: Known[] = [];
   readonly #queue = new TaskQueue();
-  /** Files hashed so far. */
+  /** Number of files hashed so far. */
   hashed = 0;
 
   constructor(private readonly wallMs: () => number = Date.now) {}
 
-  /** Looks at the file now; calls wait for each other, so that no content is hashed twice. */
+  /**
+   * Checks that `path` is a complete executable and returns its digest. Calls are serialized, so no content is hashed
+   * twice.
+   */
   look(path: string): Promise<Look> {
     return this.#queue.run(() => this.#lookNow(path));
   }
 
-  /** Whether the file is, by its stat alone, the one that this digest names. */
+  /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
   isStill(path: string, digest: string): boolean {
     try {
       return this.#byStat(statKey(Deno.statSync(path)))?.digest === digest;
@@ -56,14 +70,15 @@ export class BinaryDigests {
   }
 
   /**
-   * Hashes what is held only, when there is time. Until then bytes that are written over in place look like a touch; the kernel
-   * refuses that (ETXTBSY) as long as an Envoy runs them.
+   * Hashes the binaries that so far are identified only by their stat. Call it when epochd is idle. Until then,
+   * overwriting such a binary in place looks like a `touch`, but the kernel refuses that write (ETXTBSY) while an Envoy
+   * runs the binary.
    */
   settle(): Promise<void> {
     return this.#queue.run(() => this.#hashAllHeld());
   }
 
-  /** The sha256 of what has this name, once it is known; else the name itself. */
+  /** Returns the SHA-256 of the binary with this digest, or the digest itself if the binary has not been hashed yet. */
   sha256Of(digest: string): string {
     return this.#known.find((content) => content.digest === digest)?.sha256 ?? digest;
   }
@@ -74,7 +89,7 @@ export class BinaryDigests {
 
   async #lookNow(path: string): Promise<Look> {
     const unusable = (why: "missing" | "not_executable" | "unreadable", text: string): Look => {
-      return { kind: "unusable", why, problem: `use ${path} as Envoy's binary: ${text}` };
+      return { kind: "unusable", why, problem: `cannot use ${path} as Envoy's binary: ${text}` };
     };
     let file: Deno.FsFile | undefined;
     try {
@@ -93,7 +108,7 @@ export class BinaryDigests {
       const whole = elfSize(header.subarray(0, await file.read(header) ?? 0));
       if (opened.size === 0) return unusable("not_executable", "is empty");
       if (opened.size < whole) {
-        return unusable("not_executable", `is cut short: ${opened.size} of at least ${whole} bytes`);
+        return unusable("not_executable", `is truncated: ${opened.size} of at least ${whole} bytes`);
       }
       const content = await this.#contentOf(file, opened);
       if (content.held === file) file = undefined;
@@ -123,7 +138,10 @@ export class BinaryDigests {
     return await this.#remember({ digest, size: info.size, stats, sha256: digest });
   }
 
-  /** Of all contents at most the newest is held open: a replaced binary would keep its disk space. */
+  /**
+   * Adds a binary to the cache. Older ones are hashed and closed first, because an open descriptor keeps a replaced
+   * binary's disk space in use.
+   */
   async #remember(content: Known): Promise<Known> {
     await this.#hashAllHeld();
     this.#known.push(content);
@@ -139,7 +157,10 @@ export class BinaryDigests {
     for (const content of this.#known) if (content.held !== undefined) content.sha256 = await this.#hashHeld(content);
   }
 
-  /** The held content's sha256; where it can't be read any more, its name, which is no other's. */
+  /**
+   * Hashes and closes a binary that is held open. If it cannot be read, returns its stat-based digest, which matches no
+   * other binary.
+   */
   async #hashHeld(content: Known): Promise<string> {
     if (content.held === undefined) return content.digest;
     try {
@@ -172,7 +193,7 @@ export class BinaryDigests {
   async #hashNow(file: Deno.FsFile): Promise<string> {
     await file.seek(0, Deno.SeekMode.Start);
     const hash = createHash("sha256");
-    // Small enough that signals and timers are never kept waiting for a millisecond.
+    // Hash in small chunks, so that signals and timers are delayed by less than a millisecond.
     const buffer = new Uint8Array(262_144);
     for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {
       hash.update(buffer.subarray(0, count));

@@ -1,4 +1,8 @@
-// Owns: noticing that a file's content changed. Must not: judge content, or debounce.
+/**
+ * Detects changes to a file's content with inotify, and polls as a fallback.
+ *
+ * @module
+ */
 
 import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
@@ -9,18 +13,18 @@ import { isMountPoint } from "../system/mounts.ts";
 import { sameDirectories, type WatchPoints, watchPoints } from "./watch_points.ts";
 import { reason } from "../../base/errors.ts";
 
-/** How one kind of file is looked at. */
+/** Strategy for reading one kind of watched file: a small configuration file or a large binary. */
 interface Subject {
   look(path: string): Promise<Content>;
-  /** Read again at every event, or only when its stat changed (large files). */
+  /** If true, the file is read after every inotify event. If false, it is read only when its stat has changed. */
   readonly readAtEvents: boolean;
-  /** Written over seconds: looked at only when its stat rests. */
+  /** If true, writing the file may take seconds, so it is read only after its stat has stopped changing. */
   readonly settles: boolean;
-  /** Work that can wait until nothing happens. */
+  /** Runs deferred work. Called when a poll finds the file unchanged. */
   idle?(): Promise<void>;
 }
 
-/** Small enough to be read at each event: two writes in one tick of the kernel's clock leave the same stat. */
+/** Small files are read after every event, because two writes in the same kernel tick can leave the stat unchanged. */
 const smallFile: Subject = {
   readAtEvents: true,
   settles: false,
@@ -46,11 +50,14 @@ function largeFile(binaries: BinaryDigests): Subject {
 export const FILE_POLL_MS = 10_000;
 
 export interface ContentWatchOptions {
-  /** Stands in for the path where that is not there. */
+  /** Path to read instead while the watched path does not exist. */
   readonly fallback?: string;
-  /** What is watched is a binary, told apart by these digests. */
+  /** Set this if the watched file is an Envoy binary. Its content is then identified through this digest cache. */
   readonly binaries?: BinaryDigests;
-  /** Period of looking without events: the safety net (network file systems), and the only way while the watch is lost. */
+  /**
+   * Poll interval. Polling catches changes that inotify misses (network file systems), and is the only detection while
+   * the inotify watch cannot be set up.
+   */
   readonly pollMs?: number;
   readonly settleMs?: number;
   readonly hearOf?: typeof hearOf;
@@ -58,9 +65,13 @@ export interface ContentWatchOptions {
 
 type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "fallback">>;
 
-/** `last`: the last that was heard of the path since the report before, if anything was. */
+/**
+ * Receives a watched file's new content. `lastChange` is the latest inotify event for the path since the previous call,
+ * if any.
+ */
 export type Report = (content: Content, last?: Change) => void;
 
+/** Watches files. Each watch reports the file's digest once at the start and again whenever the content changes. */
 export class ContentWatch implements WatchedContent {
   readonly #subject: Subject;
   readonly #settings: WatchSettings;
@@ -94,7 +105,7 @@ class OneWatch {
   #mode: WatchMode | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #running = false;
-  /** What to do when the look under way is over. */
+  /** The reason for another check, queued while the current check is running. */
   #again: "event" | "poll" | undefined;
   #lastStat = "";
   #reported: Content | undefined;
@@ -119,7 +130,9 @@ class OneWatch {
     this.#watcher = undefined;
   }
 
-  /** The first that is there; else the last, whose absence is told. */
+  /**
+   * Returns the first watched path that exists. If none does, returns the last one, which is then reported as missing.
+   */
   #path(): string {
     return this.paths.find((path) => exists(path)) ?? this.paths.at(-1)!;
   }
@@ -135,7 +148,10 @@ class OneWatch {
     }, this.options.pollMs);
   }
 
-  /** One look at a time: a file system that hangs costs one look, and what comes meanwhile is one more after it. */
+  /**
+   * Checks the file, one check at a time. Requests that arrive during a check are merged into one more check, so they
+   * do not pile up on a hung file system.
+   */
   async #wake(why: "event" | "poll"): Promise<void> {
     if (this.#running) {
       if (this.#again !== "event") this.#again = why;
@@ -153,7 +169,7 @@ class OneWatch {
     }
   }
 
-  /** Puts the watch where the path leads now. */
+  /** Resolves the path's symlinks again and moves the inotify watches to the directories that it now passes through. */
   async #follow(): Promise<void> {
     const points = await this.#walk();
     if (this.#closed) return;
@@ -170,14 +186,14 @@ class OneWatch {
       });
       const mounted = mountedOf(points.paths);
       if (mounted === undefined) this.#setMode("events", [...points.directories.keys()].join(", "));
-      else this.#setMode("mount", `${mounted} is a mount of its own; mount its directory instead`);
-      // Between the walk and the watch the way may have changed.
+      else this.#setMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
+      // A symlink may have changed between resolving the path and adding the watch, so check again.
       this.#again = "event";
     } catch (error) {
       this.#watcher = undefined;
-      // kubelet removes the old directory of a ConfigMap, also between the walk and the watch.
+      // kubelet may have removed a ConfigMap's old directory after the path was resolved. In that case, retry.
       if (!sameDirectories(points, await this.#walk())) this.#again = "event";
-      else this.#setMode("polling", `watch ${[...points.directories.keys()].join(", ")}: ${reason(error)}`);
+      else this.#setMode("polling", `cannot watch ${[...points.directories.keys()].join(", ")}: ${reason(error)}`);
     }
     old?.close();
   }
@@ -197,22 +213,23 @@ class OneWatch {
       return;
     }
     if (this.subject.settles && this.#reported !== undefined && stat !== await this.#statAfterRest()) {
-      // Still being written.
+      // The file is still being written.
       this.#again = "event";
       return;
     }
     const moves = this.#moves;
     let content = await this.subject.look(this.#path());
     if (content.kind === "unusable" && this.#reported?.kind === "usable") {
-      // An editor truncates before it writes, and some unlink before they rename: no news until it lasts.
+      // Editors truncate or unlink a file before they write it. Report an unusable file only if it stays unusable.
       await this.#rest();
       content = await this.subject.look(this.#path());
     }
     if (this.#closed) return;
-    // The look may have been quicker than the news of what it found, or have found what is gone: the news of a move brings another look.
+    // Process pending inotify events, because the file may have been replaced during the read. If so, discard this
+    // result: the move event triggers another check.
     hearNow();
     if (this.#moves !== moves) return;
-    // Of before the look: what changed during it is found by the next.
+    // Store the stat from before the read, so that the next check detects a change made during the read.
     this.#lastStat = stat;
     if (this.#reported !== undefined && sameContent(content, this.#reported)) return;
     this.#reported = content;
@@ -261,7 +278,10 @@ function merged(all: readonly WatchPoints[]): WatchPoints {
   };
 }
 
-/** A single file that is bind-mounted (subPath, docker -v FILE:FILE) stays the file that it was, whatever takes its place outside. */
+/**
+ * Returns the first path that is itself a mount point. A bind-mounted file (subPath, `docker -v FILE:FILE`) keeps its
+ * old content when the file is replaced outside the container.
+ */
 function mountedOf(paths: ReadonlySet<string>): string | undefined {
   return [...paths].find((path) => isMountPoint(path));
 }

@@ -1,11 +1,12 @@
-// Owns: telling builds of one executable apart by a glance, across file systems, without reading 107 MB.
-// Must not: be taken for a digest: it does not notice bytes that are changed by hand in the middle of a file.
-
 import { createHash } from "node:crypto";
 
 const GLANCE = 65_536;
 
-/** Size, headers, and the end with its section headers and symbols, which differ in every build; undefined where it can't be read. */
+/**
+ * Returns a cheap fingerprint that distinguishes builds of an executable, or undefined if the file cannot be read. It
+ * hashes the size and the first and last 64 KiB, which contain the headers and symbols and differ in every build. It is
+ * not a digest: edits in the middle of the file go unnoticed.
+ */
 export async function fingerprint(path: string): Promise<string | undefined> {
   try {
     using file = await Deno.open(path);

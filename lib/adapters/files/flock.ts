@@ -1,8 +1,9 @@
-// Owns: one flock(2) lock file with bounded waits, shared with other programs. Must not: hold it longer than it is asked to.
-
 import { TaskQueue } from "../../base/task_queue.ts";
 
-/** `tryLock` came with Deno 2.7; on 2.6.10 a waiting lock can't be cancelled, so one that comes too late is let go at once. */
+/**
+ * `FsFile.tryLock` was added in Deno 2.7. On 2.6.10 a pending `lock()` cannot be cancelled, so a lock granted after the
+ * timeout is released immediately.
+ */
 interface TryLock {
   tryLock(exclusive: boolean): Promise<boolean>;
 }
@@ -10,21 +11,24 @@ interface TryLock {
 const RETRY_MS = 20;
 
 export interface FileLockOptions {
-  /** Shared: many at once, but none beside an exclusive one. So questions whether it is held do not disturb each other. */
+  /**
+   * Take a shared lock instead of an exclusive one. Lets several processes probe the lock without blocking each other.
+   */
   readonly shared?: boolean;
-  /** Whether this runtime can ask without waiting; for tests. */
+  /** Overrides the detection of `FsFile.tryLock`. For tests. */
   readonly canTry?: boolean;
 }
 
+/** A flock(2) lock on a file that is shared with other processes, acquired with a timeout. */
 export class FileLock {
   readonly #exclusive: boolean;
-  /** Whether it can be asked for without waiting. */
+  /** Whether the runtime has the non-blocking `FsFile.tryLock`. */
   readonly canTry: boolean;
   #held: Deno.FsFile | undefined;
-  /** Counts releases: an attempt that has waited since before a release waits in vain. */
+  /** Number of `release()` calls. An acquisition that started before the latest release is cancelled. */
   #releases = 0;
   readonly #queue = new TaskQueue();
-  /** A lock that was waited for in vain and is still under way (2.6.10): the next attempt takes it over. */
+  /** A `lock()` call that timed out but is still pending (Deno 2.6.10). The next acquisition reuses it. */
   #late: { readonly file: Deno.FsFile; readonly granted: Promise<boolean> } | undefined;
 
   constructor(readonly path: string, options: FileLockOptions = {}) {
@@ -36,17 +40,22 @@ export class FileLock {
     return this.#held !== undefined;
   }
 
-  /** True when it is ours. Rejects when the file can't be opened. One after the other: a file of our own would be no less in the way. */
+  /**
+   * Acquires the lock. Returns false if it is still held elsewhere after `timeoutMs`. Calls are serialized, because two
+   * descriptors in this process would block each other.
+   *
+   * @throws {Error} If the lock file cannot be opened.
+   */
   take(waitMs: number): Promise<boolean> {
     const deadline = performance.now() + waitMs;
     const releases = this.#releases;
     return this.#queue.run(() => this.#takeNow(deadline, releases));
   }
 
-  /** Lets it go, and ends every wait for it. */
+  /** Releases the lock and cancels all pending acquisitions. */
   release(): void {
     this.#releases++;
-    // Not by its end alone: a child that is being started has the descriptor until it runs its program.
+    // Unlock explicitly. Closing is not enough, because a forked child shares the descriptor until it calls exec.
     this.#held?.unlockSync();
     this.#held?.close();
     this.#held = undefined;
@@ -66,7 +75,7 @@ export class FileLock {
   }
 
   async #open(): Promise<Deno.FsFile> {
-    // Read and write: opening a FIFO for only one of them would block.
+    // Open for both reading and writing: if the path is a FIFO, opening it for only one of them would block.
     return await Deno.open(this.path, { read: true, write: true, create: true, mode: 0o600 });
   }
 
@@ -94,7 +103,7 @@ export class FileLock {
     const bound = new Promise<undefined>((resolve) => {
       timer = setTimeout(() => resolve(undefined), Math.max(0, deadline - performance.now()));
     });
-    // A free lock is granted by another thread, which takes its moment.
+    // Even a free lock is granted on another thread, so allow a short grace period after the timeout.
     const granted = await Promise.race([pending.granted, bound.then(() => settled(pending.granted))]);
     clearTimeout(timer);
     if (granted === true) return pending.file;
@@ -117,7 +126,7 @@ export class FileLock {
   }
 }
 
-/** What a promise has come to within a moment. */
+/** Returns the promise's value, or undefined if it does not resolve within `RETRY_MS`. */
 function settled<T>(promise: Promise<T>): Promise<T | undefined> {
   let timer: ReturnType<typeof setTimeout>;
   const moment = new Promise<undefined>((resolve) => timer = setTimeout(() => resolve(undefined), RETRY_MS));

@@ -1,22 +1,23 @@
-// Owns: noticing that a file changed which the bootstrap names and Envoy does not read again by itself. Must not: ask for a new epoch.
-
 import { findReferencedFiles, type ReferencedFile, type ReloadTrigger } from "../bootstrap/referenced_files.ts";
 import { ContentWatch } from "./file_watch.ts";
 
 export interface NamedFilesOptions {
   readonly bootstrapPath: string;
-  /** Of `--config-yaml`. */
-  readonly configYaml?: string | undefined;
+  /** The value of Envoy's `--config-yaml`. */
+  readonly configYaml?: string;
   readonly pollMs?: number;
-  /** Changes of these are noticed from now on. */
+  /** Called with the full list of watched files whenever that list changes. */
   readonly watching: (paths: readonly string[]) => void;
   readonly changed: (path: string) => void;
 }
 
-/** Follows the bootstrap, and the files with resources, to what they name now. */
+/**
+ * Watches the files that the bootstrap refers to, directly or through xDS resource files, and reports the changes that
+ * Envoy would not reload by itself.
+ */
 export class NamedFilesWatch {
   readonly #watches = new Map<string, () => void>();
-  /** Looked at, so that a change of them shows. */
+  /** Files whose initial content has been read, so that changes to them can be detected. */
   readonly #known = new Set<string>();
   #told = "";
   readonly #bootstrap: { close(): void };
@@ -59,7 +60,7 @@ export class NamedFilesWatch {
       const inodes = inodesOf(path);
       const was = before;
       const digest = content.kind === "usable" ? content.digest : undefined;
-      // One that is missing is no news for Envoy until another is there.
+      // Keep the last digest while the file is missing: nothing changes for Envoy until a new file appears.
       before = { digest: digest ?? was?.digest, inodes };
       if (was === undefined) {
         this.#known.add(path);
@@ -67,14 +68,14 @@ export class NamedFilesWatch {
       }
       if (digest === undefined || digest === was.digest) return;
       if (hasResources) this.#follow();
-      // Envoy reads at a move: what was written after it, into the new file too, it has not seen.
+      // Envoy reloads a file when it is moved into place, and misses any write that follows the move.
       if (last === "written" || !readsAgain(readAgain, was.inodes, inodes)) this.options.changed(path);
     }, () => {});
     return close;
   }
 }
 
-/** Inodes: of the path itself, which may be a link, and of the file that it leads to. */
+/** The inode of a path's own directory entry, which may be a symlink, and the inode of the file that it resolves to. */
 interface Inodes {
   readonly entry: number | undefined;
   readonly file: number | undefined;
@@ -91,7 +92,10 @@ function inodesOf(path: string): Inodes {
   return { entry: inode(Deno.lstatSync), file: inode(Deno.statSync) };
 }
 
-/** Envoy waits for a move, so an edit in place is none of its news. */
+/**
+ * Returns whether Envoy reloads the file by itself after this change. Envoy reacts only to moves, not to edits in
+ * place.
+ */
 function readsAgain(readAgain: ReloadTrigger, before: Inodes, now: Inodes): boolean {
   switch (readAgain) {
     case "never":

@@ -1,9 +1,17 @@
-// Owns: reading a file that decides who is let in or what may run, where its owner alone may write to it. Must not: know what it says, or judge
-// the owner: the configuration that names the file trusts them (SECURITY.md).
+/**
+ * Reads security-sensitive files, such as keys and tokens, only if no one but their owner can write to them. The owner
+ * is not checked: the configuration that names the file trusts that user (SECURITY.md).
+ *
+ * @module
+ */
 
 import { notReadable } from "../../base/content.ts";
 
-/** Rejects where group or others may write; the mode is that of the file which was opened, whatever has its name by then. */
+/**
+ * Reads a text file. The mode is checked on the open descriptor, so replacing the file cannot bypass the check.
+ *
+ * @throws {Error} If the file cannot be read, or is writable by its group or by others.
+ */
 export async function readOwnerWritableText(path: string): Promise<string> {
   const unfit = notReadable(await Deno.stat(path));
   if (unfit !== undefined) throw new Error(`read ${path}: ${unfit}`);
@@ -13,9 +21,9 @@ export async function readOwnerWritableText(path: string): Promise<string> {
   return await new Response(file.readable).text();
 }
 
-/** What is wrong with its mode. */
+/** Returns an error message if the file is writable by its group or by others, and undefined otherwise. */
 export function writableByOthers({ mode }: Deno.FileInfo): string | undefined {
   if (((mode ?? 0) & 0o022) === 0) return undefined;
   const shown = ((mode ?? 0) & 0o7777).toString(8).padStart(4, "0");
-  return `its mode is ${shown}, others than its owner may write to it: expected 0644 or less (chmod go-w)`;
+  return `its mode is ${shown}, so users other than its owner can write to it: expected 0644 or less (chmod go-w)`;
 }

@@ -1,4 +1,8 @@
-// Owns: the file that tells kubelet's probe that traffic is served. Must not: decide when that is so.
+/**
+ * Writes the ready marker, the file that the readiness probe checks to see whether Envoy is serving.
+ *
+ * @module
+ */
 
 import { readText } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
@@ -7,19 +11,24 @@ import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-/** A living supervisor refreshes its marker several times within this. */
+/**
+ * A ready marker younger than this may belong to a running supervisor, which refreshes it several times in this period.
+ */
 const FRESH_MS = 10_000;
-/** /proc counts a process' start in hundredths of a second. */
+/** Tolerance for process start times, which /proc reports in hundredths of a second. */
 const START_SLACK_MS = 100;
 
 export interface FileReadyMarkerOptions {
   readonly wallMs?: () => number;
   readonly pid?: number;
-  /** No process outside this pod has this path: the pid in a marker of the past may be another process's by now. Default false. */
+  /**
+   * Whether only this pod can access the marker's path. If so, an existing marker is always stale, even if its pid has
+   * been reused. Default: false.
+   */
   readonly isPodLocal?: boolean;
 }
 
-/** `"<unix ms> <epoch> <pid>\n"`, replaced by rename, so that a reader sees it whole or not at all. */
+/** The ready marker file. It contains `"<unix ms> <epoch> <pid>\n"` and is replaced atomically by a rename. */
 export class FileReadyMarker implements ReadyMarker {
   readonly #temporary: string;
   readonly #pid: number;
@@ -38,7 +47,8 @@ export class FileReadyMarker implements ReadyMarker {
   write(epoch: number): Promise<string | undefined> {
     return this.#inTurn(async () => {
       this.#refuseForeign();
-      // A file of our own making: a link at this path would be followed. Not synced: a marker is for the living.
+      // Create the temporary file exclusively, so that a planted symlink is not followed. The marker need not survive a
+      // reboot, so it is not synced.
       const text = `${this.#wallMs()} ${epoch} ${this.#pid}\n`;
       const create = () => Deno.writeTextFileSync(this.#temporary, text, { mode: 0o644, createNew: true });
       try {
@@ -46,14 +56,17 @@ export class FileReadyMarker implements ReadyMarker {
       } catch {
         await this.#removeTemporary().then(create);
       }
-      // Only the rename runs on another thread, because ext4 flushes the file for it. Deno's asynchronous write would create the file on
-      // the main thread too, and then wake two threads (2.6.10).
+      // Only the rename is asynchronous, because ext4 flushes the file during it. Deno's asynchronous write would also
+      // create the file on the main thread, and then wake two more threads (2.6.10).
       await Deno.rename(this.#temporary, this.path);
       this.#written = text;
     }, "write");
   }
 
-  /** Only what this one wrote, by its text: both slots of a pod keep one marker, and pids repeat across PID namespaces. */
+  /**
+   * Removes the marker if this instance wrote it. The whole text is compared, because both slots of a pod share one
+   * marker and pids repeat across PID namespaces.
+   */
   remove(): Promise<string | undefined> {
     return this.#inTurn(async () => {
       this.#refuseForeign();
@@ -62,22 +75,26 @@ export class FileReadyMarker implements ReadyMarker {
   }
 
   /**
-   * At the start: what an ended supervisor wrote does not speak for this run. `removed` is called when there was one. The
-   * problem where a living supervisor keeps it fresh.
+   * Removes a marker left by an earlier supervisor and calls `onRemoved` if there was one. Call it at startup. Returns
+   * an error message if the marker cannot be removed or another running supervisor is refreshing it.
    */
   removeStale(removed: () => void = () => {}): Promise<string | undefined> {
     return this.#inTurn(async () => {
       this.#refuseForeign();
       const holder = this.#isPodLocal ? undefined : await this.#livingWriter();
       if (holder !== undefined) {
-        throw new Error(`it is held by pid ${holder}, a supervisor that keeps it fresh: give another --ready-marker`);
+        throw new Error(
+          `it is held by pid ${holder}, a supervisor that is still refreshing it: use a different --ready-marker`,
+        );
       }
       await Deno.remove(this.path);
       removed();
     }, "remove the old");
   }
 
-  /** One at a time, so that the last asked for is the last done. */
+  /**
+   * Runs marker operations one at a time, in the order of the calls. Returns an error message if the operation fails.
+   */
   #inTurn(act: () => Promise<void>, verb: string): Promise<string | undefined> {
     return this.#queue.run(async () => {
       try {
@@ -86,7 +103,7 @@ export class FileReadyMarker implements ReadyMarker {
       } catch (error) {
         if (error instanceof Deno.errors.NotFound && verb !== "write") return undefined;
         await this.#removeTemporary();
-        return `${verb} ready marker ${this.path}: ${reason(error)}`;
+        return `cannot ${verb} ready marker ${this.path}: ${reason(error)}`;
       }
     });
   }
@@ -108,7 +125,7 @@ export class FileReadyMarker implements ReadyMarker {
     if (!info.isFile) throw new Error("it is not a regular file, expected a file or nothing");
   }
 
-  /** Another epochd that runs now and ran when this marker was written, a moment ago. */
+  /** Returns the pid of another epochd that recently wrote the marker and is still running, if there is one. */
   async #livingWriter(): Promise<number | undefined> {
     const marker = parseMarker(await readText(this.path).catch(() => ""));
     if (marker === undefined || marker.pid === this.#pid) return undefined;
@@ -116,13 +133,16 @@ export class FileReadyMarker implements ReadyMarker {
     if (Math.abs(sinceMs) >= FRESH_MS) return undefined;
     const writer = await readProcStat(marker.pid);
     if (writer === undefined || /[ZXx]/.test(writer.state) || !await isSupervisor(writer)) return undefined;
-    // Younger than the marker: the pid is another process' by now.
+    // If the process is younger than the marker, the pid has been reused.
     const livesMs = await ageMs(writer);
     return livesMs !== undefined && livesMs + START_SLACK_MS < sinceMs ? undefined : marker.pid;
   }
 }
 
-/** Runs the program that this process runs, as `run`: another one has the pid by chance, as from another PID namespace. */
+/**
+ * Returns whether a process is an `epochd run`. An unrelated process may have the marker's pid, for example if the
+ * marker was written in another PID namespace.
+ */
 async function isSupervisor({ pid, name }: ProcState): Promise<boolean> {
   if ((await readProcStat(Deno.pid))?.name !== name) return false;
   const args = await readText(`/proc/${pid}/cmdline`).catch(() => "");
@@ -135,6 +155,7 @@ export interface Marker {
   readonly pid: number;
 }
 
+/** Parses the content of a ready marker. Returns undefined if it is malformed. */
 export function parseMarker(text: string): Marker | undefined {
   const match = /^(\d{1,16}) (\d{1,10}) (\d{1,10})\n$/.exec(text);
   return match === null ? undefined : { unixMs: Number(match[1]), epoch: Number(match[2]), pid: Number(match[3]) };

@@ -1,5 +1,9 @@
-// Owns: `refused.json` in the state directory: the bootstraps that served on this node and were taken back, and what serves instead.
-// Must not: decide what is refused.
+/**
+ * Persists `refused.json` in the state directory: the bootstraps that were rolled back on this node, and the last good
+ * snapshot that replaces them.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { readContent, readText } from "../../base/content.ts";
@@ -9,7 +13,10 @@ import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { RefusedBootstraps } from "../../runtime/service/ports.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-/** `first`: the snapshot to start with, since the configured bootstrap is one of them: `configured`. */
+/**
+ * The rolled-back bootstraps found at startup. `instead` is set if the configured bootstrap is one of them; its `first`
+ * field names the snapshot to start from.
+ */
 export interface RefusedFound {
   readonly refused: readonly RefusedBootstrap[];
   readonly instead?: { readonly first: string; readonly configured: RefusedBootstrap };
@@ -17,14 +24,15 @@ export interface RefusedFound {
 
 interface Recorded {
   readonly refused: readonly RefusedBootstrap[];
-  /** The file name of a snapshot. */
-  readonly good?: string | undefined;
-  /** First starts from `good`, since an epoch was LIVE last. */
+  /** File name of the last good bootstrap snapshot. */
+  readonly good?: string;
+  /** How many times epochd has started from `good` since an epoch last became LIVE. */
   readonly starts: number;
 }
 
 const NOTHING: Recorded = { refused: [], starts: 0 };
 
+/** Reads and writes `refused.json`, so that a rolled-back bootstrap stays refused after epochd restarts. */
 export class RefusedFile implements RefusedBootstraps {
   readonly #path: string;
   readonly #queue = new TaskQueue();
@@ -33,7 +41,10 @@ export class RefusedFile implements RefusedBootstraps {
     this.#path = join(stateDir, "refused.json");
   }
 
-  /** Call before the first start. With `isCounted`, that start is recorded as an attempt of its bootstrap. */
+  /**
+   * Loads the file and chooses the bootstrap for the first epoch. With `isCounted`, a start from the last good snapshot
+   * is counted as one attempt.
+   */
   async begin(bootstrapPath: string, { isCounted = true } = {}): Promise<RefusedFound> {
     const recorded = await this.#read();
     const { refused, good, starts } = recorded;
@@ -55,18 +66,20 @@ export class RefusedFile implements RefusedBootstraps {
     return this.#queue.run(() => this.#write({ refused, good, starts: 0 }));
   }
 
-  /** What a full disk does not take is known to this supervisor alone. */
+  /**
+   * Writes `refused.json`. Errors such as a full disk are ignored: the running supervisor still has the list in memory.
+   */
   async #write(recorded: Recorded): Promise<void> {
     await replaceFile(this.#path, `${JSON.stringify(recorded)}\n`).catch(() => {});
   }
 
-  /** What is no record says nothing. */
+  /** Returns an empty record if `refused.json` is missing or corrupt. */
   async #read(): Promise<Recorded> {
     try {
       const { refused, good, starts } = JSON.parse(await readText(this.#path));
       return {
         refused: refused.filter(isRefused),
-        ...(typeof good === "string" ? { good } : {}),
+        good: typeof good === "string" ? good : undefined,
         starts: Number.isInteger(starts) ? starts : 0,
       };
     } catch {

@@ -1,24 +1,25 @@
-// Owns: the state directory as a place: that it exists, is ours alone and can be written. Must not: know what lies in it.
-
 import { dirname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
 import { distrustAbove, octal, thisTrust } from "./trusted_path.ts";
 
-/** Resolves to the problem, or undefined when the directory can be used. What runs as epochd and as Envoy lies in it. */
+/**
+ * Creates the state directory if needed, and checks that it is writable by this user and by no other. Its files
+ * determine what epochd and Envoy run. Returns an error message, or undefined if the directory is usable.
+ */
 export async function prepareStateDir(path: string, trust = thisTrust()): Promise<string | undefined> {
-  const problem = (why: string) => `use state directory ${path}: ${why}`;
-  // Before it is made: nothing of epochd's is left in a directory of others.
+  const problem = (why: string) => `cannot use state directory ${path}: ${why}`;
+  // Check the parents first, so that epochd creates nothing inside another user's directory.
   const wrong = distrustAbove(path, trust);
   if (wrong !== undefined) return problem(wrong);
   try {
     await Deno.mkdir(path, { recursive: true, mode: 0o700 });
   } catch (error) {
-    // The path, or a part of it, is something else.
+    // The path or one of its parents exists but is not a directory.
     if (error instanceof Deno.errors.AlreadyExists) return problem("is not a directory");
     return problem(reason(error));
   }
-  // Again: another user may have created a missing part first.
+  // Check the parents again: another user may have created a missing one first.
   const replaced = distrustAbove(path, trust);
   if (replaced !== undefined) return problem(replaced);
   try {
@@ -28,10 +29,10 @@ export async function prepareStateDir(path: string, trust = thisTrust()): Promis
     if (info.uid !== null && info.uid !== uid) {
       return problem(`belongs to uid ${info.uid}, epochd runs as uid ${uid}`);
     }
-    // A user who may write here may choose what runs. It is refused, not mended: /tmp with 0700 would lock all other users out. Others may read its
-    // names: what lies in it has 0600.
+    // A user who can write here can choose what runs. Refuse such a directory instead of changing its mode: chmod 0700
+    // on /tmp would lock out all other users. Read access is harmless, because the files inside have mode 0600.
     const mode = (info.mode ?? 0) & 0o7777;
-    // fsGroup gives a pod's volume to a group each time it is mounted, and all that lies in it.
+    // One exception: a pod's fsGroup makes everything in a volume group-writable on every mount, so undo that.
     if ((mode & 0o022) === 0o020 && trust.inPod && !isVolumeRoot(path)) await Deno.chmod(path, 0o700);
     else if ((mode & 0o022) !== 0) {
       const expected = trust.inPod ? `0700, or a directory below it such as ${join(path, "state")}` : "0700";
@@ -57,7 +58,10 @@ function isVolumeRoot(path: string): boolean {
 
 const ABANDONED_MS = 60_000;
 
-/** Removes what a killed supervisor was writing; what is young, another one may be writing. */
+/**
+ * Removes temporary files left by a killed supervisor. Recent ones are kept, because another supervisor may be writing
+ * them.
+ */
 async function sweep(path: string): Promise<void> {
   for await (const { name, isFile } of Deno.readDir(path)) {
     if (!isFile || !name.endsWith(".tmp")) continue;

@@ -1,43 +1,52 @@
-// Owns: whether another user could replace what lies at a path: by its owner, and by each directory on the way to it.
-// Must not: read content, or change anything.
+/**
+ * Checks whether another user could replace a file, based on the owner and mode of every component of its path.
+ *
+ * @module
+ */
 
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { reason } from "../../base/errors.ts";
 
-/** As the kernel: more links on one way are a loop. */
+/** The kernel's limit on symlinks in one path resolution (ELOOP). */
 const MAX_LINKS = 40;
 const WRITABLE_BY_OTHERS = 0o022;
 const STICKY = 0o1000;
 
 export interface Trust {
   readonly uid: number | null;
-  /** kubelet makes the root of an emptyDir 0777; the pod decides which of its containers get it. */
+  /**
+   * Whether epochd runs in a Kubernetes pod. kubelet creates an emptyDir with mode 0777, which is safe because only the
+   * containers that mount it can write to it.
+   */
   readonly inPod: boolean;
 }
 
+/** Returns the uid of this process and whether it runs in a Kubernetes pod. */
 export function thisTrust(): Trust {
   return { uid: Deno.uid(), inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined };
 }
 
 /**
- * Why other users could change what the path leads to, named by the part where they could; undefined where they can't, or where a part
- * is missing. `isLink`: what to do where the last part is a symbolic link.
+ * Returns a message that names the first component of a directory's path that another user could modify. Returns
+ * undefined if there is none, or if a component does not exist.
+ *
+ * @param finalSymlink Whether the last component may be a symlink.
  */
 export function distrust(path: string, trust: Trust, isLink: "followed" | "refused" = "followed"): string | undefined {
   return walk(path, trust, { isLink, hasEnd: true });
 }
 
 /**
- * Like {@link distrust}, but without judging the file or directory that the path finally leads to. Every symbolic link
- * on the way counts, including one in the last position, because its owner can point it elsewhere later.
+ * Like {@link findUntrustedComponent}, but does not check the file or directory that the path finally resolves to.
+ * Every symlink is checked, including one in the last position, because its owner can retarget it later.
  */
 export function distrustAbove(path: string, trust: Trust): string | undefined {
   return walk(path, trust, { isLink: "followed", hasEnd: false });
 }
 
 /**
- * Checks the path of a log file by owners alone, because the group of /var/log may write there (Ubuntu). Another user's
- * link anywhere in the path would let root append to any file on the machine.
+ * Returns a message if another user owns a symlink in a log file's path, or the file's directory. Such a symlink could
+ * make root append to any file on the machine. Modes are not checked, because /var/log is group-writable on Ubuntu.
  */
 export function foreignLink(path: string, trust = thisTrust(), linksLeft = MAX_LINKS): string | undefined {
   const names = splitPath(resolve(path));
@@ -58,13 +67,16 @@ export function foreignLink(path: string, trust = thisTrust(), linksLeft = MAX_L
   return undefined;
 }
 
-/** `hasEnd`: the last part is what is asked about, and must be a directory that only its owner writes to. */
+/**
+ * Resolves `path` one component at a time and returns the first ownership or mode problem. With `checksTarget`, the
+ * last component must be a directory that only its owner can write to.
+ */
 function walk(
   path: string,
   trust: Trust,
   { isLink, hasEnd }: { readonly isLink: "followed" | "refused"; readonly hasEnd: boolean },
 ): string | undefined {
-  // Not normalized: after a symbolic link, ".." leads to the parent of the link's target.
+  // Do not normalize the path: after a symlink, ".." refers to the parent of the link's target.
   let parts = splitPath(isAbsolute(path) ? path : `${resolve()}/${path}`);
   let at = "/";
   let device = -1;
@@ -89,7 +101,7 @@ function walk(
       }
       if (!info.isDirectory) return hasEnd ? `${here} is not a directory` : undefined;
       const mode = info.mode ?? 0;
-      // In a directory such as /tmp no user can replace what belongs to another one.
+      // In a sticky directory such as /tmp, users cannot replace each other's files.
       const isVolume = trust.inPod && device !== -1 && info.dev !== device;
       const isGuarded = !isLast && ((mode & STICKY) !== 0 || isVolume);
       device = info.dev;
@@ -104,20 +116,23 @@ function walk(
   return undefined;
 }
 
+/** Returns an error message unless the file belongs to root or to the trusted user. */
 export function ownerProblem({ uid }: Deno.FileInfo, trust: Pick<Trust, "uid">): string | undefined {
   if (uid === null || uid === 0 || uid === trust.uid || uid === rootUid()) return undefined;
-  return `belongs to uid ${uid}: expected root or uid ${trust.uid}, as which epochd runs`;
+  return `belongs to uid ${uid}: expected root or epochd's uid ${trust.uid}`;
 }
 
+/** Returns the error message for a mode that lets other users write. */
 export function modeProblem(mode: number): string {
   return `has mode ${octal(mode)}, others may write to it: expected 0755 or less`;
 }
 
+/** Formats the permission bits of a file mode as four octal digits, such as `0755`. */
 export function octal(mode: number): string {
   return (mode & 0o7777).toString(8).padStart(4, "0");
 }
 
-/** In a user namespace the machine's root has another number. */
+/** Returns the owner of `/`. Inside a user namespace, the host's root user has a uid other than 0. */
 function rootUid(): number | null {
   return Deno.statSync("/").uid;
 }

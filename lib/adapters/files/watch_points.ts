@@ -1,20 +1,27 @@
-// Owns: where a path could change: the directories on the way to its file, symbolic links followed. Must not: watch them.
+/**
+ * Finds the directories that inotify must watch to see every change to a path, including changes to its symlinks.
+ *
+ * @module
+ */
 
 import { dirname, join, resolve } from "node:path";
 
 export interface WatchPoints {
-  /** Each directory with what tells it from another of the same path: one that was replaced must be watched anew. */
+  /**
+   * Maps each directory to watch to its device and inode, so that a replaced directory is detected and watched again.
+   */
   readonly directories: ReadonlyMap<string, string>;
-  /** The links, the file, and the first part that is missing: only what happens to these matters. */
+  /** The paths whose events matter: each symlink, and the final file or the first missing component. */
   readonly paths: ReadonlySet<string>;
 }
 
-/** As the kernel: more links on one way are a loop. */
+/** The kernel's limit on symlinks in one path resolution (ELOOP). */
 const MAX_LINKS = 40;
 
 /**
- * A ConfigMap's file is a link to `..data/NAME`, and `..data` a link that kubelet swaps: each link's own directory counts, and the
- * last file's. Where a part is missing, its directory is the one to watch.
+ * Resolves `path` and returns the directory of each symlink and of the final file. If a component is missing, returns
+ * its parent. Symlinks matter because a ConfigMap file links to `..data/NAME`, and kubelet updates it by swapping the
+ * `..data` symlink.
  */
 export async function watchPoints(path: string): Promise<WatchPoints> {
   const directories = new Map<string, string>();
@@ -48,6 +55,7 @@ export async function watchPoints(path: string): Promise<WatchPoints> {
   return { directories, paths };
 }
 
+/** Returns whether both sets contain the same directories, by path and by inode. */
 export function sameDirectories(one: WatchPoints, other: WatchPoints): boolean {
   return one.directories.size === other.directories.size &&
     [...one.directories].every(([path, id]) => other.directories.get(path) === id);

@@ -1,6 +1,3 @@
-// Owns: whether an executable of epochd is signed by a key that the settings name. Must not: run it, or look at anything else of it.
-// Its signature stands beside it, as FILE.minisig.
-
 import { createHash } from "node:crypto";
 import { notReadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
@@ -13,7 +10,10 @@ import { readKeys } from "../binary_store/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
 
-/** Undefined where nothing is wrong, and where no keys are named. */
+/**
+ * Verifies an epochd executable against the signature in `<path>.minisig`, and checks that no other user can replace
+ * it. Returns a refusal, or undefined if the signature is valid or `publicKeys` is empty.
+ */
 export async function unsigned(path: string, publicKeys: readonly string[]): Promise<Refused | undefined> {
   if (publicKeys.length === 0) return undefined;
   const known = await readKeys(publicKeys);
@@ -30,16 +30,16 @@ export async function unsigned(path: string, publicKeys: readonly string[]): Pro
     });
     if (text === undefined) {
       const ids = known.keys.map(({ id }) => id).join(", ");
-      const detail = `${beside} does not exist, upgrade.public_keys asks for a signature by ${ids}`;
+      const detail = `${beside} does not exist, but upgrade.public_keys requires a signature by ${ids}`;
       return refuseUpgrade("signature_missing", detail);
     }
     const signature = parseSignature(text);
     const why = signature === undefined
-      ? "is no minisign signature"
+      ? "is not a minisign signature"
       : await verifySignature(signature, known.keys, await contentOf(path));
     return why === undefined ? undefined : refuseUpgrade("signature_invalid", `${beside} ${why}`);
   } catch (error) {
-    return refuseUpgrade("signature_invalid", `${path} can't be verified: ${reason(error)}`);
+    return refuseUpgrade("signature_invalid", `cannot verify ${path}: ${reason(error)}`);
   }
 }
 

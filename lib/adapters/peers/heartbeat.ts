@@ -1,5 +1,9 @@
-// Owns: the `epoch` file of a state directory: `"<epoch> <unix ms>\n"`, the format that the Go supervisor of this design shares.
-// Must not: judge whether a beat is fresh; the core does.
+/**
+ * The heartbeat file, `epoch` in the state directory. It contains `"<epoch> <unix ms>\n"`, the same format as in the Go
+ * supervisor that uses this design.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
@@ -7,9 +11,12 @@ import { FileLock } from "../files/flock.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
 
-/** `epoch.lock` is held for milliseconds on both sides; a process that holds it longer costs one beat, not the loop. */
+/**
+ * Timeout for `epoch.lock`, which is normally held for milliseconds. If another process holds it longer, one heartbeat
+ * is skipped.
+ */
 const LOCK_WAIT_MS = 500;
-/** Two beats and a half. */
+/** A successor's heartbeat younger than this (2.5 heartbeat intervals) is not overwritten. */
 const SUCCESSOR_MS = 2_500;
 
 export interface Beat {
@@ -17,6 +24,7 @@ export interface Beat {
   readonly unixMs: number;
 }
 
+/** Reads and writes the heartbeat file, which tells peers which epoch is serving. */
 export class Heartbeat {
   readonly #path: string;
   readonly #lock: FileLock;
@@ -27,7 +35,7 @@ export class Heartbeat {
     this.#lock = new FileLock(join(stateDir, "epoch.lock"));
   }
 
-  /** Undefined for none, and for a torn or foreign text: no beat is safer than a wrong one. */
+  /** Returns the last heartbeat, or undefined if the file is missing or malformed. */
   async read(): Promise<Beat | undefined> {
     try {
       return parseBeat(await readText(this.#path));
@@ -37,13 +45,15 @@ export class Heartbeat {
   }
 
   /**
-   * Resolves to the problem, or undefined. Written only by the supervisor that serves: a successor's that has just been written stays, and `before` is
-   * not done either.
+   * Calls `beforeWrite` and writes the heartbeat, both under `epoch.lock`. Does neither if a successor's supervisor has
+   * just written its own heartbeat. Returns an error message, or undefined on success.
    */
   async write(beat: Beat, before: () => Promise<unknown> = () => Promise.resolve()): Promise<string | undefined> {
     const temporary = temporaryFor(this.#path);
     try {
-      if (!await this.#lock.take(LOCK_WAIT_MS)) return `write heartbeat ${this.#path}: epoch.lock is held by another`;
+      if (!await this.#lock.take(LOCK_WAIT_MS)) {
+        return `cannot write heartbeat ${this.#path}: epoch.lock is held by another process`;
+      }
       if (this.#isSuccessors(await this.read(), beat)) return undefined;
       await before();
       await Deno.writeTextFile(temporary, `${beat.epoch} ${beat.unixMs}\n`, { mode: 0o644 });
@@ -52,19 +62,23 @@ export class Heartbeat {
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return `write heartbeat ${this.#path}: ${reason(error)}`;
+      return `cannot write heartbeat ${this.#path}: ${reason(error)}`;
     } finally {
       this.#lock.release();
     }
   }
 
-  /** For a moment after its LIVE the predecessor's supervisor has not seen it yet. */
+  /**
+   * Returns whether the heartbeat on disk is a recent one from a successor. This happens just after the successor
+   * becomes LIVE, before this supervisor has noticed.
+   */
   #isSuccessors(there: Beat | undefined, { epoch, unixMs }: Beat): boolean {
     if (there === undefined || there.epoch <= epoch || there.unixMs === this.#own?.unixMs) return false;
     return Math.abs(unixMs - there.unixMs) < SUCCESSOR_MS;
   }
 }
 
+/** Parses the content of the heartbeat file. Returns undefined if it is malformed. */
 export function parseBeat(text: string): Beat | undefined {
   const match = /^(\d{1,10}) (\d{1,16})\n?$/.exec(text);
   return match === null ? undefined : { epoch: Number(match[1]), unixMs: Number(match[2]) };

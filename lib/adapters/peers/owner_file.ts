@@ -1,5 +1,9 @@
-// Owns: `owner.json`: what the serving supervisor tells its successor about itself. Must not: be trusted for life; sockets and
-// admin prove that, this only says where to look and what to take over.
+/**
+ * `owner.json`, in which the serving supervisor publishes its admin address and settings for its successor. The file
+ * does not prove that the supervisor is still running; only Envoy's sockets and admin interface do.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import * as z from "zod/mini";
@@ -9,7 +13,8 @@ import type { Owner } from "../../core/model/peer_observation.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
 
-// The schemas are lazy: most supervisors never read this file, and each schema costs their start time and memory.
+// The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
+// memory.
 export const addressSchema: z.ZodMiniType<AdminAddress> = z.lazy(() =>
   z.union([
     z.object({ kind: z.literal("tcp"), host: z.string(), port: z.int().check(z.minimum(1), z.maximum(65535)) }),
@@ -30,7 +35,7 @@ const traffic = z.lazy(() => {
   });
 });
 
-/** Unknown fields pass: a newer supervisor may say more. */
+/** Schema of owner.json. Unknown fields are allowed, because a newer epochd may add some. */
 const ownerSchema = z.lazy(() =>
   z.looseObject({
     epoch: z.int().check(z.nonnegative()),
@@ -57,18 +62,26 @@ const ownerSchema = z.lazy(() =>
       settled: z.optional(slotName),
       bootstrap: z.string(),
       leaves: z.optional(z.boolean()),
-      // Of another version of epochd it may be another one.
+      // Ignore traffic statistics that do not parse: another epochd version may use a different format.
       traffic: z.catch(z.optional(traffic), undefined),
     })),
   })
 );
 
-/** Undefined for what is no owner's record. Throws where it is no JSON. */
+/**
+ * Parses owner.json. Returns undefined if it does not match the schema.
+ *
+ * @throws {SyntaxError} If the text is not JSON.
+ */
 export function parseOwner(text: string): Owner | undefined {
   const parsed = ownerSchema.safeParse(JSON.parse(text));
   return parsed.success ? parsed.data : undefined;
 }
 
+/**
+ * Reads and atomically writes owner.json. `read` returns undefined for a missing or corrupt file, and `write` returns
+ * an error message if it fails.
+ */
 export class OwnerFile {
   readonly #path: string;
 
@@ -92,7 +105,7 @@ export class OwnerFile {
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return `write ${this.#path}: ${reason(error)}`;
+      return `cannot write ${this.#path}: ${reason(error)}`;
     }
   }
 }

@@ -1,5 +1,3 @@
-// Owns: the state directory as two supervisors share it: look, publish, lock. Must not: decide who serves.
-
 import { join } from "node:path";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
@@ -13,16 +11,28 @@ import type { HotRestartSocket } from "../envoy/hot_restart_sockets.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-/** As long as the other slot may take for a look at it, on a busy machine. */
+/**
+ * Timeout for acquiring takeover.lock. The other slot holds it briefly while probing it, which can be slow on a busy
+ * machine.
+ */
 const ASK_MS = 5_000;
-/** A free lock is granted in well under a millisecond. On a busy machine it may take longer (2.6.10), and then counts as held. */
+/**
+ * Timeout for probing a lock. A free lock is normally granted in under a millisecond. On a busy machine it can take
+ * longer (Deno 2.6.10), and the lock is then reported as held.
+ */
 const PROBE_MS = 50;
-/** Where that would cost the Envoy that serves. A runtime that can ask without waiting is sure at once. */
+/**
+ * Longer timeout for probing takeover.lock, because wrongly reporting it as held would terminate the serving Envoy. Not
+ * needed on runtimes that have `tryLock`.
+ */
 const SURE_MS = 1_000;
-/** What is on its way to the state directory when the lock is let go; a disk that hangs must not hold the lock. */
+/**
+ * How long releasing handoff.lock waits for pending state file writes. The limit keeps a hung disk from holding the
+ * lock.
+ */
 const PUBLISH_MS = 10_000;
 
-/** A roll or two: no pod of an earlier one is started again. */
+/** Number of earlier pods listed in owner.json. This covers one or two rollouts; older pods are never restarted. */
 const PREDECESSORS_KEPT = 8;
 
 export interface SharedPodStateOptions {
@@ -30,26 +40,30 @@ export interface SharedPodStateOptions {
   readonly baseId: number;
   readonly admin: Pick<Admin, "identity">;
   readonly sockets: (baseId: number) => Promise<readonly HotRestartSocket[]>;
-  /** What stays the same for the life of this supervisor; epoch, readiness and versions come with each publication. */
+  /**
+   * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
+   * each `publish` call.
+   */
   readonly self: () => Omit<Owner, "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "slot" | "succeeds">;
-  /** Where Envoys outlive their supervisor. */
+  /** The records of epochd-launch. Set only if Envoy processes outlive their supervisor. */
   readonly launches?: LaunchRecords;
   readonly wallMs?: () => number;
 }
 
+/** Coordinates supervisors that share a state directory, through the heartbeat file, owner.json and two lock files. */
 export class SharedPodState implements PodState {
   readonly #heartbeat: Heartbeat;
   readonly #owner: OwnerFile;
   readonly #handoff: FileLock;
   /**
-   * The slot that asks for the end of the other one's Envoy holds it, and has written into it. Its end lets go of the lock, however it comes: a
-   * slot that is gone asks for nothing.
+   * takeover.lock. A slot requests that the other slot stop its Envoy by locking this file and writing to it. The
+   * kernel releases the lock if the requester dies, which withdraws the request.
    */
   readonly #takeover: FileLock;
   readonly #isHandoffUnderWay: () => Promise<boolean>;
   readonly #isToEnd: () => Promise<boolean>;
   readonly #wallMs: () => number;
-  /** Known from the first publication on. */
+  /** The pods that this supervisor has succeeded, newest first. Set by the first `publish` call. */
   #succeeds: readonly string[] | undefined;
   readonly #publishQueue = new TaskQueue();
   #releasing: Promise<unknown> = Promise.resolve();
@@ -81,12 +95,13 @@ export class SharedPodState implements PodState {
     const owner = isOther ? undefined : named;
     const otherLives = isOther && sameBoot && parentSlots(await sockets(named.baseId)).length > 0;
     const asks = admin !== undefined || askOwner === true;
-    // Of another boot, it says where something else may listen by now.
+    // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
       ...(owner === undefined || !sameBoot ? [] : [owner.admin]),
       ...(admin === undefined ? [] : [admin]),
     ];
-    // After the sockets: see there.
+    // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
+    // socket seen above already exists.
     const launches = await this.options.launches?.look(slots);
     const identity = asks && slots.length > 0 ? await this.#identity(addresses, slots) : undefined;
     return {
@@ -99,11 +114,11 @@ export class SharedPodState implements PodState {
         ? { hasSucceededUs: true }
         : {}),
       socketIndexes: slots,
-      ...(handoffUnderWay === undefined ? {} : { handoffUnderWay }),
+      handoffUnderWay,
       ...(isToEnd && { isStopRequested: isToEnd }),
-      ...(identity === undefined ? {} : { identity }),
-      ...(launches === undefined ? {} : { launches }),
-      ...(otherLives ? { otherBase: { baseId: named.baseId, pod: named.pod } } : {}),
+      identity,
+      launches,
+      otherBase: otherLives ? { baseId: named.baseId, pod: named.pod } : undefined,
     };
   }
 
@@ -120,7 +135,7 @@ export class SharedPodState implements PodState {
     });
   }
 
-  /** The pod whose owner.json is about to be replaced, and those before it. */
+  /** Returns the pod named in the current owner.json, followed by the pods that it succeeded. */
   async #predecessors(pod: string): Promise<readonly string[]> {
     const before = await this.#owner.read();
     const pods = before === undefined ? [] : [before.pod, ...before.succeeds ?? []];
@@ -132,11 +147,14 @@ export class SharedPodState implements PodState {
     try {
       return { taken: await this.#handoff.take(waitMs) };
     } catch (error) {
-      return { taken: false, problem: `take ${this.#handoff.path}: ${reason(error)}` };
+      return { taken: false, problem: `cannot lock ${this.#handoff.path}: ${reason(error)}` };
     }
   }
 
-  /** After what was published before: the next supervisor that takes the lock reads of the epoch that was started under it. */
+  /**
+   * Releases handoff.lock after pending writes finish, so that the next lock holder sees the epoch that was just
+   * started.
+   */
   releaseHandoffLock(): void {
     let timer: ReturnType<typeof setTimeout>;
     const late = new Promise((resolve) => timer = setTimeout(resolve, PUBLISH_MS));
@@ -148,7 +166,7 @@ export class SharedPodState implements PodState {
 
   async askForEnd(isAsked: boolean): Promise<void> {
     if (!isAsked) return this.#takeover.release();
-    // Where it can't be had, the other slot never hears of it, and the wait for it has a bound.
+    // If the lock cannot be acquired, the other slot never sees the request, and the wait for that slot times out.
     const isHeld = await this.#takeover.take(ASK_MS).catch(() => false);
     if (isHeld) await Deno.writeTextFile(this.#takeover.path, "asked\n").catch(() => {});
   }
@@ -160,7 +178,10 @@ export class SharedPodState implements PodState {
     await launches?.signal(pid, signal, unlessLive, await sockets(baseId).then(parentSlots));
   }
 
-  /** The first answer that can be the epoch of one of these sockets, else the last one. */
+  /**
+   * Queries each admin address for its `/server_info`. Returns the first response whose epoch matches one of the socket
+   * indexes, or else the last response.
+   */
   async #identity(addresses: readonly AdminAddress[], slots: readonly number[]): Promise<PeerObservation["identity"]> {
     let found: PeerObservation["identity"];
     const asked = new Set<string>();
@@ -181,12 +202,15 @@ async function isWritten(path: string): Promise<boolean> {
   return await Deno.stat(path).then(({ size }) => size > 0, () => false);
 }
 
-/** Whether another supervisor holds this lock. One file for all probes: on 2.6.10 each unanswered one would keep a thread. */
+/**
+ * Returns a function that reports whether another supervisor holds the lock. All probes share one FileLock, because on
+ * Deno 2.6.10 each timed-out lock attempt would occupy a thread.
+ */
 function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): () => Promise<boolean> {
   const probe = new FileLock(own.path, { shared: true });
   const queue = new TaskQueue();
   return () => {
-    // One after the other: letting go ends every wait for the same lock.
+    // Run one probe at a time, because `release()` cancels every pending acquisition of the same FileLock.
     return queue.run(async () => {
       if (own.held) return false;
       try {
@@ -202,7 +226,10 @@ function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): (
   };
 }
 
-/** Of living Envoys: each has four sockets from its start on (1.38.3 to 1.40.0), a stand-in has one. */
+/**
+ * Returns the socket indexes (epoch modulo 3) of the running Envoys. An Envoy binds four hot restart sockets at startup
+ * (1.38.3 to 1.40.0). An index with only the parent socket belongs to a stand-in and is omitted.
+ */
 export function parentSlots(sockets: readonly HotRestartSocket[]): number[] {
   const isParent = ({ role, udp }: HotRestartSocket) => role === "parent" && !udp;
   const alone = (slot: number) => !sockets.some((other) => other.slot === slot && !isParent(other));

@@ -1,4 +1,8 @@
-// Owns: the file that names the slot that is to serve: kubelet writes an annotation of the pod there. Must not: judge the wish.
+/**
+ * Watches the file that selects which slot (`a` or `b`) should serve. kubelet fills it from a pod annotation.
+ *
+ * @module
+ */
 
 import type { PodSlot } from "../../core/model/peer_observation.ts";
 import { readContent } from "../../base/content.ts";
@@ -7,7 +11,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
 
 export type Named =
   | { readonly kind: "named"; readonly slot: PodSlot }
-  /** The pod has no such annotation. */
+  /** The pod has no annotation that selects a slot. */
   | { readonly kind: "none" }
   | { readonly kind: "unusable"; readonly problem: string };
 
@@ -22,7 +26,10 @@ async function readSlotFile(path: string): Promise<Named> {
   return { kind: "unusable", problem: `${path} names slot ${JSON.stringify(text.slice(0, 40))}, expected a or b` };
 }
 
-/** Reports what it holds now, with which `first` resolves, and each other thing that it holds later. */
+/**
+ * Calls `report` with the slot file's current content and again after each change. `first` resolves after the initial
+ * report.
+ */
 export function watchSlotFile(
   path: string,
   report: (named: Named) => void,

@@ -1,4 +1,8 @@
-// Owns: the process of a supervisor that takes over from this one, and where this one runs. Must not: judge either.
+/**
+ * Starts the new epochd process during `epochd upgrade`, and inspects the environment that epochd runs in.
+ *
+ * @module
+ */
 
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -14,28 +18,34 @@ import { readProcStatSync } from "../processes/proc_stat.ts";
 import { signalName } from "../system/signals.ts";
 
 /**
- * Tells the new supervisor, and by inheritance its Envoys, whom it takes over from: `PID:START`. The pid alone may be another process'
- * later, whose upgrade must not take these Envoys for its own.
+ * Environment variable that identifies the old supervisor as `PID:START_TICKS`. The new supervisor's Envoys inherit it.
+ * The start time keeps a later process with the same pid from treating these Envoys as its own.
  */
 const PREDECESSOR = "EPOCHD_SUCCEEDS";
 
 /**
- * Between the two stands a shell that waits: systemd stops a main process in peace only where that is its own child (else it kills it at
- * once, seen on 252), which the new one becomes by the shell's end, while this one still lives to name it.
+ * Shell script that runs the new supervisor and waits for it. systemd stops a main process gracefully only if it is
+ * systemd's own child, and otherwise kills it immediately (seen on 252). Killing this shell reparents the new
+ * supervisor to systemd while the old one is still running and can report the new main pid.
  */
 const MIDDLE = '"$@" & wait "$!"';
 const FIND_MS = 60_000;
 const FIND_EVERY_MS = 2;
 
+/**
+ * Starts `executable` as the new supervisor, with the arguments and environment of this process.
+ *
+ * @param predecessorPid The supervisor that the new one replaces.
+ */
 export async function startSuccessor(
   executable: string,
   inPlaceOf = Deno.pid,
 ): Promise<Successor | { readonly problem: string }> {
   const itself = `${inPlaceOf}:${readProcStatSync(inPlaceOf)?.startTicks ?? 0}`;
   const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSOR]: itself };
-  // It names the process that systemd has started: to the new one it would say that systemd does not watch it.
+  // WATCHDOG_PID names the old process. The new supervisor would conclude from it that systemd's watchdog is disabled.
   delete env.WATCHDOG_PID;
-  // The copy that it is started from is moved to its place later, and what was beside it is gone then.
+  // Use the installed launcher. The new supervisor starts from a staging directory that is removed after the upgrade.
   const launcher = join(dirname(installedPath(executable)), launcherName);
   if (existsSync(launcher)) env.EPOCHD_LAUNCHER = launcher;
   let middle: Deno.ChildProcess;
@@ -44,7 +54,7 @@ export async function startSuccessor(
       args: ["-c", MIDDLE, "sh", executable, ...ownArguments()],
       env,
       clearEnv: true,
-      // It is given the same arguments, and its relative paths mean the same.
+      // Use the same working directory, so that relative paths in the arguments keep their meaning.
       ...ownSession(),
     }).spawn();
   } catch (error) {
@@ -53,12 +63,12 @@ export async function startSuccessor(
   let hasEnded = false;
   const exit = middle.status.then(({ code }) => {
     hasEnded = true;
-    // As a shell tells of a child that was ended by a signal.
+    // The shell reports a child that was killed by a signal as 128 plus the signal number.
     return code > 128 ? { code, signal: signalName(code - 128) } : { code };
   });
   const pid = await childOf(middle.pid, () => hasEnded);
   if (pid === undefined) {
-    return { problem: hasEnded ? `it ended at once with ${(await exit).code}` : "it is not there" };
+    return { problem: hasEnded ? `it exited immediately with code ${(await exit).code}` : "its process was not found" };
   }
   return {
     pid,
@@ -89,11 +99,14 @@ function kill(pid: number, signal: Deno.Signal): void {
   try {
     Deno.kill(pid, signal);
   } catch {
-    // It has just ended.
+    // The process has already exited.
   }
 }
 
-/** Its Envoys have inherited the variable. */
+/**
+ * Kills every process that has `variable` in its environment, except the new supervisor. These are the Envoys that it
+ * started.
+ */
 function endWith(variable: string, successor: number): void {
   for (const { name } of Deno.readDirSync("/proc")) {
     if (!/^\d+$/.test(name) || Number(name) === Deno.pid || Number(name) === successor) continue;
@@ -102,12 +115,15 @@ function endWith(variable: string, successor: number): void {
         Deno.kill(Number(name), "SIGKILL");
       }
     } catch {
-      // Another user's, or gone.
+      // The process belongs to another user or has exited.
     }
   }
 }
 
-/** Whether the supervisor that this process takes over from lives; undefined where no supervisor has started it. */
+/**
+ * Returns a function that reports whether the supervisor that this process replaces is still running. Returns undefined
+ * if this process was not started by an upgrade, or if that supervisor has already exited.
+ */
 export function predecessor(): (() => boolean) | undefined {
   const [, pid, startTicks] = /^([1-9]\d{0,9}):(\d+)$/.exec(Deno.env.get(PREDECESSOR) ?? "") ?? [];
   if (pid === undefined || Number(pid) === Deno.pid) return undefined;
@@ -115,13 +131,17 @@ export function predecessor(): (() => boolean) | undefined {
   return lives() ? lives : undefined;
 }
 
+/**
+ * Collects the facts that decide whether this process can be upgraded in place, such as its parent and its systemd
+ * setup.
+ */
 export async function surroundings(inPod: boolean): Promise<Surroundings> {
   const parentInit = Deno.ppid === 1 ? (await Deno.readTextFile("/proc/1/comm").catch(() => "")).trim() : undefined;
   const isMain = Deno.env.get("SYSTEMD_EXEC_PID") === String(Deno.pid);
   return {
     pid: Deno.pid,
     inPod,
-    ...(parentInit === undefined ? {} : { parentInit }),
+    parentInit,
     isUnheardMain: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
     isPredecessorRunning: predecessor() !== undefined,
   };

@@ -1,11 +1,9 @@
-// Owns: running a short-lived program to its end or its bound, and what it printed. Must not: know what it is for.
-
 import { childDirectory } from "../../base/start_directory.ts";
 import { endFirst } from "./first_to_end.ts";
 import { waitedForCpuMs } from "./proc_stat.ts";
 
 export interface Run {
-  /** How long it may run, sleep or wait for others; the time in which it waits for a CPU is not counted. */
+  /** Time limit for the program. Time that it spends waiting for a CPU does not count. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
@@ -16,10 +14,13 @@ export type Ran =
   | { readonly kind: "aborted" }
   | { readonly kind: "failed"; readonly error: unknown };
 
-/** Each stream's last bytes that are kept. */
+/** Only this many bytes at the end of stdout and of stderr are kept. */
 const KEPT_BYTES = 65_536;
 
-/** Always reaps the program before it resolves; SIGKILL, since nothing of it is worth an orderly end. */
+/**
+ * Runs a short-lived program and captures the end of its output. On timeout or abort, the program is killed with
+ * SIGKILL. It is always reaped before the promise resolves.
+ */
 export async function runBounded(path: string, args: readonly string[], { timeoutMs, signal }: Run): Promise<Ran> {
   if (signal.aborted) return { kind: "aborted" };
   let child: Deno.ChildProcess;
@@ -43,7 +44,7 @@ export async function runBounded(path: string, args: readonly string[], { timeou
     try {
       child.kill("SIGKILL");
     } catch {
-      // It has ended by itself.
+      // The program has already exited.
     }
   };
   const onAbort = () => end("aborted");
@@ -58,9 +59,9 @@ export async function runBounded(path: string, args: readonly string[], { timeou
   const [stdout, stderr] = [new Tail(child.stdout), new Tail(child.stderr)];
   try {
     const { code, signal: endedBy } = await child.status;
-    // This process had no CPU to see it end in time.
+    // The program exited by itself before the kill. epochd only noticed late, so this is not a timeout.
     if (cut === "timeout" && endedBy !== "SIGKILL") cut = undefined;
-    // A grandchild may hold the pipes open for ever: what is there now is taken.
+    // Do not wait for EOF: a grandchild may keep the pipes open forever.
     await Promise.all([stdout.end(), stderr.end()]);
     return cut === undefined ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() } : { kind: cut };
   } finally {
@@ -81,7 +82,8 @@ class Tail {
   }
 
   async end(): Promise<void> {
-    // Ten turns of the event loop, each of which reads what is there: by the clock alone, a process without CPU would lose it.
+    // Wait for up to ten event loop iterations instead of a fixed time, so that output is not lost when epochd is
+    // starved of CPU.
     for (let turn = 0; turn < 10 && !this.#isWhole; turn++) {
       let timer: ReturnType<typeof setTimeout> | undefined;
       await Promise.race([this.#done, new Promise<void>((resolve) => timer = setTimeout(resolve, 20))]);
@@ -106,7 +108,7 @@ class Tail {
         this.#kept = whole.subarray(Math.max(0, whole.length - KEPT_BYTES));
       }
     } catch {
-      // Cancelled, or the pipe broke: what came counts.
+      // The read was cancelled or the pipe broke. Keep the output received so far.
     }
   }
 }

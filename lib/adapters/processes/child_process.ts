@@ -1,5 +1,9 @@
-// Owns: starting Envoy processes, signalling them and telling how they ended. Must not: decide, or read what they print.
-// Use from the main isolate only: Envoy sets PR_SET_PDEATHSIG and ends with the thread that spawned it.
+/**
+ * Spawns Envoy processes, signals them and reports how they exit. Use it only from the main isolate: Envoy sets
+ * PR_SET_PDEATHSIG, so it terminates when the thread that spawned it exits.
+ *
+ * @module
+ */
 
 import { existsSync } from "node:fs";
 import type { ChildSignal } from "../../core/model/effect.ts";
@@ -16,20 +20,21 @@ import { errnoOf, reason } from "../../base/errors.ts";
 
 export interface EnvoyProcessesOptions {
   readonly flagsOf: (plan: Plan) => EpochFlags;
-  /** Whether the file is still, by its stat, the one that had this digest. */
+  /** Returns whether the file's stat still matches the binary with this digest. */
   readonly isStill: (path: string, digest: string) => boolean;
-  /** The bootstrap may have been removed since it was checked. */
+  /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
   readonly restore?: (bootstrapPath: string) => void;
-  /** More of the environment, asked for at each spawn. */
+  /** Returns extra environment variables for Envoy. Called at each spawn. */
   readonly environment?: (epoch: number) => Readonly<Record<string, string>>;
-  /** What an epoch that has ended said of it. */
+  /** Returns the last message that an exited Envoy wrote to stderr. */
   readonly lastMessage?: (epoch: number, plan: Plan) => Promise<string | undefined>;
-  /** Absent: Envoy's default, abstract names. */
+  /** Chooses the hot restart socket paths. If absent, Envoy uses its default abstract socket names. */
   readonly sockets?: SocketNames;
-  /** What starts the process. Default: this process, as its parent. */
+  /** Starts the process. By default, Envoy is a direct child of epochd. */
   readonly starter?: Starter;
 }
 
+/** Spawns the Envoy processes of one service and keeps their binaries open for rollback. */
 export class EnvoyProcesses implements Processes {
   readonly #kept: OpenBinaries;
   readonly #living = new Set<number>();
@@ -58,7 +63,8 @@ export class EnvoyProcesses implements Processes {
       void started.exit.then(() => this.#living.delete(started.pid));
       const whyEnded = async (exit: Exit) => {
         const said = await this.options.lastMessage?.(epoch, plan);
-        // For a socket that it can't have (exit code 1) or reach (SIGABRT) Envoy's own words do not say who has it.
+        // Envoy exits with 1 if it cannot bind a hot restart socket and aborts if it cannot reach one. Its own message
+        // does not name the process that holds the socket, so prefer epochd's diagnosis.
         const isOfSockets = exit.code === 1 || exit.signal === "SIGABRT";
         return (isOfSockets ? await sockets?.explainExit(epoch, socketPath) : undefined) ?? said;
       };
@@ -88,8 +94,8 @@ export class EnvoyProcesses implements Processes {
   }
 
   /**
-   * The file; where that is no longer the one (replaced or unlinked), what was kept of it or the living process' own image (verified
-   * 1.38 to 1.40).
+   * Returns the path to execute for a plan. If the binary has been replaced or deleted, falls back to a descriptor that
+   * was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
    */
   #executable({ plan, sameBinaryAsPid }: SpawnRequest): string {
     if (this.options.isStill(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
@@ -99,12 +105,15 @@ export class EnvoyProcesses implements Processes {
   }
 }
 
-/** How a program and its arguments become a process. Throws as Deno.Command does. */
+/** Starts a program as a process. `start` throws the same errors as Deno.Command. */
 export interface Starter {
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess;
 }
 
-/** Envoy (1.38 to 1.40) ends at once by SIGINT, so it has a session of its own. */
+/**
+ * Starts Envoy as a direct child of epochd. The child gets its own session, because Ctrl-C in the terminal would make
+ * Envoy (1.38 to 1.40) exit immediately.
+ */
 export const ownChildren: Starter = {
   start: (path, args, env) =>
     new EnvoyProcess(new Deno.Command(path, { args: [...args], env: { ...env }, ...ownSession() }).spawn()),
@@ -138,7 +147,7 @@ class EnvoyProcess implements ChildProcess {
   }
 }
 
-/** One whose exit comes with its reason, where one can be had. */
+/** Wraps a child process and adds the cause of a failure, if it is known, to its exit status. */
 class ExplainedProcess implements ChildProcess {
   readonly exit: Promise<Exit>;
   readonly keptSockets?: SocketKind;
@@ -164,7 +173,7 @@ class ExplainedProcess implements ChildProcess {
   }
 }
 
-/** Why this binary can't be executed, in the words of a refusal; undefined when the kernel may try. */
+/** Returns a refusal if the file is missing, is not an executable for this machine, or is truncated. */
 export function headerProblem(path: string): Refusal | undefined {
   try {
     using file = Deno.openSync(path);
@@ -172,32 +181,33 @@ export function headerProblem(path: string): Refusal | undefined {
     const read = file.readSync(header) ?? 0;
     const why = foreignHeader(header.subarray(0, read), Deno.build.arch);
     if (why !== undefined) {
-      return refusal(why === notElf ? "binary_not_elf" : "binary_wrong_architecture", `run ${path}: ${why}`);
+      return refusal(why === notElf ? "binary_not_elf" : "binary_wrong_architecture", `cannot run ${path}: ${why}`);
     }
     const [whole, size] = [elfSize(header.subarray(0, read)), file.statSync().size];
     if (size >= whole) return undefined;
-    return refusal("binary_not_executable", `run ${path}: is cut short: ${size} of at least ${whole} bytes`);
+    return refusal("binary_not_executable", `cannot run ${path}: is truncated: ${size} of at least ${whole} bytes`);
   } catch (error) {
-    // Executable and unreadable (mode 0111) is fine for exec; a missing file is exec's to tell.
+    // A binary that is executable but not readable (mode 0111) can still run, so let exec decide.
     if (error instanceof Deno.errors.PermissionDenied) return undefined;
     return execRefusal(path, error);
   }
 }
 
+/** Converts an error from spawning `path` into a refusal, based on its errno. */
 export function execRefusal(path: string, error: unknown): Refusal {
   const errno = errnoOf(error);
   const why = reason(error);
   if (errno === 2 && path.startsWith("/proc/")) {
-    return refusal("spawn_failed", `run ${path}: the process whose binary it is has ended`);
+    return refusal("spawn_failed", `cannot run ${path}: the process that was running this binary has exited`);
   }
   if (errno === 2) {
-    // ENOENT for a file that is there: its ELF interpreter isn't.
+    // If the file exists, ENOENT means that its ELF interpreter is missing.
     return existsSync(path)
-      ? refusal("spawn_failed", `run ${path}: the loader or interpreter that it names is missing`)
-      : refusal("binary_missing", `run ${path}: no such file`);
+      ? refusal("spawn_failed", `cannot run ${path}: the loader or interpreter that it names is missing`)
+      : refusal("binary_missing", `cannot run ${path}: no such file`);
   }
-  if (errno === 20) return refusal("binary_missing", `run ${path}: a part of the path is not a directory`);
-  if (errno === 13 || errno === 21) return refusal("binary_not_executable", `run ${path}: ${why}`);
-  if (errno === 8) return refusal("binary_wrong_architecture", `run ${path}: ${why}`);
-  return refusal("spawn_failed", `run ${path}: ${why}`);
+  if (errno === 20) return refusal("binary_missing", `cannot run ${path}: a part of the path is not a directory`);
+  if (errno === 13 || errno === 21) return refusal("binary_not_executable", `cannot run ${path}: ${why}`);
+  if (errno === 8) return refusal("binary_wrong_architecture", `cannot run ${path}: ${why}`);
+  return refusal("spawn_failed", `cannot run ${path}: ${why}`);
 }

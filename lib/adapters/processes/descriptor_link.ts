@@ -1,14 +1,23 @@
-// Owns: what the descriptors of a process lead to. Must not: judge.
+/**
+ * Reads the file descriptor symlinks in /proc/PID/fd.
+ *
+ * @module
+ */
 
-/** It was seen to lead to `target`. As long as it does, a socket is what it was: one system call instead of the kernel's tables. */
+/**
+ * A /proc/PID/fd entry and its last known target. Reading the link again shows whether the process still holds that
+ * socket, and is much cheaper than reading the kernel's socket tables.
+ */
 export interface Descriptor {
   readonly path: string;
   readonly target: string;
 }
 
 /**
- * For example `socket:[4711]`; empty where the descriptor is gone. Throws PermissionDenied: of a process with file capabilities the
- * directory may be listed and its links not be read, so that nothing is known.
+ * Returns the target of a /proc/PID/fd entry, such as `socket:[4711]`, or "" if the descriptor is closed.
+ *
+ * @throws {Deno.errors.PermissionDenied} If the link cannot be read. For a process with file capabilities this can
+ *   happen even though the directory can be listed.
  */
 export function descriptorLink(path: string): string {
   try {
@@ -19,11 +28,12 @@ export function descriptorLink(path: string): string {
   }
 }
 
+/** Returns whether the descriptor still points to its recorded target. */
 export function isUnchanged({ path, target }: Descriptor): boolean {
   return descriptorLink(path) === target;
 }
 
-/** The first that leads there, of those in `fdDir`. */
+/** Returns the first descriptor in `fdDir` that points to `target`. */
 export function descriptorTo(fdDir: string, target: string): Descriptor | undefined {
   for (const { name } of Deno.readDirSync(fdDir)) {
     const path = `${fdDir}/${name}`;

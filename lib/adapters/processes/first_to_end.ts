@@ -1,16 +1,23 @@
-// Owns: which process the kernel ends first where memory runs out: one that does not serve yet. Must not: fail; where this can't be said, the kernel
-// chooses by size, and epochd itself may be the largest.
+/**
+ * Sets oom_score_adj, so that the OOM killer picks a process that is not serving traffic. This is best effort: if it
+ * fails, the kernel picks the largest process, which may be epochd.
+ *
+ * @module
+ */
 
-/** The whole scale (proc(5), oom_score_adj): above all that have the value of this process. */
+/** The maximum oom_score_adj (see proc(5)). Adding it ranks a process above all processes that have epochd's value. */
 const ABOVE_ALL = 1_000;
 
-/** A check, or an epoch that is not LIVE: what serves, and epochd, outlive it. */
+/**
+ * Makes the OOM killer pick `pid` before epochd and the serving Envoy. Used for preflight checks and for epochs that
+ * are not LIVE yet.
+ */
 export function endFirst(pid: number): void {
   const own = ownValue();
   if (own !== undefined) write(pid, Math.min(own + ABOVE_ALL, ABOVE_ALL));
 }
 
-/** It serves: as important as epochd again, which every user may say of its own process. */
+/** Resets the oom_score_adj of `pid` to epochd's own value, once that Envoy is serving. This needs no privileges. */
 export function endAsOthers(pid: number): void {
   const own = ownValue();
   if (own !== undefined) write(pid, own);
@@ -28,6 +35,6 @@ function write(pid: number, value: number): void {
   try {
     Deno.writeTextFileSync(`/proc/${pid}/oom_score_adj`, String(value), { create: false });
   } catch {
-    // It has ended, or has file capabilities and is not for this user to change.
+    // The process has exited, or it has file capabilities and this user cannot modify it.
   }
 }

@@ -1,5 +1,9 @@
-// Owns: `launched-0` to `launched-2` of a state directory: which process epochd-launch made for each slot, and by whom.
-// Must not: write them (epochd-launch does, before there is an Envoy), or trust a pid without its start time.
+/**
+ * Reads `launched-0` to `launched-2` in the state directory. Before epochd-launch starts an Envoy, it records the
+ * process and its supervisor in one of these files.
+ *
+ * @module
+ */
 
 import { join } from "node:path";
 import { readTextNow } from "../../base/content.ts";
@@ -7,25 +11,28 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Launches } from "../../core/model/peer_observation.ts";
 import { readProcStatSync } from "./proc_stat.ts";
 
-/** Slots are epochs modulo 3, as Envoy names its sockets. */
+/** Envoy names its hot restart sockets by epoch modulo 3, and there is one launch record for each index. */
 const SLOTS = [0, 1, 2];
 
-/** A process by its pid and its start (clock ticks since boot): a pid alone may be another process's by now. */
+/** Identifies a process by its pid and start time (clock ticks since boot). The pid alone could have been reused. */
 export interface ProcessName {
   readonly pid: number;
   readonly startTicks: number;
 }
 
 export interface LaunchRecord extends ProcessName {
-  /** Nanoseconds since boot, in the order of the launches. */
+  /** Launch time in nanoseconds since boot. Used to order the records. */
   readonly atNs: bigint;
   readonly supervisor: ProcessName;
   readonly epoch: number;
-  /** Boot and PID namespace. */
+  /** The boot id and PID namespace in which the pids are valid. */
   readonly place: string;
 }
 
-/** `"<pid> <start> <time> <supervisor> <its start> <epoch> <place>\n"` */
+/**
+ * Parses `"<pid> <start> <time> <supervisor pid> <supervisor start> <epoch> <pid scope>\n"`. Returns undefined if the
+ * text is malformed.
+ */
 export function parseLaunchRecord(text: string): LaunchRecord | undefined {
   const match = /^(\d{1,10}) (\d{1,18}) (\d{1,19}) (\d{1,10}) (\d{1,18}) (\d{1,10}) (\S{1,200})\n$/.exec(text);
   if (match === null) return undefined;
@@ -47,7 +54,10 @@ export function parseLaunchRecord(text: string): LaunchRecord | undefined {
   };
 }
 
-/** Undefined where pids can't be told apart from those of another boot or namespace. */
+/**
+ * Returns `<boot id>/<PID namespace>`, the scope in which this process's pids are valid, or undefined if either part is
+ * unknown.
+ */
 export function placeOf(bootId: string | undefined, procDir = "/proc"): string | undefined {
   try {
     const namespace = Deno.readLinkSync(`${procDir}/self/ns/pid`).replaceAll(/\D/g, "");
@@ -60,11 +70,12 @@ export function placeOf(bootId: string | undefined, procDir = "/proc"): string |
 export interface LaunchRecordsOptions {
   readonly stateDir: string;
   readonly place: string;
-  /** Whether INITIALIZING is set in the shared segment. */
+  /** Returns whether the INITIALIZING flag is set in Envoy's shared memory segment. */
   readonly initializing: () => Promise<boolean>;
   readonly procDir?: string;
 }
 
+/** Uses the launch records to find and signal Envoys whose supervisor has died. */
 export class LaunchRecords {
   readonly #procDir: string;
 
@@ -80,7 +91,7 @@ export class LaunchRecords {
     return `${epoch} ${this.options.place}`;
   }
 
-  /** Of this boot and namespace, newest first; whether they still live is another question. */
+  /** Returns the records from this boot and PID namespace, newest first. Their processes may have exited. */
   read(): readonly LaunchRecord[] {
     return SLOTS.map((slot) => this.readOne(slot)).filter((record) => record !== undefined)
       .sort((a, b) => a.atNs < b.atNs ? 1 : -1);
@@ -95,7 +106,11 @@ export class LaunchRecords {
     }
   }
 
-  /** `slots`: where a parent socket was seen. */
+  /**
+   * Finds the launched Envoys that have lost their supervisor, and the newest Envoy if it is still initializing.
+   *
+   * @param socketIndexes The indexes for which a hot restart parent socket exists.
+   */
   async look(slots: readonly number[]): Promise<Launches> {
     const records = this.read();
     const living = records.filter((record) => isAlive(record, this.#procDir));
@@ -104,16 +119,20 @@ export class LaunchRecords {
       slots.some((slot) => !living.some(({ epoch }) => epoch % 3 === slot));
     const orphans = isOwned ? [] : living.map(({ epoch, pid }) => ({ epoch, pid }));
     const [newest] = records;
-    // Those before it were LIVE when it was started, or are dead.
+    // Only the newest launch can still be initializing: earlier ones were LIVE or dead when it started.
     if (newest === undefined || newest !== living[0]) return { orphans };
-    // In this order: what has workers has set its flag before.
+    // Check the workers before the flag. Envoy sets the flag before it starts workers, so a clear flag then means that
+    // it has finished.
     const isFinished = hasWorkers(newest.pid, this.#procDir) && !await this.options.initializing();
     if (isFinished) return { orphans };
     const { epoch, pid } = newest;
     return { unfinished: { epoch, pid, ageMs: this.#ageMs(newest), isOrphan: isOrphan(newest) }, orphans };
   }
 
-  /** Signals an Envoy without a supervisor. `unlessLive`: only as long as it initialises. */
+  /**
+   * Signals a launched Envoy, but only if its supervisor is dead. With `unlessLive`, the Envoy must also still be
+   * initializing.
+   */
   async signal(pid: number, signal: ChildSignal, unlessLive: boolean, slots: readonly number[]): Promise<void> {
     const record = this.read().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
@@ -131,15 +150,16 @@ export class LaunchRecords {
   }
 }
 
-/** It runs, and is the one that was meant. */
+/** Returns whether the process with this pid and start time is still running. A zombie does not count. */
 export function isAlive({ pid, startTicks }: ProcessName, procDir = "/proc"): boolean {
   const stat = readProcStatSync(pid, procDir);
   return stat?.startTicks === startTicks && !/[ZXx]/.test(stat.state);
 }
 
 /**
- * An Envoy binds its hot restart sockets, sets INITIALIZING, starts its worker threads and clears the flag, in this order (1.38.3 to 1.40.0):
- * without workers, a clear flag may be one that it has yet to set.
+ * Returns whether an Envoy has started its worker threads. Envoy binds its hot restart sockets, sets INITIALIZING,
+ * starts its workers and clears the flag, in that order (1.38.3 to 1.40.0). Until it has workers, a clear flag may just
+ * not have been set yet.
  */
 function hasWorkers(pid: number, procDir: string): boolean {
   const tasks = `${procDir}/${pid}/task`;
@@ -154,11 +174,14 @@ function isWorker(commPath: string): boolean {
   try {
     return Deno.readTextFileSync(commPath).startsWith("wrk:");
   } catch {
-    return false; // This thread has ended meanwhile.
+    return false; // The thread has exited.
   }
 }
 
-/** False where it has ended; another process that has its pid by now is not signalled. */
+/**
+ * Sends a signal to a process. Returns false if the process has exited; a new process with the same pid is never
+ * signalled.
+ */
 export function signalProcess(process: ProcessName, signal: ChildSignal, procDir = "/proc"): boolean {
   if (!isAlive(process, procDir)) return false;
   try {

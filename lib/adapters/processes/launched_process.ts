@@ -1,5 +1,9 @@
-// Owns: Envoys that are started by epochd-launch: children of init, so that they outlive this supervisor; and their watch.
-// Must not: take the end of a watcher for the end of an Envoy.
+/**
+ * Starts Envoy through epochd-launch, which makes it a child of init so that it outlives epochd, and watches for its
+ * exit.
+ *
+ * @module
+ */
 
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit } from "../../core/model/epoch.ts";
@@ -11,20 +15,24 @@ import { osError } from "../system/libc.ts";
 import { signalName } from "../system/signals.ts";
 import { isAlive, type LaunchRecords, type ProcessName, signalProcess } from "./launch_records.ts";
 
-/** What epochd-launch ends with beside the errno of an exec (lib/native/launch/launch.c). */
+/**
+ * Exit codes of epochd-launch from this value up are its own errors. Lower ones are the errno of the failed exec
+ * (lib/native/launch/launch.c).
+ */
 const FIRST_OWN_CODE = 200;
 const NO_RECORD = 202;
 const DISK_FULL = 203;
-/** A watcher that can't be had is asked for again this soon. */
+/** Delay before restarting an `epochd-launch watch` process that died or could not start. */
 const AGAIN_MS = 250;
 
-/** epochd-launch could not write its record, so it started nothing. */
+/** Thrown when epochd-launch cannot write its launch record. No Envoy has been started. */
 export class RecordNotWritten extends Error {}
 
+/** Starts Envoy through epochd-launch. */
 export class Launcher implements Starter {
   constructor(readonly path: string, private readonly records: LaunchRecords) {}
 
-  /** Takes some milliseconds: until the exec of Envoy has worked, or has not. */
+  /** Starts Envoy and blocks for a few milliseconds, until its exec has succeeded or failed. */
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess {
     const record = this.records.pathOf(epoch);
     const { code, signal } = new Deno.Command(this.path, {
@@ -33,11 +41,13 @@ export class Launcher implements Starter {
       ...ownSession(),
     }).outputSync();
     if (signal === null && code > 0 && code < FIRST_OWN_CODE) throw osError(code);
-    if (code === NO_RECORD) throw new RecordNotWritten(`${record} can't be written`);
-    if (code === DISK_FULL) throw new RecordNotWritten(`${record} can't be written: no space left on device`);
-    if (code !== 0) throw new Error(`${this.path} ended with ${signal ?? code}`);
+    if (code === NO_RECORD) throw new RecordNotWritten(`${record} cannot be written`);
+    if (code === DISK_FULL) throw new RecordNotWritten(`${record} cannot be written: no space left on device`);
+    if (code !== 0) throw new Error(`${this.path} exited with ${signal ?? code}`);
     const launched = this.records.readOne(epoch);
-    if (launched === undefined) throw new Error(`${record} does not say what ${this.path} has started`);
+    if (launched === undefined) {
+      throw new Error(`${this.path} succeeded, but its launch record ${record} is missing or invalid`);
+    }
     return new LaunchedProcess(launched, this.path);
   }
 }
@@ -60,6 +70,7 @@ export function withChildFallback(launcher: Starter, onFallback: (epoch: number,
   };
 }
 
+/** An Envoy that is not a child of epochd. A helper process, `epochd-launch watch`, reports its exit. */
 export class LaunchedProcess implements ChildProcess {
   readonly exit: Promise<Exit>;
   #ended = false;
@@ -79,7 +90,7 @@ export class LaunchedProcess implements ChildProcess {
     return !this.#ended && signalProcess(this.process, signal);
   }
 
-  /** A watcher may be killed as anything may; its word ends the watch, its end does not. */
+  /** Waits for Envoy to exit. If the watcher process dies without reporting an exit, it is restarted. */
   async #watched(): Promise<Exit> {
     for (;;) {
       const word = await this.#watch();
@@ -96,7 +107,7 @@ export class LaunchedProcess implements ChildProcess {
         args: ["watch", String(this.process.pid), String(this.process.startTicks)],
         cwd: "/",
         detached: true,
-        // Its end is how a watcher knows that this supervisor has ended.
+        // The watcher exits when this pipe closes, which happens when epochd exits.
         stdin: "piped",
         stdout: "piped",
         stderr: "null",
@@ -111,7 +122,7 @@ export class LaunchedProcess implements ChildProcess {
   }
 }
 
-/** The word of a watcher; undefined for one that was cut short. */
+/** Parses the output of `epochd-launch watch`. Returns undefined if it is incomplete. */
 export function parseExit(word: string): Exit | undefined {
   if (word === "unknown\n" || word === "gone\n") return { code: "unknown" };
   const match = /^exit (\d{1,10})\n$/.exec(word);

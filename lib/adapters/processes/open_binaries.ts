@@ -1,32 +1,39 @@
-// Owns: executables that are held open, so that they can be started again although their file was replaced or removed. Must not: decide which.
-//
-// Held open and run by way of /proc/PID/fd: no copy of 107 MB, nothing to clean up after a kill -9, no file system that forbids
-// execution. What is written over in place (which the kernel refuses while an Envoy runs it) is no longer what was kept.
+/**
+ * Keeps Envoy binaries open, so that they can be started again after the file has been replaced or deleted.
+ *
+ * Running a binary through /proc/PID/fd avoids a 107 MB copy, leaves nothing to clean up after `kill -9`, and needs no
+ * writable file system that allows execution. It does not protect against overwriting the file in place, but the kernel
+ * refuses that while an Envoy runs it. @module
+ */
 
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { reason } from "../../base/errors.ts";
 
 interface Kept {
   readonly open: number;
-  /** As the kernel counts descriptors, which a runtime's own number need not be. */
+  /** The /proc/PID/fd path. The kernel's descriptor number may differ from the one that the runtime returns. */
   readonly path: string;
   readonly stat: string;
 }
 
+/** A set of open Envoy binaries, keyed by digest. */
 export class OpenBinaries {
   readonly #kept = new Map<string, Kept>();
 
-  /** `isStill`: whether the file is the one of this digest; else the image of the process that runs it is kept. */
+  /** @param hasDigest Returns whether the file at a path is still the binary with this digest. */
   constructor(
     private readonly isStill: (path: string, digest: string) => boolean,
     private readonly procDir = "/proc",
   ) {}
 
-  /** The problem, or undefined when it is kept. */
+  /**
+   * Opens the binary and keeps it open. If the file at `path` has changed, opens /proc/PID/exe of the Envoy that runs
+   * it instead. Returns an error message, or undefined on success.
+   */
   keep(digest: string, path: string, pid: number): string | undefined {
     if (this.find(digest) !== undefined) return undefined;
     const from = this.isStill(path, digest) ? path : `${this.procDir}/${pid}/exe`;
-    const problem = (why: string) => `keep the executable ${path} for a rollback: ${why}`;
+    const problem = (why: string) => `cannot keep the executable ${path} open for a rollback: ${why}`;
     try {
       const open = openSync(from, "r");
       const stat = statOf(fstatSync(open));
@@ -42,7 +49,7 @@ export class OpenBinaries {
     }
   }
 
-  /** Where it can be run from. */
+  /** Returns a path that executes the kept binary, or undefined if it was not kept or has been overwritten. */
   find(digest: string): string | undefined {
     const kept = this.#kept.get(digest);
     if (kept === undefined) return undefined;
@@ -61,7 +68,10 @@ export class OpenBinaries {
     }
   }
 
-  /** By this process' pid, since "self" would be the child. */
+  /**
+   * Finds the /proc path of an open descriptor. The path uses epochd's pid, because /proc/self would refer to the child
+   * at exec time.
+   */
   #descriptorPath(open: number, stat: string): string | undefined {
     const directory = `${this.procDir}/${Deno.pid}/fd`;
     const others = [...Deno.readDirSync(directory)].map(({ name }) => name).reverse();
@@ -69,14 +79,14 @@ export class OpenBinaries {
       try {
         if (statOf(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
       } catch {
-        // Closed meanwhile, or nothing that has a stat.
+        // The descriptor has been closed or does not support stat.
       }
     }
     return undefined;
   }
 }
 
-/** Not ctime: a rename or an unlink of the file changes nothing in it. */
+/** Returns a key that changes when the file's content does. It omits ctime, which a rename or unlink also changes. */
 function statOf(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
   return [info.dev, info.ino, info.size, info.mtime?.getTime()].join("-");
 }

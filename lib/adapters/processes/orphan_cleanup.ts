@@ -1,22 +1,28 @@
-// Owns: finding and ending the Envoys whose supervisor was killed before they had asked for its death signal (about 20 ms after their spawn), by what the
-// dead supervisor wrote into their environment. Must not: touch an Envoy whose supervisor lives, or one that is meant to outlive it.
+/**
+ * Finds and terminates Envoys whose supervisor was killed before they had set their parent-death signal, which takes
+ * about 20 ms after the spawn. They are recognized by an environment variable. Envoys that are meant to outlive their
+ * supervisor are not affected.
+ *
+ * @module
+ */
 
 import { isAlive, type ProcessName, signalProcess } from "./launch_records.ts";
 import { readProcStatSync } from "./proc_stat.ts";
 
 const OWNER = "EPOCHD_SUPERVISOR";
 const KILL_AFTER_MS = 5_000;
-/** After SIGKILL: a busy machine takes its time to end a process. */
+/** How long to wait for orphans to exit after SIGKILL, which can be slow on a busy machine. */
 const GONE_AFTER_MS = 30_000;
 const POLL_MS = 25;
 
 export interface OrphanCleanupOptions {
   readonly baseId: number;
-  /** Boot and PID namespace (`placeOf`): a pid means nothing elsewhere. */
+  /** The boot id and PID namespace in which pids are valid, from `readPidScope`. */
   readonly place: string;
   readonly procDir?: string;
 }
 
+/** Tags each Envoy with its supervisor, and terminates tagged Envoys whose supervisor is dead. */
 export class OrphanCleanup {
   readonly #procDir: string;
 
@@ -24,7 +30,10 @@ export class OrphanCleanup {
     this.#procDir = options.procDir ?? "/proc";
   }
 
-  /** For each Envoy from its exec on: no record beside it could be as early. */
+  /**
+   * Returns the environment variable that tags an Envoy with this supervisor. Unlike a file written after the spawn, it
+   * is present from the moment of the exec.
+   */
   environment(): Readonly<Record<string, string>> {
     const self = this.#named(Deno.pid);
     if (self === undefined) return {};
@@ -32,7 +41,7 @@ export class OrphanCleanup {
     return { [OWNER]: `${baseId} ${place} ${self.pid} ${self.startTicks}` };
   }
 
-  /** Those of this base id whose supervisor is gone. */
+  /** Returns the Envoys with this base id whose supervisor is dead. */
   find(): readonly ProcessName[] {
     const { baseId, place } = this.options;
     const found: ProcessName[] = [];
@@ -46,7 +55,10 @@ export class OrphanCleanup {
     return found;
   }
 
-  /** SIGTERM, and SIGKILL to those that stay; resolves when they are gone, to their pids. */
+  /**
+   * Sends SIGTERM to all orphaned Envoys, and SIGKILL to those still running after 5 s. Waits for them to exit and
+   * returns their pids.
+   */
   async end(): Promise<readonly number[]> {
     const orphans = this.find();
     for (const orphan of orphans) signalProcess(orphan, "SIGTERM", this.#procDir);
@@ -71,7 +83,7 @@ export class OrphanCleanup {
       const [supervisor, startTicks] = owner?.slice(prefix.length).split(" ").map(Number) ?? [];
       return supervisor === undefined || startTicks === undefined ? undefined : { pid: supervisor, startTicks };
     } catch {
-      // Another user's, or gone.
+      // The process belongs to another user or has exited.
       return undefined;
     }
   }

@@ -1,18 +1,25 @@
-// Owns: what /proc says about a process. Must not: signal it.
+/**
+ * Reads the state, start time and CPU usage of a process from /proc.
+ *
+ * @module
+ */
 
 export interface ProcState {
   readonly pid: number;
   readonly name: string;
-  /** R running, S sleeping, D in the kernel, T stopped, t traced, Z zombie, X dead. */
+  /** Process state: R running, S sleeping, D uninterruptible sleep, T stopped, t traced, Z zombie, X dead. */
   readonly state: string;
   readonly parentPid: number;
-  /** Clock ticks since boot: with the pid it names a process for ever. */
+  /** Start time in clock ticks since boot. Together with the pid, it identifies a process uniquely. */
   readonly startTicks: number;
   /** CPU time in user and kernel mode, in clock ticks of 10 ms. */
   readonly cpuTicks: number;
 }
 
-/** /proc/PID/stat; the name stands in parentheses and may hold blanks and parentheses itself. */
+/**
+ * Parses /proc/PID/stat, or returns undefined if it is malformed. The command name is in parentheses and may itself
+ * contain spaces and parentheses.
+ */
 export function parseProcStat(text: string): ProcState | undefined {
   const [open, close] = [text.indexOf("("), text.lastIndexOf(")")];
   if (open < 0 || close < open) return undefined;
@@ -24,6 +31,7 @@ export function parseProcStat(text: string): ProcState | undefined {
   return { pid, name: text.slice(open + 1, close), state, parentPid: Number(parentPid), startTicks: ticks, cpuTicks };
 }
 
+/** Reads /proc/PID/stat. Returns undefined if the process does not exist or the file cannot be read. */
 export async function readProcStat(pid: number, procDir = "/proc"): Promise<ProcState | undefined> {
   try {
     return parseProcStat(await Deno.readTextFile(`${procDir}/${pid}/stat`));
@@ -32,7 +40,7 @@ export async function readProcStat(pid: number, procDir = "/proc"): Promise<Proc
   }
 }
 
-/** For what has to be known before anything else happens. */
+/** Synchronous version of {@link readProcStat}. */
 export function readProcStatSync(pid: number, procDir = "/proc"): ProcState | undefined {
   try {
     return parseProcStat(Deno.readTextFileSync(`${procDir}/${pid}/stat`));
@@ -41,10 +49,10 @@ export function readProcStatSync(pid: number, procDir = "/proc"): ProcState | un
   }
 }
 
-/** USER_HZ: what the kernel shows ticks in, on every architecture that Envoy is built for. */
+/** USER_HZ, the unit of times in /proc. It is 100 on every architecture that Envoy supports. */
 const TICKS_PER_SECOND = 100;
 
-/** How long ago it started; undefined where /proc does not say. */
+/** Returns the time since the process started, or undefined if /proc/uptime cannot be read. */
 export async function ageMs({ startTicks }: ProcState, procDir = "/proc"): Promise<number | undefined> {
   try {
     const upSeconds = Number((await Deno.readTextFile(`${procDir}/uptime`)).split(" ")[0]);
@@ -56,8 +64,8 @@ export async function ageMs({ startTicks }: ProcState, procDir = "/proc"): Promi
 }
 
 /**
- * How long its first thread was ready to run and had no CPU, also by a limit of its control group: that says how busy the machine is, and
- * nothing about the program. 0 where the kernel does not tell.
+ * Returns how long the main thread of a process has been runnable but waiting for a CPU, including cgroup throttling.
+ * This measures the load on the machine, not the program. Returns 0 if /proc/PID/schedstat is unavailable.
  */
 export function waitedForCpuMs(pid: number, procDir = "/proc"): number {
   try {
@@ -67,7 +75,10 @@ export function waitedForCpuMs(pid: number, procDir = "/proc"): number {
   }
 }
 
-/** Why such a process can't be serving, or undefined. */
+/**
+ * Describes a /proc state letter in which a process cannot serve traffic, such as "stopped". Returns undefined for
+ * other states.
+ */
 export function deadState(state: string): string | undefined {
   const states: Readonly<Record<string, string>> = { T: "stopped", t: "traced", Z: "a zombie", X: "dead", x: "dead" };
   return states[state];

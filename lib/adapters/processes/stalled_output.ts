@@ -1,27 +1,34 @@
-// Owns: whether an Envoy waits for its standard output or error to be read. Must not: read it, or judge the Envoy.
-// Its threads, and those of the other Envoys of a base id, share one lock for the log: one that waits to write holds up all (1.38 to 1.40).
+/**
+ * Detects an Envoy that is blocked writing to stdout or stderr. All threads of all Envoys with the same base id share
+ * one log lock, so one blocked write stalls them all (1.38 to 1.40).
+ *
+ * @module
+ */
 
-/** write(2) and writev(2). */
+/** System call numbers of write(2) and writev(2). */
 const WRITES: Readonly<Record<typeof Deno.build.arch, readonly string[]>> = {
   x86_64: ["1", "20"],
   aarch64: ["64", "66"],
 };
 
 /**
- * The part of this process' time that looking may take. Envoys are silent in a moment without CPU as well: with 40 services that looked at
- * all threads each second, there was no other moment any more.
+ * Maximum fraction of epochd's time spent scanning threads. Envoys also become unresponsive when CPU is scarce, and 40
+ * services that scanned every second then kept the machine overloaded.
  */
 const MOST_PART = 0.05;
 let nextAtMs = 0;
 
-/** What is held up, for a message; undefined where no thread of these processes waits to write. `before`: stands where it is too soon. */
+/**
+ * Returns a message if a thread of one of these processes is blocked writing to stdout or stderr. Scans are
+ * rate-limited; a call that comes too soon returns `previousResult`.
+ */
 export function stalledOutput(pids: Iterable<number>, before?: string, procDir = "/proc"): string | undefined {
   const beganAtMs = performance.now();
   if (beganAtMs < nextAtMs) return before;
   try {
     for (const pid of new Set(pids)) {
       const name = waitsToWrite(pid, procDir);
-      if (name !== undefined) return `process ${pid} waits to write to its ${name}, which is not read`;
+      if (name !== undefined) return `process ${pid} is blocked writing to its ${name}, which nothing is reading`;
     }
     return undefined;
   } finally {
@@ -33,14 +40,15 @@ export function stalledOutput(pids: Iterable<number>, before?: string, procDir =
 function waitsToWrite(pid: number, procDir: string): "stdout" | "stderr" | undefined {
   try {
     for (const { name } of Deno.readDirSync(`${procDir}/${pid}/task`)) {
-      // Of a thread that waits: the call's number and its arguments. "running" of one that does not.
+      // For a blocked thread, this file contains the system call number and its arguments. Otherwise it contains
+      // "running".
       const [call = "", descriptor] = read(`${procDir}/${pid}/task/${name}/syscall`).split(" ");
       if (!WRITES[Deno.build.arch].includes(call)) continue;
       if (descriptor === "0x2") return "stderr";
       if (descriptor === "0x1") return "stdout";
     }
   } catch {
-    // It has ended.
+    // The process has exited.
   }
   return undefined;
 }

@@ -1,5 +1,9 @@
-// Owns: running epochd-stand-in, and what its end means. Must not: decide whether one is needed, or leave one behind.
-// Use from the main isolate only: it ends with the thread that spawned it.
+/**
+ * Runs epochd-stand-in and interprets its exit status. Use it only from the main isolate: the stand-in exits with the
+ * thread that spawned it.
+ *
+ * @module
+ */
 
 import type { StandInEnd } from "../../core/model/event.ts";
 import type { StandIn, StandIns } from "../../runtime/service/ports.ts";

@@ -1,5 +1,9 @@
-// Owns: whether the socket that listens at an admin's address is the Envoy's that is asked. Must not: connect to it, or judge the Envoy.
-// The admin's port is free for a moment in each handoff, between parent and child (1.38 to 1.40): any user may take it and answer there.
+/**
+ * Verifies that the socket listening on the admin address belongs to the expected Envoy. The admin port is briefly
+ * unbound during every hot restart (Envoy 1.38 to 1.40), so any local user could bind it and send fake responses.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { addressText } from "../../base/address.ts";
@@ -10,8 +14,11 @@ import { type InetRow, listeningUnixRows, reached, readTable, tcpListeners, type
 import { descriptorLink } from "../processes/descriptor_link.ts";
 
 /**
- * `own`: the socket is that Envoy's, by a descriptor of its process, or by its user where the descriptors can't be read (another PID
- * namespace, file capabilities). `other`: it is not, or nothing listens. `unseen`: the kernel's tables can't be read, nothing is proven.
+ * Who owns the socket on the admin address.
+ * - `own`: the expected Envoy. This is verified by its descriptors, or only by uid if those cannot be read (another PID
+ *   namespace, file capabilities).
+ * - `other`: another process, or nothing is listening.
+ * - `unseen`: unknown, because the kernel's socket tables cannot be read.
  */
 export type Holder =
   | { readonly kind: "own"; readonly by: "descriptor" | "user" }
@@ -19,26 +26,33 @@ export type Holder =
   | { readonly kind: "unseen"; readonly why: string };
 
 export interface AdminHolderOptions {
-  /** Who may be an Envoy of this base id, where only the user can be seen. Default: this process' own user, and root. */
+  /**
+   * Returns the uids that Envoy may run as, for when only a socket's uid can be checked. Default: epochd's uid and
+   * root.
+   */
   readonly uids?: () => readonly number[];
   readonly procDir?: string;
 }
 
-/** The descriptor that was the proof: one look shows whether it still is. */
+/** The descriptor that last proved that an Envoy owns its admin socket. One readlink confirms that it still does. */
 interface Seen {
   readonly address: string;
   readonly path: string;
   readonly link: string;
 }
 
-/** After this the tables are read for an Envoy that loads too: they say which user listens instead. */
+/**
+ * How long the socket tables are skipped for a starting Envoy that has no sockets yet. After that they are read anyway,
+ * to report who else is listening on the admin address.
+ */
 const LOADING_MS = 500;
 
+/** Checks through /proc which process listens on an Envoy's admin address, without connecting to it. */
 export class AdminHolder {
   readonly #procDir: string;
   readonly #uids: () => readonly number[];
   readonly #seen = new Map<number, Seen>();
-  /** By pid. */
+  /** For each pid, when that Envoy was first seen starting up without sockets. */
   readonly #loadsSinceMs = new Map<number, number>();
 
   constructor(options: AdminHolderOptions = {}) {
@@ -46,7 +60,11 @@ export class AdminHolder {
     this.#uids = options.uids ?? ownUids;
   }
 
-  /** `pid`: the Envoy's process; undefined where it is not known, as of another pod's. */
+  /**
+   * Checks who listens on the admin address.
+   *
+   * @param pid The expected Envoy. Omit it if it is unknown, as for an Envoy in another pod.
+   */
   async look(admin: AdminAddress, pid?: number): Promise<Holder> {
     if (pid !== undefined && this.#isStill(admin, pid)) return { kind: "own", by: "descriptor" };
     if (pid !== undefined && this.#isLoading(pid)) return { kind: "other", detail: "connection refused" };
@@ -61,7 +79,11 @@ export class AdminHolder {
     }
   }
 
-  /** An Envoy opens no socket for the first two thirds of its start (1.40.0). It is asked every 10 ms, and a table in /proc costs 2 ms. */
+  /**
+   * Returns whether Envoy is too early in its startup to have an admin socket. It opens no socket in the first two
+   * thirds of its startup (1.40.0). Skipping the socket tables then saves 2 ms on each poll, and polls come every 10
+   * ms.
+   */
   #isLoading(pid: number): boolean {
     if (mayHaveAdmin(`${this.#procDir}/${pid}/fd`)) return false;
     const nowMs = performance.now();
@@ -77,7 +99,7 @@ export class AdminHolder {
     try {
       if (seen.address === addressText(admin) && descriptorLink(seen.path) === seen.link) return true;
     } catch {
-      // Looked at anew.
+      // The descriptor cannot be read any more, so fall back to the full check.
     }
     this.#seen.delete(pid);
     return false;
@@ -93,16 +115,19 @@ export class AdminHolder {
     const others = rows.filter(({ inode }) => !held.has(inode));
     if (own === undefined || (admin.kind === "tcp" && others.length > 0)) {
       const users = others.flatMap((row) => "uid" in row ? [row.uid] : []);
-      const of = users.length === 0 ? "" : ` of uid ${[...new Set(users)].join(" and ")}`;
-      return { kind: "other", detail: `a process${of} listens there, which is not Envoy ${pid}` };
+      const of = users.length === 0 ? "" : ` with uid ${[...new Set(users)].join(" and ")}`;
+      return { kind: "other", detail: `a process${of} other than Envoy ${pid} is listening on the admin address` };
     }
     if (admin.kind === "unix" && !isPrivate(dirname(admin.path))) {
-      // Its name in the table is what it was bound by; what has this path now may be another one, or lead to it.
-      const wrong = others.length > 0 ? `more than Envoy ${pid} listens there` : this.#fileProblem(admin.path);
+      // The socket table shows the path at bind time. In a shared directory, the path may since have been replaced by
+      // another socket or a symlink.
+      const wrong = others.length > 0
+        ? `another process besides Envoy ${pid} is listening on the admin address`
+        : this.#fileProblem(admin.path);
       if (wrong === undefined) return { kind: "own", by: "descriptor" };
-      return { kind: "other", detail: `${wrong}, in a directory that is not its user's alone` };
+      return { kind: "other", detail: `${wrong}, and other users can write to the socket's directory` };
     }
-    // Envoys come and go; one that ended is never asked for again.
+    // Limit the cache size, because entries for exited Envoys are never removed.
     if (this.#seen.size > 16) this.#seen.clear();
     this.#seen.set(pid, {
       address: addressText(admin),
@@ -133,7 +158,9 @@ export class AdminHolder {
     if (foreign === undefined) return { kind: "own", by: "user" };
     return {
       kind: "other",
-      detail: `a process of uid ${foreign} listens there, Envoy runs as uid ${uids.join(" or ")}`,
+      detail: `a process with uid ${foreign} is listening on the admin address, but Envoy runs as uid ${
+        uids.join(" or ")
+      }`,
     };
   }
 
@@ -143,18 +170,18 @@ export class AdminHolder {
     const found = /^[\d.]+$/.test(host) ? reached(host, tcp ?? []) : [];
     if (found.length > 0) return found;
     const tcp6 = await tcpListeners(netDir, "tcp6", port);
-    if (tcp === undefined && tcp6 === undefined) throw new Error(`${netDir}/tcp is not there`);
+    if (tcp === undefined && tcp6 === undefined) throw new Error(`${netDir}/tcp does not exist`);
     return reached(host, [...tcp ?? [], ...tcp6 ?? []]);
   }
 
   async #unix(path: string): Promise<UnixRow[]> {
     const text = await readTable(`${this.#procDir}/net/unix`);
-    if (text === "") throw new Error(`${this.#procDir}/net/unix is not there`);
+    if (text === "") throw new Error(`${this.#procDir}/net/unix does not exist`);
     return listeningUnixRows(text).filter((row) => row.path === path);
   }
 }
 
-/** A directory that no other user may change, nor replace. */
+/** Returns whether no other user can modify or replace the directory. */
 export function isPrivate(path: string): boolean {
   return distrust(path, thisTrust()) === undefined;
 }
@@ -165,8 +192,9 @@ function ownUids(): readonly number[] {
 }
 
 /**
- * One socket is no sign of an admin: an Envoy may inherit one (socket_names.ts), and it opens its hot restart sockets first. The standard
- * streams don't count, they are sockets under systemd.
+ * Returns whether the process has enough sockets open to include an admin listener. One is not enough: Envoy may
+ * inherit one from epochd, and it opens its hot restart sockets first. The standard streams are ignored, because they
+ * are sockets under systemd.
  */
 function mayHaveAdmin(dir: string): boolean {
   try {
@@ -180,7 +208,10 @@ function mayHaveAdmin(dir: string): boolean {
   }
 }
 
-/** The process' descriptors of these sockets, by inode; undefined where its descriptors are not for this user to see. */
+/**
+ * Maps the inode of each of these sockets that the process holds to its /proc/PID/fd path. Returns undefined if this
+ * user cannot read the process's descriptors.
+ */
 function descriptors(dir: string, rows: readonly { readonly inode: string }[]): Map<string, string> | undefined {
   const wanted = new Set(rows.map(({ inode }) => inode));
   const held = new Map<string, string>();
@@ -189,12 +220,12 @@ function descriptors(dir: string, rows: readonly { readonly inode: string }[]): 
       const inode = /^socket:\[(\d+)\]$/.exec(descriptorLink(`${dir}/${name}`))?.[1];
       if (inode === undefined || !wanted.has(inode)) continue;
       held.set(inode, `${dir}/${name}`);
-      // Listening sockets come early; a process may hold 100,000 others.
+      // Stop early: listening sockets have low descriptor numbers, and the process may hold 100,000 connections.
       if (held.size === wanted.size) break;
     }
   } catch (error) {
     if (error instanceof Deno.errors.PermissionDenied) return undefined;
-    // It has ended, and holds nothing.
+    // NotFound means that the process has exited and holds no sockets.
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   }
   return held;

@@ -1,7 +1,12 @@
-// Owns: which sockets of this network namespace are bound where another one wants to be. Must not: connect to any, or judge.
-
 import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
-import { type InetRow, listeningUnixRows, readTable, tcpListeners, unconnectedRows, type UnixRow } from "./socket_tables.ts";
+import {
+  type InetRow,
+  listeningUnixRows,
+  readTable,
+  tcpListeners,
+  unconnectedRows,
+  type UnixRow,
+} from "./socket_tables.ts";
 
 export type Place =
   | { readonly kind: "inet"; readonly protocol: "tcp" | "udp"; readonly host: string; readonly port: number }
@@ -9,15 +14,15 @@ export type Place =
 
 export interface BoundSocket {
   readonly inode: number;
-  /** Absent for unix sockets, of which the kernel's table does not say it. */
+  /** The socket's owner. Absent for unix sockets, because /proc/net/unix does not list it. */
   readonly uid?: number;
-  /** At the same address, not only at one that covers it or is covered by it. */
+  /** True if the socket is bound to exactly this address, false if the two only overlap through a wildcard. */
   readonly isExact: boolean;
 }
 
 /**
- * Listening ones, and unconnected ones of UDP, as they are at the first question: a bootstrap has thousands of addresses, and the kernel's table
- * as many rows.
+ * Finds the listening TCP and unix sockets and the unconnected UDP sockets that conflict with an address. Each
+ * /proc/net table is read once and cached, because a bootstrap can have thousands of addresses.
  */
 export class BoundSockets {
   readonly #inet = new Map<string, Promise<ReadonlyMap<number, readonly InetRow[]>>>();
@@ -55,7 +60,10 @@ export class BoundSockets {
   }
 }
 
-/** Words of 32 bits in the machine's order: little endian on x86-64 and arm64. */
+/**
+ * Converts an IP address from /proc/net to bytes. The kernel prints 32-bit words in host byte order, which is
+ * little-endian on x86-64 and arm64.
+ */
 function kernelBytes(hex: string): Uint8Array {
   const bytes = Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
   for (let at = 0; at + 4 <= bytes.length; at += 4) bytes.subarray(at, at + 4).reverse();

@@ -1,13 +1,24 @@
-// Owns: which sockets a process holds that listen, and how many that were accepted. Must not: connect to any, or judge.
+/**
+ * Finds the listening sockets of an Envoy process and counts its accepted connections, using only /proc.
+ *
+ * @module
+ */
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { type InetRow, listeningUnixRows, readTable, tcpListeners, unconnectedRows, type UnixRow } from "./socket_tables.ts";
+import {
+  type InetRow,
+  listeningUnixRows,
+  readTable,
+  tcpListeners,
+  unconnectedRows,
+  type UnixRow,
+} from "./socket_tables.ts";
 import { type Descriptor, descriptorLink } from "../processes/descriptor_link.ts";
 
 export interface Listening {
-  /** At its admin's address. */
+  /** Whether the process listens on its admin address. */
   readonly admin: boolean;
-  /** Anywhere else. */
+  /** Whether the process listens on any other address. */
   readonly traffic: boolean;
 }
 
@@ -18,16 +29,19 @@ interface Tables {
 }
 
 /**
- * By network namespace, of all services: the tables take the kernel some milliseconds, and a hundred services ask each second where their Envoys
- * have no CPU to answer.
+ * Recently read socket tables by network namespace, shared by all services. A read takes several milliseconds, and a
+ * hundred services may each need the tables every second while their Envoys are starved of CPU.
  */
 const lately = new Map<string, { readonly atMs: number; readonly tables: Promise<Tables> }>();
 const LATELY_MS = 1_000;
 
-/** By what a process listens: a descriptor of each kind that it has. */
+/** One descriptor for each kind of listening socket (admin, traffic) that a process holds. */
 export type ListeningBy = Partial<Readonly<Record<keyof Listening, Descriptor>>>;
 
-/** Undefined where it can't be known: another user's process, no /proc. */
+/**
+ * Returns whether an Envoy has an admin listener and a traffic listener. Returns undefined if /proc is unavailable or
+ * the process belongs to another user.
+ */
 export async function readListening(
   pid: number,
   admin: AdminAddress,
@@ -37,6 +51,10 @@ export async function readListening(
   return by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
 }
 
+/**
+ * Like {@link readListenerPresence}, but returns a descriptor for each kind of listener, which can be rechecked
+ * cheaply.
+ */
 export async function findListening(
   pid: number,
   admin: AdminAddress,
@@ -47,7 +65,7 @@ export async function findListening(
     const known = lately.get(namespace);
     if (known !== undefined && performance.now() - known.atMs < LATELY_MS) {
       const seen = held(`${procDir}/${pid}/fd`, kindsOf(await known.tables, admin));
-      // What is missing may be younger than the tables.
+      // Trust the cached tables only if both listeners are found: a missing one may have been opened since.
       if (seen.admin && seen.traffic) return seen;
     }
     const tables = readTables(`${procDir}/${pid}/net`);
@@ -58,7 +76,9 @@ export async function findListening(
   }
 }
 
-/** One after the other: Deno starts a thread for each read that runs beside another, and each thread keeps memory. */
+/**
+ * Reads the socket tables sequentially. Deno starts a thread for each concurrent read, and each thread retains memory.
+ */
 async function readTables(net: string): Promise<Tables> {
   return {
     tcp: [...await tcpListeners(net, "tcp") ?? [], ...await tcpListeners(net, "tcp6") ?? []],
@@ -88,22 +108,22 @@ function held(fdDir: string, sockets: ReadonlyMap<string, keyof Listening>): Lis
     const inode = /^socket:\[(\d+)\]$/.exec(target)?.[1];
     const kind = inode === undefined ? undefined : sockets.get(inode);
     if (kind !== undefined) seen[kind] ??= { path, target };
-    // Listening sockets come early; a process may hold 100,000 others.
+    // Stop early: listening sockets have low descriptor numbers, and the process may hold 100,000 connections.
     if ([...kinds].every((one) => seen[one] !== undefined)) break;
   }
   return seen;
 }
 
 /**
- * Accepted sockets that it still owns, in any state, but for those of its admin: a scraper keeps one open. Undefined where it can't be
- * known.
+ * Counts the downstream connections that an Envoy still holds, in any TCP state. Admin connections are excluded,
+ * because a metrics scraper keeps one open. Returns undefined if /proc cannot be read.
  */
 export async function countAccepted(pid: number, admin: AdminAddress, procDir = "/proc"): Promise<number | undefined> {
   try {
     const own = socketsOf(`${procDir}/${pid}/fd`);
     const read = (name: string) => readTable(`${procDir}/${pid}/net/${name}`);
     const [tcp, tcp6, unix] = await Promise.all([read("tcp"), read("tcp6"), read("unix")]);
-    // Each kernel has these, with a head at least.
+    // These two tables always have at least a header line, so empty text means that they could not be read.
     if (tcp === "" || unix === "") return undefined;
     const isClientPort = await readClientPorts(`${procDir}/sys/net/ipv4/ip_local_port_range`);
     const rows = [...inetRows(tcp), ...inetRows(tcp6)];
@@ -128,7 +148,10 @@ interface Row {
 }
 
 const LISTEN = "0A";
-/** TIME_WAIT, which no process holds: under many new connections nearly all rows. */
+/**
+ * Matches a /proc/net/tcp row in TIME_WAIT. No process holds such a socket, and under high connection churn they are
+ * nearly all of the rows.
+ */
 const UNHELD = /^ *\d+: \S+ \S+ 06 /;
 
 function socketsOf(fdDir: string): ReadonlySet<string> {
@@ -147,7 +170,10 @@ function inetRows(table: string): readonly Row[] {
   });
 }
 
-/** Connected streams with a name have that of the socket that accepted them; a client has none. */
+/**
+ * Returns the accepted connections in /proc/net/unix. An accepted socket shows its listener's path, while a client
+ * socket has none.
+ */
 function acceptedStreams(table: string): readonly { readonly inode: string; readonly path: string }[] {
   return table.split("\n").flatMap((line) => {
     const [, inode, path] = /^\S+: \S+ \S+ 00000000 0001 \S+ +(\d+) (.+)$/.exec(line) ?? [];
@@ -156,8 +182,8 @@ function acceptedStreams(table: string): readonly { readonly inode: string; read
 }
 
 /**
- * A connection to an upstream has a port that the kernel gives to clients, and never one that a socket listens at. Where the range can't be
- * read every connection counts as accepted.
+ * Returns a predicate for the kernel's ephemeral port range, which is used to recognize upstream connections by their
+ * local port. If the range cannot be read, no port matches and every connection counts as downstream.
  */
 async function readClientPorts(path: string): Promise<(port: number) => boolean> {
   const [from = Infinity, to = 0] = (await readTable(path)).split(/\s+/).filter((word) => word !== "").map(Number);

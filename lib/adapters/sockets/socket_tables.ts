@@ -1,11 +1,18 @@
-// Owns: the rows of the kernel's socket tables (`net/tcp`, `net/udp`, `net/unix`) that accept. Must not: say who holds them.
+/**
+ * Reads and parses the kernel's socket tables: /proc/net/tcp, /proc/net/udp and /proc/net/unix.
+ *
+ * @module
+ */
 
 export interface InetRow {
   readonly inode: string;
   readonly port: number;
-  /** As the kernel prints it: 8 hex digits of IPv4 or 32 of IPv6, each word in the machine's byte order. */
+  /**
+   * The local address as the kernel prints it: 8 hex digits for IPv4 or 32 for IPv6, each 32-bit word in host byte
+   * order.
+   */
   readonly host: string;
-  /** Who made the socket, in this user namespace. */
+  /** The user who created the socket, as seen from this user namespace. */
   readonly uid: number;
 }
 
@@ -15,19 +22,26 @@ export interface UnixRow {
 }
 
 const LISTEN = "0A";
-/** Of a UDP socket that is not connected. */
+/** The state that /proc/net/udp shows for an unconnected socket. */
 const UNCONNECTED = "07";
 
+/** Returns the listening sockets in the text of /proc/net/tcp or /proc/net/tcp6. */
 export function listeningRows(table: string): InetRow[] {
   return inetRows(table, LISTEN);
 }
 
-/** QUIC; a resolver's sockets are connected. */
+/**
+ * Returns the unconnected sockets in the text of /proc/net/udp or /proc/net/udp6. These are listeners such as QUIC; a
+ * DNS resolver's sockets are connected.
+ */
 export function unconnectedRows(table: string): InetRow[] {
   return inetRows(table, UNCONNECTED);
 }
 
-/** Stream sockets that accept (flag 0x10000). Hot restart's own are datagrams. Zero bytes of abstract names are shown as `@`. */
+/**
+ * Returns the listening stream sockets (flag 0x10000) in the text of /proc/net/unix. This excludes hot restart sockets,
+ * which are datagram sockets. NUL bytes in abstract names appear as `@`.
+ */
 export function listeningUnixRows(table: string): UnixRow[] {
   return table.split("\n").flatMap((line) => {
     const [, inode, path = ""] = /^\S+: \S+ \S+ 00010000 0001 \S+ +(\d+)(?: (.*))?$/.exec(line) ?? [];
@@ -51,7 +65,7 @@ function inetRows(table: string, state: string): InetRow[] {
   });
 }
 
-/** A table, or nothing where this kernel has none (no IPv6). */
+/** Reads a file in /proc. Returns "" if it does not exist, as with the IPv6 tables on a kernel without IPv6. */
 export async function readTable(path: string): Promise<string> {
   try {
     return await Deno.readTextFile(path);
@@ -61,7 +75,10 @@ export async function readTable(path: string): Promise<string> {
   }
 }
 
-/** Undefined where the kernel has no such table. `port` leaves out the sockets of other ports. */
+/**
+ * Returns the listening TCP sockets in `<netDir>/<table>`, optionally only those on `port`. Returns undefined if the
+ * table does not exist.
+ */
 export async function tcpListeners(
   netDir: string,
   table: "tcp" | "tcp6",
@@ -72,8 +89,11 @@ export async function tcpListeners(
 }
 
 /**
- * The kernel lists listening TCP sockets first, before what may be 100,000 connections, which are not even asked for. `port`: rows of others are
- * left out before they cost anything: 1,000 listeners of 16 workers are 16,000 of them, and any user may open as many.
+ * Reads the start of a /proc/net/tcp table. The kernel lists listeners first, so reading stops at the first connection,
+ * of which there may be 100,000. Returns "" if the table does not exist.
+ *
+ * @param port Drops rows for other ports before they are parsed. 1,000 listeners with 16 workers make 16,000 rows, and
+ *   any user can open that many.
  */
 export async function readListeningTable(path: string, port?: number): Promise<string> {
   try {
@@ -88,7 +108,7 @@ export async function readListeningTable(path: string, port?: number): Promise<s
       const rows = more.slice(0, end);
       text += port === undefined ? rows : rowsOf(port, rows, text === "");
       const state = rows.slice(rows.lastIndexOf("\n", end - 2) + 1).trim().split(/\s+/)[3];
-      // `st` of the head.
+      // `st` is the title of the state column in the header line.
       if (end > 0 && state !== LISTEN && state !== "st") break;
       if (bytes.length < MOST_BYTES) bytes = new Uint8Array(2 * bytes.length);
     }
@@ -99,11 +119,17 @@ export async function readListeningTable(path: string, port?: number): Promise<s
   }
 }
 
-/** At first little: the kernel fills it with connections, where few sockets listen. */
+/**
+ * The first read is small: with few listeners, the kernel would fill a larger buffer with connections that are not
+ * needed.
+ */
 const FIRST_BYTES = 16_384;
 const MOST_BYTES = 262_144;
 
-/** Those that may be bound to this port, behind the table's head. */
+/**
+ * Returns the header line, if `hasHeader`, and the rows that may be bound to `port`. This is a fast text search that
+ * can include false matches.
+ */
 function rowsOf(port: number, rows: string, hasHead: boolean): string {
   const local = `:${port.toString(16).toUpperCase().padStart(4, "0")} 0`;
   let found = hasHead ? rows.slice(0, rows.indexOf("\n") + 1) : "";
@@ -116,8 +142,9 @@ function rowsOf(port: number, rows: string, hasHead: boolean): string {
 }
 
 /**
- * Those of these sockets of one port that a connection to this host gets to: as the kernel chooses, the address itself before any
- * address, and IPv4 before IPv6 that takes both. A name may be any address, and `localhost` is two.
+ * Given the listeners on one port, returns those that would receive a connection to `host`. Like the kernel, it prefers
+ * an exact address to a wildcard, and IPv4 to dual-stack IPv6. `localhost` covers both loopback addresses, and any
+ * other host name matches all listeners.
  */
 export function reached<Row extends { readonly host: string }>(host: string, rows: readonly Row[]): readonly Row[] {
   if (host.toLowerCase() === "localhost") return [...reached("127.0.0.1", rows), ...reached("::1", rows)];
@@ -132,7 +159,7 @@ export function reached<Row extends { readonly host: string }>(host: string, row
 const MAPPED = "0000000000000000FFFF0000";
 const ANY_IPV6 = "0".repeat(32);
 
-/** The words of an address as the kernel prints them; undefined for a name. */
+/** Formats an IP address as the 32-bit hex words that /proc/net uses. Returns undefined for a host name. */
 function ipWords(host: string): readonly string[] | undefined {
   const hex = (bytes: readonly number[]) =>
     bytes.toReversed().map((byte) => byte.toString(16).padStart(2, "0")).join("").toUpperCase();

@@ -1,5 +1,9 @@
-// Owns: asking the kernel whether this process could bind an IP address now. Must not: listen, keep the socket, or judge.
-// By libc itself: Deno binds and listens in one call, and a listening socket would take connections from the one that serves.
+/**
+ * Tests whether an IP address can be bound. It calls libc directly, because Deno binds and listens in one step, and a
+ * listening socket would steal connections from the serving Envoy.
+ *
+ * @module
+ */
 
 import { messageOf } from "../../base/errors.ts";
 import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
@@ -7,16 +11,19 @@ import { errno, type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
 
 export interface BindWish {
   readonly protocol: "tcp" | "udp";
-  /** Numeric, IPv4 or IPv6. */
+  /** A numeric IPv4 or IPv6 address. */
   readonly host: string;
   readonly port: number;
-  /** SO_REUSEPORT: sockets of one user that all have it share an address. */
+  /** Whether to set SO_REUSEPORT, which lets sockets of the same user share an address. */
   readonly reusePort: boolean;
-  /** An IPv6 wildcard that takes IPv4 as well. */
+  /** Whether an IPv6 wildcard address also accepts IPv4 (IPV6_V6ONLY is off). */
   readonly takesIpv4: boolean;
 }
 
-/** `errno`: EADDRINUSE (98), EADDRNOTAVAIL (99), EACCES (13) and others. `unknown`: it can't be asked here. */
+/**
+ * The result of a test bind. `refused` carries the errno, such as EADDRINUSE (98), EADDRNOTAVAIL (99) or EACCES (13).
+ * `unknown` means that the test could not be run.
+ */
 export type BindAnswer =
   | { readonly kind: "free" }
   | { readonly kind: "refused"; readonly errno: number }
@@ -32,23 +39,24 @@ const IPPROTO_IPV6 = 41;
 const IPV6_V6ONLY = 26;
 
 /**
- * Binds as Envoy would and closes at once. A bound TCP socket that does not listen gets no connection. A bound UDP socket gets packets, so
- * SO_REUSEPORT, by which it would share those of another process, is never set on it.
+ * Binds a socket with the options that Envoy would use, then closes it immediately. A TCP socket that does not listen
+ * receives no connections. A bound UDP socket does receive packets, so SO_REUSEPORT is never set for UDP: it would
+ * steal packets from another process.
  */
 export function attemptBind(wish: BindWish): BindAnswer {
   const address = socketAddress(wish.host, wish.port);
-  if (address === undefined) return { kind: "unknown", why: `${wish.host} is no numeric address` };
+  if (address === undefined) return { kind: "unknown", why: `${wish.host} is not a numeric IP address` };
   let calls: Libc;
   try {
     calls = libc();
   } catch (error) {
-    return { kind: "unknown", why: `libc can't be called: ${messageOf(error)}` };
+    return { kind: "unknown", why: `cannot call libc: ${messageOf(error)}` };
   }
   const { socket, setsockopt, bind, close } = calls;
   const isTcp = wish.protocol === "tcp";
   const family = address.length === 28 ? AF_INET6 : AF_INET;
   const fd = socket(family, (isTcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC, 0);
-  if (fd < 0) return { kind: "unknown", why: "a socket can't be made" };
+  if (fd < 0) return { kind: "unknown", why: "cannot create a socket" };
   try {
     const on = new Int32Array([1]);
     if (isTcp) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, on, 4);
@@ -62,7 +70,10 @@ export function attemptBind(wish: BindWish): BindAnswer {
   }
 }
 
-/** `sockaddr_in` (16 bytes) or `sockaddr_in6` (28 bytes); undefined for what is no numeric address. */
+/**
+ * Encodes a `sockaddr_in` (16 bytes) or `sockaddr_in6` (28 bytes). Returns undefined if `host` is not a numeric IP
+ * address.
+ */
 export function socketAddress(host: string, port: number): Uint8Array<ArrayBuffer> | undefined {
   const four = ipv4Bytes(host);
   const bytes = four ?? ipv6Bytes(host);
@@ -70,7 +81,8 @@ export function socketAddress(host: string, port: number): Uint8Array<ArrayBuffe
   const isV4 = four !== undefined;
   const address = new Uint8Array(isV4 ? 16 : 28);
   const view = new DataView(address.buffer);
-  // The family is in the machine's byte order (little endian on x86-64 and arm64), the port in the network's.
+  // The address family is in host byte order (little-endian on x86-64 and arm64), and the port is in network byte
+  // order.
   view.setUint16(0, isV4 ? AF_INET : AF_INET6, true);
   view.setUint16(2, port);
   address.set(bytes, isV4 ? 4 : 8);

@@ -1,12 +1,11 @@
-// Owns: the time of this machine. Must not: be used where an event carries its own time.
-
 import type { Clock } from "../../runtime/service/ports.ts";
 
-/** setTimeout takes a signed 32-bit number of milliseconds and fires at once for more. */
+/** The longest delay that setTimeout supports (a signed 32-bit integer). With a longer one it fires immediately. */
 const MAX_TIMEOUT_MS = 2_147_483_647;
 
+/** The real clock, with timers that support arbitrarily long delays. */
 export class SystemClock implements Clock {
-  /** CLOCK_MONOTONIC since the start of this process: a jump of the wall clock doesn't touch it. */
+  /** Returns monotonic milliseconds since this process started. Changes to the wall clock do not affect it. */
   nowMs(): number {
     return performance.now();
   }

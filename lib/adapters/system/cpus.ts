@@ -1,11 +1,18 @@
-// Owns: how many CPUs this process may use, by affinity and cgroup quota. Must not: know what for.
+/**
+ * Determines how many CPUs this process can use, from its CPU affinity and its cgroup quotas.
+ *
+ * @module
+ */
 
-/** At least 1, at most what affinity allows; a quota of one and a half CPUs counts as two. */
+/** Returns the smallest of the affinity count and the quotas, but at least 1. Quotas are in CPUs and are rounded up. */
 export function usableCpus(affinity: number, quotas: readonly number[]): number {
   return Math.max(1, Math.min(affinity, ...quotas.map((quota) => Math.ceil(quota))));
 }
 
-/** Of /proc/self/status: the number of CPUs in `Cpus_allowed_list: 0-3,8`. */
+/**
+ * Counts the CPUs in the `Cpus_allowed_list: 0-3,8` line of /proc/self/status. Returns undefined if the line is missing
+ * or malformed.
+ */
 export function parseAffinity(status: string): number | undefined {
   const list = /^Cpus_allowed_list:\s*(\S+)$/m.exec(status)?.[1];
   if (list === undefined) return undefined;
@@ -18,18 +25,24 @@ export function parseAffinity(status: string): number | undefined {
   return count;
 }
 
-/** Version 2's cpu.max: `"max 100000"` or `"150000 100000"`; the CPUs, or undefined without a limit. */
+/**
+ * Parses the cgroup v2 file cpu.max, such as `"150000 100000"`, into a number of CPUs. Returns undefined if there is no
+ * limit (`"max 100000"`).
+ */
 export function parseCpuMax(text: string): number | undefined {
   const match = /^(\d+) (\d+)\s*$/.exec(text);
   return match === null ? undefined : ratio(Number(match[1]), Number(match[2]));
 }
 
-/** Version 1's cpu.cfs_quota_us (-1: no limit) and cpu.cfs_period_us. */
+/**
+ * Converts the cgroup v1 files cpu.cfs_quota_us and cpu.cfs_period_us into a number of CPUs. Returns undefined if there
+ * is no limit (a quota of -1).
+ */
 export function parseCfs(quota: string, period: string): number | undefined {
   return ratio(Number(quota.trim()), Number(period.trim()));
 }
 
-/** Where this process' CPU controller lies, in /proc/self/cgroup: `0::/path` (version 2), `4:cpu,cpuacct:/path` (version 1). */
+/** Extracts the process's CPU cgroup from /proc/self/cgroup: `0::/path` for v2, `4:cpu,cpuacct:/path` for v1. */
 export function parseCgroupPaths(text: string): { readonly v2?: string; readonly v1?: string } {
   let found: { v2?: string; v1?: string } = {};
   for (const line of text.split("\n")) {
@@ -41,7 +54,10 @@ export function parseCgroupPaths(text: string): { readonly v2?: string; readonly
   return found;
 }
 
-/** Where the hierarchies are mounted and which of their directories the mount shows, in /proc/self/mountinfo. */
+/**
+ * Extracts from /proc/self/mountinfo where the v2 and the v1 CPU cgroup hierarchies are mounted, and which cgroup is
+ * the root of each mount.
+ */
 export function parseCgroupMounts(text: string): { readonly v2?: Mount; readonly v1?: Mount } {
   let found: { v2?: Mount; v1?: Mount } = {};
   for (const line of text.split("\n")) {
@@ -60,9 +76,12 @@ export interface Mount {
   readonly point: string;
 }
 
-/** The directories from the process' own group up to the mount: the tightest quota of all of them holds. */
+/**
+ * Lists the directories from the process's own cgroup up to the mount point. The lowest quota in any of them applies.
+ */
 export function ancestry(mount: Mount, path: string): string[] {
-  // A container sees its own group as the mount's root (`root` is its path outside) and as `/` or as the path outside.
+  // In a container, the mount's root is the container's own cgroup, and `mount.root` is its path on the host. `path` is
+  // then either relative to that cgroup or the full host path.
   const below = mount.root !== "/" && (path === mount.root || path.startsWith(`${mount.root}/`))
     ? path.slice(mount.root.length)
     : path;
@@ -73,7 +92,11 @@ export function ancestry(mount: Mount, path: string): string[] {
   );
 }
 
-/** Synchronous: asked once, before anything runs. `root` stands before every path, for tests. */
+/**
+ * Returns the number of CPUs that this process can use. It is synchronous, because it runs once at startup.
+ *
+ * @param root A prefix for every path that is read. For tests.
+ */
 export function countUsableCpus(root = ""): number {
   const read = (path: string): string => {
     try {

@@ -1,40 +1,55 @@
-// Owns: hearing of changes in directories, by inotify(7). Must not: open what lies in them, or say what a change means.
-// By libc itself: Deno.watchFs (2.6.10 and 2.9.8) opens each file that it has news of. A FIFO, which any user may make in /tmp, ends all of its
-// watches, and the next one that is begun or closed keeps the only thread for ever.
+/**
+ * Watches directories with inotify(7), through libc.
+ *
+ * Deno.watchFs is not usable (2.6.10 and 2.9.8), because it opens every file that it reports. A FIFO, which any user
+ * can create in /tmp, then stops all of its watches, and the next call that starts or closes a watch blocks the main
+ * thread forever. @module
+ */
 
 import { join } from "node:path";
 import { errno, libc } from "./libc.ts";
 
-/** Whether another file took the path's place by a move, or its content was made where it is. */
+/** How a file changed: another file was renamed over it, or it was created or modified in place. */
 export type Change = "moved" | "written";
 
-/** The path that changed; undefined where it is not known which. */
+/**
+ * Receives an inotify event. `path` is undefined if the event queue overflowed, in which case anything may have
+ * changed.
+ */
 export type Hear = (path: string | undefined, change?: Change) => void;
 
-/** A thread waits for news, and looks so often whether it is still wanted. */
+/**
+ * Timeout of the poll(2) call that waits for inotify events. After it, the loop checks whether the instance has been
+ * closed.
+ */
 const WAIT_MS = 10_000;
 const POLLIN = 1;
 const READS_AT_ONCE = 4;
 
-// Names of the kernel's (inotify.h). Reading is no news.
+// Constants from inotify.h.
 const IN_NONBLOCK = 0o4000;
 const IN_CLOEXEC = 0o2000000;
 const IN_Q_OVERFLOW = 0x4000;
 const IN_IGNORED = 0x8000;
-/** MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE, DELETE, DELETE_SELF, MOVE_SELF. */
+/**
+ * The events to watch: MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE, DELETE, DELETE_SELF and MOVE_SELF.
+ */
 const CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x800;
 const IN_MOVED_TO = 0x80;
-/** MODIFY, CREATE. Not CLOSE_WRITE, which may come after the move of what was written before it. */
+/**
+ * The events that count as a write: MODIFY and CREATE. CLOSE_WRITE is excluded, because it can arrive after the written
+ * file has been renamed.
+ */
 const WRITTEN = 0x2 | 0x100;
-/** `struct inotify_event` without the name. */
+/** Size of `struct inotify_event` without the file name. */
 const HEADER_BYTES = 16;
 
 const PROBLEMS: Readonly<Record<number, string>> = {
   2: "no such directory",
   13: "permission denied",
   23: "too many open files in system",
-  24: "no inotify instance or file descriptor is left (fs.inotify.max_user_instances)",
-  28: "no watch is left (fs.inotify.max_user_watches)",
+  24: "out of inotify instances or file descriptors (fs.inotify.max_user_instances)",
+  28: "out of inotify watches (fs.inotify.max_user_watches)",
 };
 
 interface Listener {
@@ -42,10 +57,14 @@ interface Listener {
   readonly hear: Hear;
 }
 
-/** One instance for this process: a user has 128 of them. */
+/** The whole process shares one inotify instance, because each user is limited to 128 of them. */
 let shared: Inotify | undefined;
 
-/** Throws where a directory can't be watched; nothing is watched then. */
+/**
+ * Calls `onChange` for every change in these directories, until the returned handle is closed.
+ *
+ * @throws {Error} If any directory cannot be watched. None is watched in that case.
+ */
 export function hearOf(directories: readonly string[], hear: Hear): { close(): void } {
   shared ??= new Inotify();
   const inotify = shared;
@@ -68,7 +87,7 @@ export function hearOf(directories: readonly string[], hear: Hear): { close(): v
   return { close };
 }
 
-/** Tells at once what has happened up to now. */
+/** Synchronously delivers the inotify events that the kernel has already queued. */
 export function hearNow(): void {
   shared?.read();
 }
@@ -76,7 +95,7 @@ export function hearNow(): void {
 class Inotify {
   readonly #libc = libc();
   readonly #fd: number;
-  /** By the kernel's number for a directory, whatever paths lead to it. */
+  /** Listeners by inotify watch descriptor. Different paths to the same directory share one descriptor. */
   readonly #listeners = new Map<number, Set<Listener>>();
   #isListening = false;
   #isClosed = false;
@@ -103,7 +122,7 @@ class Inotify {
 
   remove(watch: number, listener: Listener): void {
     const listeners = this.#listeners.get(watch);
-    // Ended by the kernel before, with its directory.
+    // The kernel has already removed the watch, because its directory was deleted.
     if (listeners === undefined) return;
     listeners.delete(listener);
     if (listeners.size > 0) return;
@@ -111,7 +130,10 @@ class Inotify {
     this.#libc.inotify_rm_watch(this.#fd, watch);
   }
 
-  /** The end of the last watch is news, which ends the wait for it. */
+  /**
+   * Closes the inotify instance. If the poll loop is running, the IN_IGNORED event for the last removed watch wakes it,
+   * and it closes the descriptor.
+   */
   close(): void {
     this.#isClosed = true;
     if (!this.#isListening) this.#libc.close(this.#fd);
@@ -119,7 +141,7 @@ class Inotify {
 
   async #listen(): Promise<void> {
     this.#isListening = true;
-    // `struct pollfd`, which the thread goes on using.
+    // A `struct pollfd`. It must stay allocated while poll(2) uses it on another thread.
     const wanted = new Int32Array([this.#fd, POLLIN]);
     while (!this.#isClosed) {
       await this.#libc.poll(wanted, 1, WAIT_MS);
@@ -131,13 +153,13 @@ class Inotify {
   read(): void {
     const { read } = this.#libc;
     const heard: (() => void)[] = [];
-    // A user who writes in /tmp without a pause must not take all of this thread.
+    // Limit the number of reads, so that a user who writes to /tmp continuously cannot monopolize the event loop.
     for (let reads = 0; reads < READS_AT_ONCE; reads++) {
       const bytes = read(this.#fd, this.#buffer, this.#buffer.length);
       if (bytes <= 0) break;
       heard.push(...this.#parse(bytes));
     }
-    // The callback may close the descriptor that is being read.
+    // Run the callbacks after all reads, because a callback may close the inotify descriptor.
     for (const tell of heard) tell();
   }
 

@@ -1,8 +1,9 @@
-// Owns: becoming another program: exec(3), which Deno has no call for. Must not: know which program.
-
 import { cText, cTexts, errno, libc } from "./libc.ts";
 
-/** Comes back only where it failed, with the number of the error. The program gets this process' environment, files and pid. */
+/**
+ * Replaces this process with another program through execv(3), keeping the pid, environment and open files. Returns the
+ * errno if the exec fails, and does not return otherwise.
+ */
 export function exec(path: string, args: readonly string[]): number {
   libc().execv(cText(path), cTexts([path, ...args]));
   return errno();

@@ -1,8 +1,12 @@
-// Owns: undoing what the parent left of signals: children that can't be waited for, signals that are blocked. Must not: handle signals.
+/**
+ * Resets signal settings that epochd inherits from its parent process and that would break supervision.
+ *
+ * @module
+ */
 
 import { libc } from "./libc.ts";
 
-/** As /proc/self/status shows them: a bit for each signal, the lowest for signal 1. */
+/** The SigIgn and SigBlk masks from /proc/self/status. Bit 0 is signal 1. */
 export interface InheritedSignals {
   readonly ignored: bigint;
   readonly blocked: bigint;
@@ -13,9 +17,12 @@ const SIG_SETMASK = 2;
 const SIG_DFL = null;
 
 /**
- * A parent that ignores SIGCHLD (some container runtimes' hooks, `trap '' CHLD`) leaves that to its children: the kernel reaps Envoys and
- * validators unseen, and their exit codes are lost ("No child processes"). Blocked signals would never be heard. What else is ignored stays:
- * epochd handles what it listens to, and nohup means its SIGHUP. Resolves nothing where libc can't be called: the problem, or undefined.
+ * Restores the default action for SIGCHLD and unblocks all signals. Returns an error message if that is needed but libc
+ * cannot be called.
+ *
+ * Some parents leave SIGCHLD ignored (container runtime hooks, `trap '' CHLD`). The kernel then reaps children
+ * automatically, and their exit codes are lost ("No child processes"). Other ignored signals are left alone: epochd
+ * installs handlers for those it needs, and nohup ignores SIGHUP on purpose.
  */
 export function cleanSignals(inherited = readInherited()): string | undefined {
   if (inherited === undefined) return undefined;
@@ -24,14 +31,16 @@ export function cleanSignals(inherited = readInherited()): string | undefined {
   try {
     const { signal, pthread_sigmask } = libc();
     if (ignoresChildren) signal(SIGCHLD, SIG_DFL);
-    // Of this thread, the one that starts children; signals to the process are delivered to any thread that does not block them.
+    // Unblocking on this thread is enough: it spawns all children, and the kernel delivers a signal to any thread that
+    // does not block it.
     if (inherited.blocked !== 0n) pthread_sigmask(SIG_SETMASK, new Uint8Array(128), null);
     return undefined;
   } catch (error) {
-    return `signals are as the parent left them, and libc can't be called: ${String(error)}`;
+    return `cannot reset the signal settings inherited from the parent process: cannot call libc: ${String(error)}`;
   }
 }
 
+/** Extracts the ignored and blocked signal masks from /proc/self/status. Returns undefined if either is missing. */
 export function parseInherited(status: string): InheritedSignals | undefined {
   const bits = (name: string) => new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1];
   const [ignored, blocked] = [bits("SigIgn"), bits("SigBlk")];

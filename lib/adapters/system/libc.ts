@@ -1,5 +1,8 @@
-// Owns: libc's functions that Deno has no call for. Must not: know what they are called for.
-// Opened once and kept: each Deno.dlopen takes most of a millisecond, and 33 kB that closing it does not give back (2.9.8).
+/**
+ * FFI bindings for the libc functions that Deno does not provide.
+ *
+ * @module
+ */
 
 export const SOCK_DGRAM = 2;
 export const SOCK_CLOEXEC = 0o2000000;
@@ -15,28 +18,32 @@ export type Libc = Deno.StaticForeignLibraryInterface<typeof FUNCTIONS>;
 
 let opened: { readonly calls: Libc; readonly errnoAt: Deno.PointerObject | null } | undefined;
 
-/** Throws where libc can't be called: another libc than glibc, or no right to. */
+/**
+ * Returns the libc bindings. The library is opened once and never closed, because each Deno.dlopen leaks 33 kB (2.9.8).
+ *
+ * @throws {Error} If the C library is not glibc, or FFI is not permitted.
+ */
 export function libc(): Libc {
   if (opened === undefined) {
     const calls = Deno.dlopen("libc.so.6", FUNCTIONS).symbols;
-    // Asked for now: a call between a failure and its number could change it.
+    // Look up the address of errno now. Calling into libc after a failure could overwrite the value.
     opened = { calls, errnoAt: calls.__errno_location() };
   }
   return opened.calls;
 }
 
-/** Why the last call failed; -1 where it can't be had. */
+/** Returns the errno of the last failed libc call, or -1 if libc has not been loaded. */
 export function errno(): number {
   const at = opened?.errnoAt ?? null;
   return at === null ? -1 : new Deno.UnsafePointerView(at).getInt32();
 }
 
-/** As Deno.Command throws it; its names go by the number. */
+/** Creates an error for an errno, in the format that Deno.Command uses: `No such file or directory (os error 2)`. */
 export function osError(errno: number): Error {
   return new Error(`${errnoText(errno)} (os error ${errno})`);
 }
 
-/** The texts that execRefusal shows; its names go by the number. */
+/** Returns the strerror(3) text for the errors that an exec can fail with. */
 function errnoText(errno: number): string {
   const texts: Readonly<Record<number, string>> = {
     2: "No such file or directory",
@@ -57,11 +64,15 @@ function errnoText(errno: number): string {
 
 const encoder = new TextEncoder();
 
+/** Encodes a string as NUL-terminated UTF-8. */
 export function cText(text: string): Uint8Array<ArrayBuffer> {
   return encoder.encode(`${text}\0`);
 }
 
-/** A list as argv is one: pointers, a null at their end, and behind them the texts, so that all live as long as the list. */
+/**
+ * Encodes a NULL-terminated array of C strings, such as argv. The strings follow the pointers in the same buffer, so
+ * they cannot be garbage-collected separately.
+ */
 export function cTexts(list: readonly string[]): Uint8Array<ArrayBuffer> {
   const texts = list.map(cText);
   const headBytes = 8 * (texts.length + 1);
@@ -95,7 +106,7 @@ const FUNCTIONS = {
   inotify_add_watch: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   inotify_rm_watch: { parameters: ["i32", "i32"], result: "i32" },
   getxattr: { parameters: ["buffer", "buffer", "pointer", "usize"], result: "isize" },
-  // This process
+  // Process state
   execv: { parameters: ["buffer", "buffer"], result: "i32" },
   setgroups: { parameters: ["usize", "buffer"], result: "i32" },
   setgid: { parameters: ["u32"], result: "i32" },

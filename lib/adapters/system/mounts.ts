@@ -1,10 +1,9 @@
-// Owns: which paths are mount points of this mount namespace. Must not: mount.
-
+/** Returns whether `path` is a mount point in this process's mount namespace. */
 export function isMountPoint(path: string, mountInfo = readMountInfo()): boolean {
   return mountInfo.split("\n").some((line) => unescaped(line.split(" ")[4] ?? "") === path);
 }
 
-/** The kernel writes blanks, tabs, newlines and backslashes as octal numbers. */
+/** Decodes the octal escapes that mountinfo uses for spaces, tabs, newlines and backslashes. */
 function unescaped(path: string): string {
   return path.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
 }

@@ -1,8 +1,9 @@
-// Owns: what this process was asked to do, by its arguments and its name. Must not: read arguments.
-
 import { basename } from "node:path";
 
-/** A launcher starts `envoy`: a link or a copy of epochd that has this name is asked for `epochd envoy`. */
+/**
+ * Returns epochd's command-line arguments. If epochd was invoked through a link or copy named `envoy`, the `envoy`
+ * subcommand is prepended, so that epochd can replace the Envoy binary for an existing launcher.
+ */
 export function ownArguments(): readonly string[] {
   return basename(calledAs()) === "envoy" ? ["envoy", ...Deno.args] : Deno.args;
 }

@@ -1,7 +1,10 @@
-// Owns: which process is at the other end of a connection that a unix socket has just accepted (SO_PEERCRED). Must not: let anything
-// depend on it: where it can't be had, nothing is known.
-// Deno 2.6.10 to 2.9.8 tell neither the descriptor of a connection nor its peer. One accept makes one descriptor, so the socket of this
-// path that was not there before the accept is the accepted one; libc is asked about that.
+/**
+ * Identifies the client process of an accepted unix socket connection (SO_PEERCRED). The result is best effort and must
+ * not be used for access control.
+ *
+ * Deno 2.6.10 to 2.9.8 expose neither a connection's descriptor nor its peer. Each accept creates exactly one
+ * descriptor, so this module finds it by comparing /proc/self/fd with the previous listing. @module
+ */
 
 import { type Libc, libc } from "./libc.ts";
 
@@ -9,33 +12,41 @@ const SOL_SOCKET = 1;
 const SO_PEERCRED = 17;
 const SO_ACCEPTCONN = 30;
 const AF_UNIX = 1;
-/** `struct sockaddr_un` with room for the longest path. */
+/** Buffer size for a `struct sockaddr_un` with the longest possible path. */
 const ADDRESS_BYTES = 112;
 
 export interface Peer {
   readonly pid: number;
   readonly uid: number;
   readonly gid: number;
-  /** As /proc has it; absent where that process is gone, or another PID namespace's. */
+  /** The client's command name from /proc. Absent if the process has exited or is in another PID namespace. */
   readonly command?: string;
 }
 
+/** Looks up the client credentials of the connections that one unix socket listener accepts. */
 export class AcceptedPeers {
   readonly #path: string;
   readonly #libc: Libc | undefined;
-  /** Sockets of this process that were looked at, by inode. */
+  /** The sockets that this process had open at the previous scan, as `socket:[inode]`. */
   #known: ReadonlySet<string> = new Set();
 
-  /** `path`: what the listener is bound to. Made before the first accept. */
+  /**
+   * Must be constructed before the first accept.
+   *
+   * @param path The path that the listener is bound to.
+   */
   constructor(path: string) {
     this.#path = path;
     try {
       this.#libc = libc();
       this.#fresh();
-    } catch { /* No libc that can be called: no peer is ever known. */ }
+    } catch { /* libc is unavailable, so client credentials are never reported. */ }
   }
 
-  /** After each accept, before the next: the peer of that connection, where exactly one socket is new. */
+  /**
+   * Returns the credentials of the client that was just accepted. Call it after each accept and before the next.
+   * Returns undefined unless exactly one new connection is found.
+   */
   newest(): Peer | undefined {
     if (this.#libc === undefined) return undefined;
     try {
@@ -46,7 +57,7 @@ export class AcceptedPeers {
     }
   }
 
-  /** Descriptors of sockets that were not there at the last look. */
+  /** Returns the descriptors of the sockets opened since the previous scan. */
   #fresh(): readonly number[] {
     const now = new Set<string>();
     const fresh: number[] = [];
@@ -78,7 +89,7 @@ export class AcceptedPeers {
       pid,
       uid: found.getUint32(4, true),
       gid: found.getUint32(8, true),
-      ...(command === undefined ? {} : { command }),
+      command,
     };
   }
 
@@ -93,7 +104,7 @@ function linkOf(fd: string): string | undefined {
   try {
     return Deno.readLinkSync(`/proc/self/fd/${fd}`);
   } catch {
-    // The descriptor of the listing itself.
+    // The descriptor that was used to list /proc/self/fd is closed by now.
     return undefined;
   }
 }

@@ -1,10 +1,11 @@
-// Owns: the signals that a supervisor listens to, and the names of all. Must not: know what they mean.
-
 import { constants } from "node:os";
 
 export type HeardSignal = "SIGHUP" | "SIGTERM" | "SIGINT" | "SIGUSR1";
 
-/** Calls back for each signal; the result ends it, and gives the signals their default action again. */
+/**
+ * Installs a handler for each given signal. Returns a function that removes the handlers and restores the default
+ * actions.
+ */
 export function onSignals(heard: Readonly<Partial<Record<HeardSignal, () => void>>>): () => void {
   const listening = Object.entries(heard) as [HeardSignal, () => void][];
   for (const [signal, act] of listening) Deno.addSignalListener(signal, act);
@@ -13,7 +14,7 @@ export function onSignals(heard: Readonly<Partial<Record<HeardSignal, () => void
   };
 }
 
-/** By its number, as wait(2) and a shell tell it. */
+/** Returns the name of a signal number, such as `SIGTERM` for 15, or `signal N` if it has no name. */
 export function signalName(number: number): string {
   return Object.entries(constants.signals).find(([, one]) => one === number)?.[0] ?? `signal ${number}`;
 }

@@ -1,5 +1,6 @@
 /**
- * Lets a command act on what an API socket reports with no more privileges than the user who controls that socket.
+ * Drops a CLI command's privileges to those of the user who controls the API socket, so that a malicious socket cannot
+ * make root write or execute files.
  *
  * @module
  */
@@ -10,17 +11,23 @@ import { distrust, thisTrust } from "../files/trusted_path.ts";
 import { errno, libc } from "./libc.ts";
 
 export type SocketOwner =
-  /** Only this user or root can listen at the path. */
+  /** Only the current user or root can listen on the socket's path. */
   | { readonly kind: "trusted" }
-  /** Only this other user or root can. */
+  /** Only the user `uid` or root can listen on the socket's path. */
   | { readonly kind: "other"; readonly uid: number }
   | { readonly kind: "unknown"; readonly why: string };
 
 const NOBODY_GID = 65_534;
-/** The rest of root's environment may hold secrets, and the other user's programs would inherit it. */
+/**
+ * Environment variables that are kept when dropping privileges. The others may contain root's secrets, which the other
+ * user's programs would inherit.
+ */
 const KEPT_VARIABLES = ["PATH", "TERM", "NO_COLOR", "KUBERNETES_SERVICE_HOST"];
 
-/** Finds out who decides which process listens at `socket`. Call it before connecting. */
+/**
+ * Determines which user controls the path `socket`, and therefore the process that listens on it. Call it before
+ * connecting.
+ */
 export function findSocketOwner(socket: string): SocketOwner {
   try {
     const realDirectory = dirname(Deno.realPathSync(socket));
@@ -40,8 +47,8 @@ export function findSocketOwner(socket: string): SocketOwner {
 /**
  * Irreversibly switches this process to the socket's owner, unless the owner is trusted.
  *
- * @param supervisorPid As the socket reports it. Its groups are used only if that process runs as the owner.
- * @returns Why this process must not write or execute what the socket names, or undefined if it may.
+ * @param supervisorPid The pid reported by the API. Its groups are adopted only if that process runs as the owner.
+ * @returns An error message if it is unsafe to write or execute the paths that the API reports, or else undefined.
  */
 export function dropPrivilegesTo(owner: SocketOwner, supervisorPid: number): string | undefined {
   if (owner.kind === "trusted") return undefined;
@@ -56,7 +63,10 @@ export function dropPrivilegesTo(owner: SocketOwner, supervisorPid: number): str
   return undefined;
 }
 
-/** The real and the supplementary groups of a process, or none unless all of its user ids are `uid`. */
+/**
+ * Returns the real and supplementary group ids of a process. Returns an empty list unless all of its user ids are
+ * `uid`.
+ */
 function readGroups(pid: number, uid: number): readonly number[] {
   try {
     const status = Deno.readTextFileSync(`/proc/${Number(pid)}/status`);

@@ -1,13 +1,20 @@
-// Owns: names of unix datagram sockets: whether a process has one, and giving one to a child. Must not: send or receive.
-// By libc itself: Deno can neither connect such a socket nor make one that a child inherits (2.6.10, 2.9.8).
+/**
+ * Probes and reserves the names of unix datagram sockets. It calls libc directly, because Deno can neither connect such
+ * a socket nor create one that a child inherits (2.6.10, 2.9.8).
+ *
+ * @module
+ */
 
 import { EACCES, ECONNREFUSED, ENOENT, ENOTDIR, errno, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
 
 const AF_UNIX = 1;
-/** `sun_path`, its last byte a zero. */
+/** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
 const MOST_NAME_BYTES = 107;
 
-/** Which of these files a living process has a socket of. The kernel goes by the file, whatever it is called elsewhere. */
+/**
+ * Returns the socket files that a running process is bound to. The kernel matches by inode, so this also works if that
+ * process sees the file under another path.
+ */
 export function boundFiles(paths: readonly string[]): readonly string[] {
   return paths.filter((path) => isSocket(path) && isBound(path));
 }
@@ -20,12 +27,15 @@ function isSocket(path: string): boolean {
   }
 }
 
-/** A connection of datagrams says nothing to the other side. */
+/**
+ * Tests whether a socket file is in use by connecting to it. Connecting a datagram socket sends nothing to the other
+ * side.
+ */
 function isBound(path: string): boolean {
   const { socket, connect, close } = libc();
   const address = addressOf(path);
   const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (fd < 0) throw new Error(`look whether ${path} is in use: a socket can't be made`);
+  if (fd < 0) throw new Error(`cannot check whether ${path} is in use: cannot create a socket`);
   try {
     if (connect(fd, address, address.length) === 0) return true;
     return ![ECONNREFUSED, ENOENT, ENOTDIR, EACCES].includes(errno());
@@ -35,15 +45,15 @@ function isBound(path: string): boolean {
 }
 
 /**
- * Calls `start` while this process has a socket of the abstract name `name`, which a child that is started there inherits: the name is in
- * use for as long as that child lives. `errno`: the name can't be had, and `start` was not called.
+ * Binds the abstract socket `name` and calls `start`. A child spawned by `start` inherits the socket, so the name stays
+ * reserved until that child exits. If the name cannot be bound, returns the errno without calling `start`.
  */
 export function startWithName<T>(
   name: string,
   start: () => T,
 ): { readonly started: T } | { readonly errno: number } {
   const { socket, bind, close } = libc();
-  // Without SOCK_CLOEXEC. No other child can be started meanwhile: `start` does not wait.
+  // Omit SOCK_CLOEXEC so that the child inherits the socket. `start` is synchronous, so no other child can inherit it.
   const fd = socket(AF_UNIX, SOCK_DGRAM, 0);
   if (fd < 0) return { errno: -1 };
   try {
@@ -54,7 +64,10 @@ export function startWithName<T>(
   }
 }
 
-/** The whole structure, as Envoy binds it: an abstract name is padded with zeros, a path ends at the first one. */
+/**
+ * Encodes a full-length `struct sockaddr_un`, as Envoy does. The zero padding is part of an abstract name, while a path
+ * ends at the first zero.
+ */
 function addressOf(name: string): Uint8Array<ArrayBuffer> {
   const bytes = new TextEncoder().encode(name);
   if (bytes.length > MOST_NAME_BYTES) throw new Error(`${name} has more than ${MOST_NAME_BYTES} bytes`);

@@ -1,13 +1,17 @@
-// Owns: where epochd-launch lies, and whether an Envoy may outlive this supervisor here. Must not: build it (tools/native/launcher.ts).
+/**
+ * Locates epochd-launch and checks whether Envoy can outlive epochd in this environment.
+ *
+ * @module
+ */
 
 import { dirname, join } from "node:path";
 
 export const launcherName = "epochd-launch";
 
-/** Inits of containers that end with their one child, and everything with them. */
+/** Container init programs that exit when their only child does, which kills every process in the container. */
 const ENDING_INITS = ["tini", "docker-init", "podman-init", "catatonit", "dumb-init"];
 
-/** Beside this executable, where `epochd install` puts it; EPOCHD_LAUNCHER names another one. */
+/** Returns the path of epochd-launch: EPOCHD_LAUNCHER if it is set, or else the file next to the epochd executable. */
 export function launcherPath(): string {
   return Deno.env.get("EPOCHD_LAUNCHER") ?? join(dirname(Deno.execPath()), launcherName);
 }
@@ -20,6 +24,7 @@ export interface Place {
   readonly launcher: string;
 }
 
+/** Collects the facts about this process that decide whether Envoy can outlive it. */
 export function thisPlace(): Place {
   return {
     pid: Deno.pid,
@@ -30,23 +35,27 @@ export function thisPlace(): Place {
   };
 }
 
-/** Why `on_supervisor_death: serve` can't be had here; undefined where it can. */
+/**
+ * Returns an error message if `on_supervisor_death: serve` cannot work in this environment, and undefined if it can.
+ */
 export function servingProblem(place: Place): string | undefined {
   const problem = (why: string) => `--on-supervisor-death serve: ${why}`;
-  const end = "expected end, or epochd on a plain node, under its init or systemd";
-  if (place.pid === 1) return problem(`epochd is PID 1 here, whose end is everyone's: ${end}`);
-  if (place.inPod) return problem(`this is a Kubernetes pod, where the end of a container is everyone's: ${end}`);
+  const end = 'use "end" instead, or run epochd directly on a host, under its init or systemd';
+  if (place.pid === 1) return problem(`epochd is PID 1, so Envoy is killed when epochd exits: ${end}`);
+  if (place.inPod) {
+    return problem(`epochd runs in a Kubernetes pod, so Envoy is killed when the container exits: ${end}`);
+  }
   if (place.parentPid === 1 && ENDING_INITS.includes(place.initName ?? "")) {
-    return problem(`PID 1 is ${place.initName}, which ends with epochd, and everyone with it: ${end}`);
+    return problem(`PID 1 is ${place.initName}, which exits with epochd, so Envoy is killed too: ${end}`);
   }
   try {
     const { isFile, mode } = Deno.statSync(place.launcher);
     if (isFile && ((mode ?? 0) & 0o111) !== 0) return undefined;
   } catch {
-    // Said below.
+    // A launcher that cannot be accessed is reported below.
   }
   return problem(
-    `${place.launcher} is no executable file: expected ${launcherName} beside epochd, as \`epochd install\` puts it`,
+    `${place.launcher} is not an executable file: expected ${launcherName} next to epochd, where \`epochd install\` puts it`,
   );
 }
 

@@ -1,4 +1,9 @@
-// Owns: the probe's command line; probe.c has the same. Must not: import a library: kubelet starts the probe every 2 s.
+/**
+ * Parses the command line of epochd-probe, exactly as probe.c does. It uses no library, because kubelet starts the
+ * probe every 2 s.
+ *
+ * @module
+ */
 
 import { parseDurationMs } from "../../base/duration.ts";
 import { defaultMaxAge, maxAgeExpected, pathMissing } from "./words.ts";
@@ -10,6 +15,7 @@ export type Arguments =
   | { readonly kind: "version" }
   | { readonly kind: "misuse"; readonly problem: string };
 
+/** Parses the probe's arguments. Invalid ones produce a `misuse` result instead of an exception. */
 export function parseArguments(args: readonly string[]): Arguments {
   const values = new Map<string, string>();
   for (let at = 0; at < args.length; at++) {
@@ -20,7 +26,7 @@ export function parseArguments(args: readonly string[]): Arguments {
     const equals = argument.indexOf("=");
     const flag = equals < 0 ? argument : argument.slice(0, equals);
     if (flag !== "--ready-marker" && flag !== "--max-age") return misuse(`unknown argument ${argument}`);
-    if (values.has(flag)) return misuse(`${flag} stands there twice`);
+    if (values.has(flag)) return misuse(`${flag} is given twice`);
     const value = equals < 0 ? args[++at] : argument.slice(equals + 1);
     if (value === undefined || value === "") return misuse(`${flag} has no value`);
     values.set(flag, value);

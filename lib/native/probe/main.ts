@@ -1,4 +1,8 @@
-// Owns: the probe's answer: exit code and one line. Must not: do more than that.
+/**
+ * The TypeScript implementation of epochd-probe, the readiness probe.
+ *
+ * @module
+ */
 
 import { runtime, version } from "../../base/version.ts";
 import { parseArguments } from "./arguments.ts";
@@ -9,10 +13,11 @@ export interface ProbeAnswer {
   readonly exitCode: 0 | 1 | 2;
   readonly stdout: string;
   readonly stderr: string;
-  /** The process ends when it is told to. */
+  /** If set, the process must keep running until it receives SIGTERM or SIGINT (`--hold`). */
   readonly holds?: true;
 }
 
+/** Runs the probe and returns its output and exit code: 0 if ready, 1 if not ready, 2 for a usage error. */
 export function probe(args: readonly string[], nowMs: number): ProbeAnswer {
   const parsed = parseArguments(args);
   switch (parsed.kind) {
@@ -32,7 +37,10 @@ export function probe(args: readonly string[], nowMs: number): ProbeAnswer {
   }
 }
 
-/** A path may hold anything; kubelet shows the answer as an event. */
+/**
+ * Replaces control characters with spaces. A path may contain any character, and kubelet shows the output in a
+ * Kubernetes event.
+ */
 function oneLine(text: string): string {
   return text.replaceAll(/\p{Cc}+/gu, " ");
 }

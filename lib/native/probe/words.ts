@@ -1,32 +1,38 @@
-// Owns: the words and numbers that both forms of the probe share; tools/native/probe.ts makes a C header of them.
-// Must not: import more than durations' examples.
+/**
+ * Messages and constants shared by the TypeScript and C probes. tools/native/probe.ts generates a C header from them.
+ * Keep imports minimal, because the probe must start quickly.
+ *
+ * @module
+ */
 
 import { durationExamples } from "../../base/duration.ts";
 
 export const help = `Usage: epochd-probe --ready-marker FILE [--max-age 10s]
 
-Says whether the ready marker that \`epochd run --ready-marker FILE\` keeps fresh is fresh.
+Readiness probe: checks that \`epochd run --ready-marker FILE\` has recently updated the file.
 
 Options:
-  --ready-marker FILE   the file to judge, by its time of modification
-  --max-age DURATION    older than this is not ready (default 10s)
-  --hold                judge nothing and wait for SIGTERM: for a container that is there for its probe alone
+  --ready-marker FILE   the file whose modification time is checked
+  --max-age DURATION    report not ready if the file is older than this (default 10s)
+  --hold                only wait for SIGTERM, as the main process of a container that exists to run the probe
   --version, --help
 
-Exit codes: 0 ready, 1 not ready (one line says why), 2 misuse.
+Exit codes: 0 ready, 1 not ready (the reason is printed), 2 usage error.
 `;
 
 export const defaultMaxAge = "10s";
 export const maxAgeExpected = `: expected a duration over 0 such as ${durationExamples}`;
-export const pathMissing = "--ready-marker is missing: expected the file that epochd run keeps fresh";
+export const pathMissing = "--ready-marker is missing: expected the same path as for epochd run --ready-marker";
 
-/** A clock that was set back a little is no reason to take a pod out; a marker of tomorrow is. */
+/**
+ * How far in the future the marker's mtime may be. A small backward clock adjustment should not make the pod unready.
+ */
 export const futureMs = 2_000;
 
-/** By the kernel's names; of any other error the number is told. */
+/** Messages for common stat errors, by errno name. Other errors are reported by number. */
 export const errorWords = {
   EACCES: "permission denied",
-  ENOTDIR: "a file stands where a directory should",
+  ENOTDIR: "a part of the path is not a directory",
   ENAMETOOLONG: "the name is too long",
   ELOOP: "too many symbolic links",
 } as const;

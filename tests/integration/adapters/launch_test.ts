@@ -140,7 +140,7 @@ Deno.test("nothing is launched if the launch record cannot be written", async ()
   const touched = dir.at("touched");
   assert.throws(
     () => new Launcher(launcher, nowhere).start("/bin/touch", [touched], {}, 0),
-    /launched-0 can't be written/,
+    /launched-0 cannot be written/,
   );
   assert.throws(() => Deno.statSync(touched), Deno.errors.NotFound);
 });
@@ -211,17 +211,17 @@ Deno.test("epochd-launch exits with 200 on invalid arguments", async () => {
   ) {
     const { code, stderr } = await new Deno.Command(launcher, { args, stdin: "null" }).output();
     assert.equal(code, 200, args.join(" "));
-    assert.match(new TextDecoder().decode(stderr), /^epochd-launch: for epochd alone/);
+    assert.match(new TextDecoder().decode(stderr), /^epochd-launch: internal helper of epochd/);
   }
 });
 
 Deno.test("--on-supervisor-death serve is refused in a container and without the launcher binary", () => {
   const plain = { pid: 7, parentPid: 1, inPod: false, initName: "systemd", launcher };
   assert.equal(servingProblem(plain), undefined);
-  assert.match(servingProblem({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1 here/);
+  assert.match(servingProblem({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1, /);
   assert.match(servingProblem({ ...plain, inPod: true })!, /Kubernetes pod/);
   assert.match(servingProblem({ ...plain, initName: "tini" })!, /PID 1 is tini/);
   assert.equal(servingProblem({ ...plain, parentPid: 6, initName: "tini" }), undefined);
-  assert.match(servingProblem({ ...plain, launcher: "/none" })!, /\/none is no executable file/);
-  assert.match(servingProblem({ ...plain, launcher: "/etc/passwd" })!, /no executable file/);
+  assert.match(servingProblem({ ...plain, launcher: "/none" })!, /\/none is not an executable file/);
+  assert.match(servingProblem({ ...plain, launcher: "/etc/passwd" })!, /not an executable file/);
 });

@@ -90,6 +90,6 @@ Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being 
     .spawn({ epoch: 0, plan: { ...envoy.plan, binaryPath: path } });
   deepStrictEqual(spawned.kind === "failed" && spawned.refusal, {
     name: "binary_wrong_architecture",
-    detail: `run ${path}: built for aarch64, this machine is x86_64`,
+    detail: `cannot run ${path}: built for aarch64, this machine is x86_64`,
   });
 });

@@ -249,7 +249,7 @@ const CASES: readonly Case[] = [
     flags: { "--envoy-path": "DIR/envoy" },
     prepare: (directory) => Deno.chmodSync(directory.write("envoy", "no program, no script\n"), 0o755),
     code: 3,
-    stderrPatterns: [/binary_not_elf: run DIR\/envoy: /],
+    stderrPatterns: [/binary_not_elf: cannot run DIR\/envoy: /],
   },
   {
     input: "a bootstrap with a syntax error",

@@ -122,7 +122,7 @@ Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd i
   assert.equal(refused.length, 1);
   assert.match(
     String(refused[0]?.problem),
-    /^--on-supervisor-death serve: epochd is PID 1 here, whose end is everyone's/,
+    /^--on-supervisor-death serve: epochd is PID 1, so Envoy is killed when epochd exits/,
   );
   assert.deepEqual([...host.findEnvoys()], []);
 });
@@ -131,10 +131,13 @@ Deno.test("--on-supervisor-death serve is refused with exit code 2 in a Kubernet
   await using host = await createHostFixture();
   const pod = await host.start({ environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } });
   assert.equal((await within("epochd's exit", pod.exit)).code, 2);
-  assert.match(String(pod.eventsNamed("start_refused")[0]?.problem), /this is a Kubernetes pod/);
+  assert.match(String(pod.eventsNamed("start_refused")[0]?.problem), /epochd runs in a Kubernetes pod/);
   const bare = await host.start({ environment: { EPOCHD_LAUNCHER: "/none/epochd-launch" } });
   assert.equal((await within("epochd's exit", bare.exit)).code, 2);
-  assert.match(String(bare.eventsNamed("start_refused")[0]?.problem), /\/none\/epochd-launch is no executable file/);
+  assert.match(
+    String(bare.eventsNamed("start_refused")[0]?.problem),
+    /\/none\/epochd-launch is not an executable file/,
+  );
 });
 
 Deno.test("status and doctor report that Envoy outlives epochd", async () => {

@@ -30,7 +30,7 @@ Deno.test("a restarted epochd rolls back a pushed binary that was still on proba
   await pushEnvoy(first, "1.40.0");
   await first.kill();
   const second = await start("--binary-trial", "0s");
-  assert.match(String(second.eventsNamed("binary_store_repaired")[0]?.what), /had not passed its trial/);
+  assert.match(String(second.eventsNamed("binary_store_repaired")[0]?.what), /had not passed probation/);
   assert.equal(getLiveEnvoyVersion(second), "1.38.3");
   await pushEnvoy(second, "1.39.3");
   await second.waitForEvent("binary_proven");

@@ -91,7 +91,8 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
   for (const text of ["", "4", "4 ", "4 17000x\n", "-1 17\n", "4 17\n5 18\n", "\0\0\0"]) {
     dir.write("epoch", text);
     dir.write("owner.json", text);
-    assert.deepEqual(await state.look({ probeLock: false }), { heartbeat: { kind: "none" }, mine: false, slots: [] });
+    const definedFields = JSON.parse(JSON.stringify(await state.look({ probeLock: false })));
+    assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, mine: false, slots: [] });
   }
   for (const text of ["{}", "[]", "null", '{"epoch": "4"}', '{"epoch": 4, "ready": true, "admin": {"kind": "tcp"}}']) {
     dir.write("owner.json", text);
@@ -177,8 +178,11 @@ Deno.test("SharedPodState: the heartbeat is skipped with a reason while another 
 
 Deno.test("SharedPodState: an unwritable directory is returned as a problem instead of thrown", async () => {
   const state = createPodState({ path: "/proc/self/nowhere" } as TempDir).state;
-  assert.match((await state.publish(buildPublication(4))) ?? "", /^write heartbeat \/proc\/self\/nowhere\/epoch: /);
-  assert.match((await state.takeHandoffLock(0)).problem ?? "", /^take \/proc\/self\/nowhere\/handoff\.lock: /);
+  assert.match(
+    (await state.publish(buildPublication(4))) ?? "",
+    /^cannot write heartbeat \/proc\/self\/nowhere\/epoch: /,
+  );
+  assert.match((await state.takeHandoffLock(0)).problem ?? "", /^cannot lock \/proc\/self\/nowhere\/handoff\.lock: /);
   assert.equal((await state.look({ probeLock: true })).handoffUnderWay, false);
 });
 

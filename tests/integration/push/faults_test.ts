@@ -61,10 +61,10 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [[envoyPath("1.40.0"), "--sha256", "0".repeat(64)], /digest.differs.*expected 0000/],
     [[write("foreign", foreign)], /binary.wrong.architecture.*aarch64/],
-    [[write("short", real.subarray(0, 50_000_000))], /binary.not.executable.*cut short/],
+    [[write("short", real.subarray(0, 50_000_000))], /binary.not.executable.*truncated/],
     [
       [fixture.directory.write("text", "hello, I am no executable at all")],
-      /^error: push .*\/text: refused \(binary.not.elf\): run the pushed executable: not an ELF executable\n$/,
+      /^error: push .*\/text: refused \(binary.not.elf\): cannot run the pushed executable: not an ELF executable\n$/,
     ],
     [[writeEnvoyWrapper(fixture, "other", other)], /hot.restart.version.differs.*99\.1/],
     [[writeEnvoyWrapper(fixture, "invalid", invalid)], /bootstrap.invalid.*no/],
@@ -143,7 +143,7 @@ Deno.test("push from stdin detects a truncated upload by its digest or by the EL
   const cut = await pushStdin(epochd, file, 90_000_000, "--sha256", digest);
   assert.deepEqual([cut.code, /digest.differs/.test(cut.stderr)], [1, true], cut.stderr);
   const blind = await pushStdin(epochd, file, 90_000_000);
-  assert.deepEqual([blind.code, /cut short/.test(blind.stderr)], [1, true], blind.stderr);
+  assert.deepEqual([blind.code, /truncated/.test(blind.stderr)], [1, true], blind.stderr);
   assert.deepEqual(listStoreEntries(fixture), []);
   const whole = await pushStdin(epochd, file, 1_000_000_000, "--sha256", digest.toUpperCase(), "--wait=live", "--json");
   assert.equal(whole.code, 0, whole.stderr);

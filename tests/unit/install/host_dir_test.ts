@@ -46,6 +46,6 @@ Deno.test("a link and a file are refused", async () => {
     return prepared.kind === "failed" ? prepared.problem : "none";
   };
   const link = directory.at("link");
-  assert.equal(await problemOf(link), `prepare ${link}: it is a symbolic link, expected a directory`);
-  assert.equal(await problemOf(file), `prepare ${file}: it is not a directory`);
+  assert.equal(await problemOf(link), `cannot prepare ${link}: it is a symbolic link, expected a directory`);
+  assert.equal(await problemOf(file), `cannot prepare ${file}: it is not a directory`);
 });

@@ -93,7 +93,7 @@ for (const name of programFiles) {
     const source = writeSource(directory, "first");
     Deno.removeSync(`${source}/${name}`);
     const problem = actions(await install(source, directory.at("to")));
-    assert.equal(problem, `read ${source}/${name}: it does not exist, expected it beside ${source}/SHA256SUMS`);
+    assert.equal(problem, `cannot read ${source}/${name}: it does not exist, expected it next to ${source}/SHA256SUMS`);
     assert.throws(() => Deno.statSync(directory.at("to")), Deno.errors.NotFound);
   });
 
@@ -104,7 +104,7 @@ for (const name of programFiles) {
     await install(writeSource(directory, "first"), target);
     Deno.truncateSync(`${source}/${name}`, 4);
     const problem = actions(await install(source, target));
-    assert.ok(problem.startsWith(`read ${source}/${name}: it is cut short or altered: 4 bytes with sha256 `), problem);
+    assert.ok(problem.startsWith(`${source}/${name} is truncated or modified: 4 bytes with sha256 `), problem);
     assert.deepEqual(listed(target), [...NAMES].sort());
     assert.equal(Deno.readTextFileSync(`${target}/epochd`), "epochd of first");
   });
@@ -116,10 +116,10 @@ Deno.test("a source without its list, or with a broken one, is refused", async (
   const list = `${source}/${manifestName}`;
   const whole = Deno.readTextFileSync(list);
   const cases: [text: string | undefined, problem: string][] = [
-    [undefined, `read ${list}: no such file or directory`],
-    ["", `read ${list}: it does not name libgcc_s.so.1`],
-    [whole.split("\n").slice(0, programFiles.length - 1).join("\n"), `read ${list}: it does not name epochd`],
-    ["what\n", `read ${list}: expected lines of sha256sum, found "what"`],
+    [undefined, `cannot read ${list}: no such file or directory`],
+    ["", `cannot read ${list}: it does not list libgcc_s.so.1`],
+    [whole.split("\n").slice(0, programFiles.length - 1).join("\n"), `cannot read ${list}: it does not list epochd`],
+    ["what\n", `cannot read ${list}: expected lines of sha256sum, found "what"`],
   ];
   for (const [text, problem] of cases) {
     if (text === undefined) Deno.removeSync(list);
@@ -132,11 +132,14 @@ Deno.test("what can't be written is refused with its path, and what is there sta
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const file = directory.write("file", "");
-  assert.equal(actions(await install(source, file)), `install into ${file}: it is not a directory`);
-  assert.equal(actions(await install(source, `${file}/below`)), `create ${file}/below: not a directory`);
+  assert.equal(actions(await install(source, file)), `cannot install into ${file}: it is not a directory`);
+  assert.equal(actions(await install(source, `${file}/below`)), `cannot create ${file}/below: not a directory`);
   const target = directory.at("to");
   Deno.mkdirSync(`${target}/epochd-probe`, { recursive: true });
-  assert.equal(actions(await install(source, target)), `install ${target}/epochd-probe: a directory is in its place`);
+  assert.equal(
+    actions(await install(source, target)),
+    `cannot install ${target}/epochd-probe: a directory exists at that path`,
+  );
   assert.deepEqual(listed(target), ["epochd-probe"]);
 });
 

@@ -86,7 +86,7 @@ export function probeCases(): ProbeCases {
       name: "marker from the future",
       args: at(marker("later", -60_000)),
       exitCode: 1,
-      line: /is [56]\d{4} ms from the future$/,
+      line: /was modified [56]\d{4} ms in the future$/,
     },
     { name: "directory", args: at(dir.path), exitCode: 1, line: /is not a regular file$/ },
     { name: "device", args: at("/dev/null"), exitCode: 1, line: /is not a regular file/ },
@@ -95,26 +95,26 @@ export function probeCases(): ProbeCases {
       name: "file in the way",
       args: at(`${fresh}/marker`),
       exitCode: 1,
-      line: /at: a file stands where a directory should$/,
+      line: /accessed: a part of the path is not a directory$/,
     },
-    { name: "links in a circle", args: at(circle), exitCode: 1, line: /can't be looked at: too many symbolic links$/ },
+    { name: "links in a circle", args: at(circle), exitCode: 1, line: /cannot be accessed: too many symbolic links$/ },
     {
       name: "name too long",
       args: at(dir.at("n".repeat(300))),
       exitCode: 1,
-      line: /can't be looked at: the name is too long$/,
+      line: /cannot be accessed: the name is too long$/,
     },
     {
       name: "path too long",
       args: at("/tmp/.".repeat(1_000)),
       exitCode: 1,
-      line: /can't be looked at: the name is too long$/,
+      line: /cannot be accessed: the name is too long$/,
     },
     {
       name: "path of 120,000 bytes",
       args: at("/a".repeat(60_000)),
       exitCode: 1,
-      line: /(\/a)+ can't be looked at: the name/,
+      line: /(\/a)+ cannot be accessed: the name/,
     },
     { name: "path with a line end", args: at(dir.at("a\nb")), exitCode: 1, line: /^not ready: .*a b does not exist$/ },
     {
@@ -154,8 +154,8 @@ export function probeCases(): ProbeCases {
     { name: "age without value", args: at(fresh, "--max-age"), exitCode: 2, line: /--max-age has no value/ },
     { name: "flag with empty value", args: ["--ready-marker="], exitCode: 2, line: /--ready-marker has no value/ },
     { name: "flag with empty argument", args: at(""), exitCode: 2, line: /--ready-marker has no value/ },
-    { name: "flag twice", args: at(fresh, ...at(fresh)), exitCode: 2, line: /--ready-marker stands there twice/ },
-    { name: "age twice", args: ["--max-age=1s", "--max-age=1s"], exitCode: 2, line: /--max-age stands there twice/ },
+    { name: "flag twice", args: at(fresh, ...at(fresh)), exitCode: 2, line: /--ready-marker is given twice/ },
+    { name: "age twice", args: ["--max-age=1s", "--max-age=1s"], exitCode: 2, line: /--max-age is given twice/ },
 
     { name: "help", args: ["--help"], exitCode: 0, line: /^Usage: epochd-probe/ },
     { name: "short help", args: at(fresh, "-h"), exitCode: 0, line: /^Usage: epochd-probe/ },
@@ -228,7 +228,7 @@ export function probeCases(): ProbeCases {
       name: "marker in a closed directory",
       args: at(hidden),
       exitCode: 1,
-      line: /^not ready: .*marker can't be looked at: permission denied$/,
+      line: /^not ready: .*marker cannot be accessed: permission denied$/,
       process: { uid: nobody },
     },
     {
@@ -281,7 +281,12 @@ export function probeCases(): ProbeCases {
     },
   ];
   if (Number.isNaN(Deno.statSync(far).mtime?.getTime() ?? NaN)) {
-    cases.push({ name: "marker of the year 3,000,000", args: at(far), exitCode: 1, line: /has no usable time of mod/ });
+    cases.push({
+      name: "marker of the year 3,000,000",
+      args: at(far),
+      exitCode: 1,
+      line: /has no usable modification time/,
+    });
   }
   return {
     cases,

@@ -28,5 +28,5 @@ Deno.test("probe takes a marker of exactly the greatest age, and none a millisec
   assert.equal(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_000 }), undefined);
   assert.match(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_001 }) ?? "", /too old by 1 ms/);
   assert.equal(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_000 }), undefined);
-  assert.match(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_001 }) ?? "", /2001 ms from the future/);
+  assert.match(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_001 }) ?? "", /2001 ms in the future/);
 });

@@ -96,7 +96,7 @@ const INVALID_BINARIES: readonly InvalidBinaryCase[] = [
         Deno.truncateSync(draft, 50_000_000);
       }),
     refusal: "binary_not_executable",
-    detailPattern: /cut short/,
+    detailPattern: /truncated/,
     needsManualRestart: true,
   },
   {

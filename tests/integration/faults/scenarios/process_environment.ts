@@ -100,7 +100,7 @@ export const scenarios: readonly Scenario[] = [{
     fixture.directory.write("outside.yaml", fixture.renderBootstrap({ generation: "written" }));
     await until("the in-place write is applied", () => fixture.traffic.snapshot().generations.includes("written"));
     const event = await fixture.waitForEvent("watch_changed", ({ mode }) => mode === "mount", 0);
-    assert.match(String(event.why), /envoy\.yaml is a mount of its own; mount its directory instead$/);
+    assert.match(String(event.why), /envoy\.yaml is mounted as a single file; mount its directory instead$/);
     const { stdout } = await fixture.epochd.command("status");
     assert.match(
       stdout,

@@ -83,7 +83,7 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
     const fixture = await context.startServing();
     const marker = fixture.epochd.readyMarker;
     await until("the ready marker exists", () => fixture.hasMarker());
-    for (const [ageMs, why] of [[DAY_MS, /too old/], [-DAY_MS, /from the future/]] as const) {
+    for (const [ageMs, why] of [[DAY_MS, /too old/], [-DAY_MS, /in the future/]] as const) {
       // Shift the marker's modification time, which is how a clock jump after the last refresh looks to the probe.
       await until("the probe reports not ready", async () => {
         const then = new Date(Date.now() - ageMs);

@@ -135,5 +135,5 @@ Deno.test("slots: where only others may write, what is there runs, and nothing i
   const later = slotsIn(directory);
   deepStrictEqual(await later.prepare(), { mended: [] });
   strictEqual((await later.executable()).kind, "found");
-  ok((await later.take())?.startsWith("open "));
+  ok((await later.take())?.startsWith("cannot open "));
 });

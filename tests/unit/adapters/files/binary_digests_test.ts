@@ -135,7 +135,7 @@ Deno.test("BinaryDigests: says what is wrong with a path", () =>
     using deno = Deno.openSync(Deno.execPath());
     deno.readSync(head);
     Deno.writeFileSync(cut, head, { mode: 0o755 });
-    match(await why(cut), /^not_executable: is cut short: 100000 of at least \d+ bytes$/);
+    match(await why(cut), /^not_executable: is truncated: 100000 of at least \d+ bytes$/);
   }));
 
 Deno.test("BinaryDigests: holds at most one file open", () =>

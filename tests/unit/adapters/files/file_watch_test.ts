@@ -198,7 +198,7 @@ Deno.test("ContentWatch: without inotify it polls, says why, and gets the watch 
   };
   using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, hearOf: failsAtFirst });
   await watched.saw("one");
-  deepStrictEqual(watched.modes, [`polling: watch ${dir.path}: too many open files`]);
+  deepStrictEqual(watched.modes, [`polling: cannot watch ${dir.path}: too many open files`]);
   dir.write("envoy.yaml", "two");
   await watched.saw("two");
   failing = false;

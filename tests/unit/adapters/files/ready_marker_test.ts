@@ -85,8 +85,9 @@ Deno.test("FileReadyMarker: at the start a marker that a living supervisor keeps
   await pause(300);
   const write = (ageMs: number) => dir.write("ready", `${Date.now() - ageMs} 3 ${pid}\n`);
   const marker = new FileReadyMarker(path);
-  const problem = `remove the old ready marker ${path}: it is held by pid ${pid}, a supervisor that keeps it fresh: ` +
-    "give another --ready-marker";
+  const problem =
+    `cannot remove the old ready marker ${path}: it is held by pid ${pid}, a supervisor that is still refreshing it: ` +
+    "use a different --ready-marker";
   const isGone = async (one: FileReadyMarker) => await one.removeStale() === undefined && names(dir.path).length === 0;
   write(0);
   strictEqual(await marker.removeStale(), problem);
@@ -119,9 +120,9 @@ Deno.test("FileReadyMarker: refuses a symbolic link and a directory, and touches
   for (const [name, kind] of Object.entries(kinds)) {
     const marker = new FileReadyMarker(dir.at(name));
     const problem = `ready marker ${dir.at(name)}: it is ${kind}, expected a file or nothing`;
-    strictEqual(await marker.write(1), `write ${problem}`);
-    strictEqual(await marker.remove(), `remove ${problem}`);
-    strictEqual(await marker.removeStale(), `remove the old ${problem}`);
+    strictEqual(await marker.write(1), `cannot write ${problem}`);
+    strictEqual(await marker.remove(), `cannot remove ${problem}`);
+    strictEqual(await marker.removeStale(), `cannot remove the old ${problem}`);
   }
   strictEqual(Deno.readTextFileSync(target), "precious");
   deepStrictEqual(names(dir.path).sort(), ["dangling", "directory", "link", "target"]);
@@ -139,12 +140,12 @@ Deno.test("FileReadyMarker: a link in the temporary file's place is not followed
 Deno.test("FileReadyMarker: says what is wrong, and goes on when it is mended", async () => {
   await using dir = tempDir();
   const marker = new FileReadyMarker(dir.at("missing/ready"));
-  match(await marker.write(1) ?? "", /^write ready marker .*\/missing\/ready: no such file or directory$/);
+  match(await marker.write(1) ?? "", /^cannot write ready marker .*\/missing\/ready: no such file or directory$/);
   strictEqual(await marker.remove(), undefined);
   Deno.mkdirSync(dir.at("missing"));
   strictEqual(await marker.write(1), undefined);
   const full = new FileReadyMarker("/proc/self/ready");
-  match(await full.write(1) ?? "", /^write ready marker \/proc\/self\/ready: \S+/);
+  match(await full.write(1) ?? "", /^cannot write ready marker \/proc\/self\/ready: \S+/);
 });
 
 Deno.test("parseMarker: a whole marker or nothing", () => {

@@ -20,7 +20,7 @@ Deno.test("prepareStateDir: a directory that others may write to is refused and 
   Deno.chmodSync(shared, 0o1777);
   Deno.symlinkSync(shared, dir.at("link"));
   for (const path of [shared, dir.at("link")]) {
-    const expected = `use state directory ${path}: has mode 1777, others may write to it: expected 0700`;
+    const expected = `cannot use state directory ${path}: has mode 1777, others may write to it: expected 0700`;
     strictEqual(await prepareStateDir(path), expected);
   }
   strictEqual(modeOf(shared), "777");
@@ -38,7 +38,7 @@ Deno.test("prepareStateDir: a directory that others may only read is used as it 
 Deno.test("prepareStateDir: names what is in the way", async () => {
   await using dir = tempDir();
   const file = dir.write("file", "x");
-  strictEqual(await prepareStateDir(file), `use state directory ${file}: is not a directory`);
-  strictEqual(await prepareStateDir(`${file}/state`), `use state directory ${file}/state: not a directory`);
-  match(await prepareStateDir("/proc/self/state") ?? "", /^use state directory \/proc\/self\/state: \S+/);
+  strictEqual(await prepareStateDir(file), `cannot use state directory ${file}: is not a directory`);
+  strictEqual(await prepareStateDir(`${file}/state`), `cannot use state directory ${file}/state: not a directory`);
+  match(await prepareStateDir("/proc/self/state") ?? "", /^cannot use state directory \/proc\/self\/state: \S+/);
 });

@@ -41,7 +41,10 @@ Deno.test("distrust: another user's directory is named with its owner", { ignore
   await using dir = tempDir();
   directory(dir.at("theirs"), 0o755, 65_534);
   directory(dir.at("theirs/own"), 0o700, 0);
-  match(distrust(dir.at("theirs/own"), stranger) ?? "", /\/theirs belongs to uid 65534: expected root or uid 12345/);
+  match(
+    distrust(dir.at("theirs/own"), stranger) ?? "",
+    /\/theirs belongs to uid 65534: expected root or epochd's uid 12345/,
+  );
 });
 
 Deno.test("foreignLink: root follows no link of another user, nor writes in a directory that is theirs", {
@@ -68,7 +71,7 @@ Deno.test("prepareStateDir: root takes no directory of another user, nor one bel
   const theirs = directory(dir.at("theirs"), 0o755, 65_534);
   strictEqual(
     await prepareStateDir(theirs, trust),
-    `use state directory ${theirs}: belongs to uid 65534, epochd runs as uid 0`,
+    `cannot use state directory ${theirs}: belongs to uid 65534, epochd runs as uid 0`,
   );
   match(await prepareStateDir(`${theirs}/state`, trust) ?? "", /theirs belongs to uid 65534/);
   strictEqual([...Deno.readDirSync(theirs)].length, 0);

@@ -104,17 +104,20 @@ Deno.test("EnvoyProcesses: tells how it ended, and signals no pid that was reape
 Deno.test("EnvoyProcesses: every refusal by name", async () => {
   await using dir = tempDir();
   const missing = refusalOf(dir.at("no"));
-  deepStrictEqual(missing, { name: "binary_missing", detail: `run ${dir.at("no")}: no such file` });
+  deepStrictEqual(missing, { name: "binary_missing", detail: `cannot run ${dir.at("no")}: no such file` });
   strictEqual(refusalOf(`${script(dir, "")}/below`).name, "binary_missing");
   const plain = dir.write("plain", "#!/bin/sh\n");
-  deepStrictEqual(refusalOf(plain), { name: "binary_not_executable", detail: `run ${plain}: permission denied` });
+  deepStrictEqual(refusalOf(plain), {
+    name: "binary_not_executable",
+    detail: `cannot run ${plain}: permission denied`,
+  });
   strictEqual(refusalOf(dir.path).name, "binary_not_executable");
   const text = writeProgram(dir.at("text"), "just some text, executable by its mode");
-  deepStrictEqual(refusalOf(text), { name: "binary_not_elf", detail: `run ${text}: not an ELF executable` });
+  deepStrictEqual(refusalOf(text), { name: "binary_not_elf", detail: `cannot run ${text}: not an ELF executable` });
   const loaderless = writeProgram(dir.at("loaderless"), "#!/nowhere/sh\n");
   deepStrictEqual(refusalOf(loaderless), {
     name: "spawn_failed",
-    detail: `run ${loaderless}: the loader or interpreter that it names is missing`,
+    detail: `cannot run ${loaderless}: the loader or interpreter that it names is missing`,
   });
 });
 
@@ -126,7 +129,7 @@ Deno.test("execRefusal: a full process table is no fault of the binary", () => {
     ),
     {
       name: "spawn_failed",
-      detail: "run /bin/envoy: resource temporarily unavailable",
+      detail: "cannot run /bin/envoy: resource temporarily unavailable",
     },
   );
 });
@@ -159,6 +162,6 @@ Deno.test("EnvoyProcesses: takes the living process' image when the file is no l
     .spawn({ epoch: 1, plan: planOf(path), sameBinaryAsPid: living.pid });
   strictEqual(dead.kind, "failed");
   if (dead.kind === "failed") {
-    match(dead.refusal.detail, /^run \/proc\/\d+\/exe: the process whose binary it is has ended$/);
+    match(dead.refusal.detail, /^cannot run \/proc\/\d+\/exe: the process that was running this binary has exited$/);
   }
 });

@@ -86,5 +86,5 @@ Deno.test("OpenBinaries: what was written over in place is not what was kept", a
 Deno.test("OpenBinaries: says why it can't", async () => {
   await using dir = tempDir();
   const problem = new OpenBinaries(always).keep("d1", dir.at("none"), Deno.pid);
-  match(problem ?? "", /keep the executable .*none for a rollback: .*no such file/);
+  match(problem ?? "", /keep the executable .*none open for a rollback: .*no such file/);
 });

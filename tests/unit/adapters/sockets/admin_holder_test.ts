@@ -34,7 +34,7 @@ Deno.test("admin holder: an Envoy's own descriptor is the proof, until it is clo
   deepStrictEqual(await holder.look(admin, 7), { kind: "own", by: "descriptor" });
   here.letGo(5);
   const taken = await holder.look(admin, 7);
-  match(taken.kind === "other" ? taken.detail : "", /a process of uid 65534 listens there, which is not Envoy 7/);
+  match(taken.kind === "other" ? taken.detail : "", /a process with uid 65534 other than Envoy 7 is listening/);
   here.listens();
   deepStrictEqual(await holder.look(admin, 7), { kind: "other", detail: "connection refused" });
 });
@@ -69,7 +69,7 @@ Deno.test("admin holder: without a process the user of the socket decides", asyn
   const taken = await holder.look(admin);
   match(
     taken.kind === "other" ? taken.detail : "",
-    /a process of uid 65534 listens there, Envoy runs as uid 1000 or 0/,
+    /a process with uid 65534 is listening on the admin address, but Envoy runs as uid 1000 or 0/,
   );
 });
 
@@ -104,7 +104,7 @@ Deno.test("admin holder: of two listeners on one path in a directory of others, 
   await thief.stdin.close();
   await reader.cancel();
   await thief.status;
-  match(seen.kind === "other" ? seen.detail : seen.kind, /more than Envoy \d+ listens there/);
+  match(seen.kind === "other" ? seen.detail : seen.kind, /another process besides Envoy \d+ is listening/);
   deepStrictEqual(inPrivate, { kind: "own", by: "descriptor" });
 });
 
@@ -124,7 +124,7 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
   const led = await holder.look(at, Deno.pid);
   match(
     led.kind === "other" ? led.detail : led.kind,
-    /is a symbolic link, in a directory that is not its user's alone/,
+    /is a symbolic link, and other users can write to the socket's directory/,
   );
   await t.step({
     name: "a file of another user (needs root)",
