@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { isMissing, reason } from "./errors.ts";
 
 /** A file's content and its SHA-256 in hex, or the reason why the file cannot be used. */
-export type Read =
+export type FileContent =
   | { readonly kind: "read"; readonly bytes: Uint8Array<ArrayBuffer>; readonly digest: string }
   | { readonly kind: "unusable"; readonly why: "missing" | "unreadable" | "empty"; readonly problem: string };
 
@@ -18,14 +18,14 @@ export type Read =
 const MAX_BYTES = 268_435_456;
 
 /** Reads and hashes a regular file. Never rejects: a missing, unreadable or empty file is returned as `unusable`. */
-export async function readContent(path: string): Promise<Read> {
-  const unusable = (why: "missing" | "unreadable" | "empty", text: string): Read => {
+export async function readContent(path: string): Promise<FileContent> {
+  const unusable = (why: "missing" | "unreadable" | "empty", text: string): FileContent => {
     return { kind: "unusable", why, problem: `read ${path}: ${text}` };
   };
   try {
     const info = await Deno.stat(path);
-    const wrong = notReadable(info);
-    if (wrong !== undefined) return unusable("unreadable", wrong);
+    const problem = explainWhyUnreadable(info);
+    if (problem !== undefined) return unusable("unreadable", problem);
     const bytes = await Deno.readFile(path);
     if (bytes.length === 0) return unusable("empty", "is empty");
     return { kind: "read", bytes, digest: sha256(bytes) };
@@ -41,8 +41,8 @@ export async function readContent(path: string): Promise<Read> {
  * @throws Deno's errors, or an Error for anything but a regular file within the limit.
  */
 export function readTextNow(path: string, maxBytes = MAX_BYTES): string {
-  const wrong = notReadable(Deno.statSync(path), maxBytes);
-  if (wrong !== undefined) throw new Error(wrong);
+  const problem = explainWhyUnreadable(Deno.statSync(path), maxBytes);
+  if (problem !== undefined) throw new Error(problem);
   return Deno.readTextFileSync(path);
 }
 
@@ -53,8 +53,8 @@ export function readTextNow(path: string, maxBytes = MAX_BYTES): string {
  * @throws Deno's errors, or an Error for anything but a regular file within the limit.
  */
 export async function readBytes(path: string, maxBytes = MAX_BYTES): Promise<Uint8Array<ArrayBuffer>> {
-  const wrong = notReadable(await Deno.stat(path), maxBytes);
-  if (wrong !== undefined) throw new Error(wrong);
+  const problem = explainWhyUnreadable(await Deno.stat(path), maxBytes);
+  if (problem !== undefined) throw new Error(problem);
   return await Deno.readFile(path);
 }
 
@@ -64,7 +64,10 @@ export async function readText(path: string, maxBytes = MAX_BYTES): Promise<stri
 }
 
 /** Returns why a file must not be read (it is not a regular file, or is too large), or undefined if it may be. */
-export function notReadable({ isFile, isDirectory, size }: Deno.FileInfo, maxBytes = MAX_BYTES): string | undefined {
+export function explainWhyUnreadable(
+  { isFile, isDirectory, size }: Deno.FileInfo,
+  maxBytes = MAX_BYTES,
+): string | undefined {
   if (isDirectory) return "is a directory, expected a file";
   if (!isFile) return "is not a regular file";
   return size > maxBytes ? `has ${size} bytes, more than ${maxBytes}` : undefined;

@@ -18,10 +18,10 @@ export function reason(error: unknown): string {
   // Errors from node:fs look like "EACCES: permission denied, open '/path'".
   const ofNode = /^E[A-Z]+: ([^,]+), /.exec(text)?.[1];
   if (ofNode !== undefined) return ofNode;
-  const [said, number] = text.split(" (os error ", 2);
+  const [prefix, number] = text.split(" (os error ", 2);
   if (number === undefined) return text;
   // Avoid a regular expression here: the message may contain a very long path, which would cause heavy backtracking.
-  const last = said!.slice(said!.lastIndexOf(":") + 1);
+  const last = prefix!.slice(prefix!.lastIndexOf(":") + 1);
   return last.slice(Math.max(0, last.search(/[A-Z]/))).toLowerCase();
 }
 

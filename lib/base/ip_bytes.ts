@@ -5,7 +5,7 @@
  */
 
 /** Parses a dotted IPv4 address into 4 bytes. Returns undefined if it is invalid. */
-export function ipv4Bytes(host: string): Uint8Array | undefined {
+export function parseIpv4(host: string): Uint8Array | undefined {
   const parts = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/.exec(host)?.slice(1).map(Number);
   return parts === undefined || parts.some((part) => part > 255) ? undefined : Uint8Array.from(parts);
 }
@@ -14,9 +14,9 @@ export function ipv4Bytes(host: string): Uint8Array | undefined {
  * Parses an IPv6 address into 16 bytes, with support for `::` and a trailing IPv4 part. Returns undefined if it is
  * invalid.
  */
-export function ipv6Bytes(host: string): Uint8Array | undefined {
+export function parseIpv6(host: string): Uint8Array | undefined {
   const tail = /^(.*:)(\d+\.\d+\.\d+\.\d+)$/.exec(host);
-  const v4 = tail === null ? undefined : ipv4Bytes(tail[2]!);
+  const v4 = tail === null ? undefined : parseIpv4(tail[2]!);
   if (tail !== null && v4 === undefined) return undefined;
   const text = v4 === undefined
     ? host

@@ -7,9 +7,9 @@
 
 import { resolve } from "node:path";
 
-const startedIn = directory();
+const startedIn = readWorkingDirectory();
 
-function directory(): string {
+function readWorkingDirectory(): string {
   try {
     return Deno.cwd();
   } catch {
@@ -26,7 +26,7 @@ export function absolutePath(path: string): string {
  * Returns the working directory for child processes: epochd's start directory, or `/` if that is gone. It matters
  * because a bootstrap may contain relative paths.
  */
-export function childDirectory(): string {
+export function getChildWorkingDirectory(): string {
   try {
     return Deno.statSync(startedIn).isDirectory ? startedIn : "/";
   } catch {
@@ -38,6 +38,12 @@ export function childDirectory(): string {
  * Returns `Deno.Command` options that start a child in its own session, so that Ctrl-C in the terminal reaches only
  * epochd. The child inherits stdout and stderr.
  */
-export function ownSession() {
-  return { cwd: childDirectory(), detached: true, stdin: "null", stdout: "inherit", stderr: "inherit" } as const;
+export function getDetachedSpawnOptions() {
+  return {
+    cwd: getChildWorkingDirectory(),
+    detached: true,
+    stdin: "null",
+    stdout: "inherit",
+    stderr: "inherit",
+  } as const;
 }

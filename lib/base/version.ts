@@ -1,4 +1,6 @@
-// Owns: the version of epochd and of what it runs on. Must not: be edited (tools/generate.ts writes it from deno.json).
+// tools/generate.ts copies the version from deno.json, so change it there.
 
+/** The version of epochd. */
 export const version = "0.2.0";
+/** The Deno runtime that epochd runs on, such as `deno 2.6.10`. */
 export const runtime = `deno ${Deno.version.deno}`;

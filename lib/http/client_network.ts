@@ -4,14 +4,14 @@
  * @module
  */
 
-import { ipv4Bytes, ipv6Bytes } from "../base/ip_bytes.ts";
+import { parseIpv4, parseIpv6 } from "../base/ip_bytes.ts";
 
 /**
  * Returns the key that identifies a client for limits: its IPv4 address, or its IPv6 /64 prefix, since one site
  * controls a whole /64.
  */
 export function getClientNetwork(address: string): string {
-  const bytes = ipv4Bytes(address) === undefined ? ipv6Bytes(address.replace(/%.*$/, "")) : undefined;
+  const bytes = parseIpv4(address) === undefined ? parseIpv6(address.replace(/%.*$/, "")) : undefined;
   const isIpv4 = bytes === undefined || bytes.subarray(0, 12).join() === IPV4_MAPPED;
   return isIpv4 ? address : bytes.subarray(0, 8).join();
 }

@@ -41,7 +41,7 @@ function buildHttpFilter(name: string, type: string, config: Json): Json {
   return { name, typed_config: { "@type": `${API}.${name}.v3.${type}`, ...config } };
 }
 
-/** Yields a setter for each string field that could hold a secret, which excludes `SHOWN_FIELDS`. */
+/** Yields a setter for each string field that could hold a secret, which excludes `UNMASKED_FIELDS`. */
 function* stringFieldSetters(tree: Json, field = ""): Generator<(value: string) => void> {
   for (const [key, value] of Object.entries(tree)) {
     const name = Array.isArray(tree) ? field : key;

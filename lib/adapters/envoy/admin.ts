@@ -278,7 +278,7 @@ const STATES = ["LIVE", "DRAINING", "PRE_INITIALIZING", "INITIALIZING"] as const
 /** Parses the epoch, state and versions from a /server_info response. Returns undefined if the body is not one. */
 export function parseServerInfo(body: string): Identity | undefined {
   const node = body.indexOf(NODE_FIELD_START);
-  const info = (node < 0 ? undefined : parseObject(`${body.slice(0, node)}}`)) ?? parseObject(body);
+  const info = (node < 0 ? undefined : tryParseJsonObject(`${body.slice(0, node)}}`)) ?? tryParseJsonObject(body);
   const options = asObject(info?.command_line_options);
   const state = STATES.find((known) => known === info?.state);
   const epoch = options?.restart_epoch;
@@ -301,7 +301,7 @@ export function parseStats(body: string): ReadonlyMap<string, number> | undefine
 }
 
 function parseStatRows(body: string): readonly unknown[] | undefined {
-  const rows = parseObject(body)?.stats;
+  const rows = tryParseJsonObject(body)?.stats;
   return Array.isArray(rows) ? rows : undefined;
 }
 
@@ -331,7 +331,7 @@ export function sumConnections(stats: ReadonlyMap<string, number>): Connections 
   return { active, total };
 }
 
-function parseObject(text: string): Record<string, unknown> | undefined {
+function tryParseJsonObject(text: string): Record<string, unknown> | undefined {
   try {
     return asObject(JSON.parse(text));
   } catch {

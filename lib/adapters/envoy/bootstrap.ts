@@ -55,9 +55,9 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
     return { kind: "opaque", why: `epochd reads YAML and JSON, not ${name.slice(name.lastIndexOf("."))}` };
   }
   const yaml = name.endsWith(".yaml") || name.endsWith(".yml");
-  const file = parseTree(text, yaml);
+  const file = parseYamlOrJsonObject(text, yaml);
   if (typeof file === "string") return { kind: "malformed", problem: file };
-  const extra = configYaml === undefined ? {} : parseTree(configYaml, true);
+  const extra = configYaml === undefined ? {} : parseYamlOrJsonObject(configYaml, true);
   if (typeof extra === "string") return { kind: "malformed", problem: `--config-yaml: ${extra}` };
   // Envoy merges --config-yaml over the file, field by field.
   const [overridden, own] = [findAdminAddress(extra), findAdminAddress(file)];
@@ -77,7 +77,7 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   };
 }
 
-function parseTree(text: string, yaml: boolean): Tree | string {
+function parseYamlOrJsonObject(text: string, yaml: boolean): Tree | string {
   if (!yaml) {
     try {
       return asTree(JSON.parse(text)) ?? "not a JSON object";

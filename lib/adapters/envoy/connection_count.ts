@@ -24,7 +24,7 @@ const CONNECTION_GAUGES = "^(server\\.parent_connections|listener\\..*\\.downstr
  * Returns an Envoy's active connections and, as `draining`, those of its current or most recent predecessor. Returns
  * undefined if the admin request fails.
  *
- * @param staleCount Connections of an exited epoch that Envoy still counts as the predecessor's; see `StaleCount`.
+ * @param staleCount Connections of an exited epoch that Envoy still counts as the predecessor's; see `StaleConnectionCounter`.
  */
 export async function countConnections(
   envoy: EnvoyAdmin,

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { basename, dirname, extname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
-import { type Read, readContent } from "../../base/content.ts";
+import { type FileContent, readContent } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -62,7 +62,7 @@ export class Snapshots {
    * Reads a snapshot by file name. Returns undefined if it is missing or its content does not match the digest in its
    * name.
    */
-  async read(name: string): Promise<Extract<Read, { kind: "read" }> | undefined> {
+  async read(name: string): Promise<Extract<FileContent, { kind: "read" }> | undefined> {
     if (!/^[0-9a-f]{64}(\.[a-z]{1,8})?$/.test(name)) return undefined;
     const read = await readContent(join(this.#directory, name));
     return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;

@@ -74,7 +74,7 @@ export class SocketNames {
    * supervisors and standalone Envoys check only abstract names. While the name is held, a second Envoy with that name
    * exits with EADDRINUSE.
    */
-  start<T>(
+  startWithReservedName<T>(
     epoch: number,
     path: string | undefined,
     start: () => T,
@@ -92,8 +92,8 @@ export class SocketNames {
     if (epoch > 0 && boundFiles([getSocketFilePath(this.#path, baseId, "child", epoch)]).length === 0) {
       return { started: start() };
     }
-    const why = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;
-    return { refusal: refusal(epoch === 0 ? "base_id_held" : "spawn_failed", why) };
+    const detail = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;
+    return { refusal: refusal(epoch === 0 ? "base_id_held" : "spawn_failed", detail) };
   }
 
   /**

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { notReadable } from "../../base/content.ts";
+import { explainWhyUnreadable } from "../../base/content.ts";
 
 /**
  * Reads a text file. The mode is checked on the open descriptor, so replacing the file cannot bypass the check.
@@ -13,7 +13,7 @@ import { notReadable } from "../../base/content.ts";
  * @throws {Error} If the file cannot be read, or is writable by its group or by others.
  */
 export async function readOwnerWritableText(path: string): Promise<string> {
-  const unfit = notReadable(await Deno.stat(path));
+  const unfit = explainWhyUnreadable(await Deno.stat(path));
   if (unfit !== undefined) throw new Error(`read ${path}: ${unfit}`);
   using file = await Deno.open(path);
   const wrong = writableByOthers(await file.stat());

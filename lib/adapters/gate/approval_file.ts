@@ -18,7 +18,7 @@ export class ApprovalFile implements GateBackend {
 
   constructor(private readonly path: string, private readonly bootstrapPath: () => string) {}
 
-  async ask(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateResponse> {
+  async requestApproval(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateResponse> {
     const bootstrap = await readContent(this.bootstrapPath());
     // Let an unreadable bootstrap through the gate, so that preflight reports the problem.
     const digest = bootstrap.kind === "read" ? bootstrap.digest : "";
@@ -53,7 +53,7 @@ export class ApprovalFile implements GateBackend {
     };
   }
 
-  leave(): Promise<undefined> {
+  releaseLock(): Promise<undefined> {
     return Promise.resolve(undefined);
   }
 }

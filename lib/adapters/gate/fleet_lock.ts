@@ -31,12 +31,12 @@ export class FleetLock implements GateBackend {
 
   constructor(private readonly options: FleetLockOptions) {}
 
-  async ask(): Promise<GateResponse> {
+  async requestApproval(): Promise<GateResponse> {
     const reply = await this.#post("pre-reboot");
     return reply.kind === "done" ? { kind: "open" } : reply;
   }
 
-  async leave(): Promise<string | undefined> {
+  async releaseLock(): Promise<string | undefined> {
     const reply = await this.#post("steady-state");
     return reply.kind === "done" ? undefined : reply.kind === "closed" ? reply.why : reply.problem;
   }

@@ -13,8 +13,8 @@ import { TaskQueue } from "../../base/task_queue.ts";
 export interface GateBackend {
   /** Whether an approval is a lock that must be released afterwards. */
   readonly usesLock: boolean;
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
-  leave(): Promise<string | undefined>;
+  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
+  releaseLock(): Promise<string | undefined>;
 }
 
 interface GateFileContent extends GateRecord {
@@ -84,7 +84,7 @@ export class RecordedGate implements FleetGate {
         if (problem !== undefined) return { kind: "away", problem };
       }
       this.#hasRequestedLock = true;
-      const answer = await backend.ask(serving, refused);
+      const answer = await backend.requestApproval(serving, refused);
       // A denial does not release a lock from an earlier request, so clear the record only for a first request.
       if (answer.kind === "closed" && isFirstRequest) await this.#recordLock(undefined);
       return answer;
@@ -93,7 +93,7 @@ export class RecordedGate implements FleetGate {
 
   leave(): Promise<string | undefined> {
     return this.#queue.run(async () => {
-      const problem = await this.backend.leave();
+      const problem = await this.backend.releaseLock();
       if (problem === undefined) await this.#recordLock(undefined);
       return problem;
     });

@@ -32,14 +32,14 @@ export async function* readBody(
   const source = new BufferedReader(alreadyRead, readSome);
   if (!framing.isChunked) return yield* source.readBytes(framing.bodyBytes);
   for (;;) {
-    const line = (await source.line()).split(";", 1)[0]!.trim();
+    const line = (await source.readLine()).split(";", 1)[0]!.trim();
     if (!CHUNK_SIZE_PATTERN.test(line)) throw new Error("invalid chunk size");
     const size = parseInt(line, 16);
     if (size === 0) break;
     yield* source.readBytes(size);
-    if (await source.line() !== "") throw new Error("a chunk is longer than its declared size");
+    if (await source.readLine() !== "") throw new Error("a chunk is longer than its declared size");
   }
-  for (let lines = 0; await source.line() !== "";) {
+  for (let lines = 0; await source.readLine() !== "";) {
     if (++lines > MAX_TRAILER_LINES) throw new Error("the chunked body has too many trailer lines");
   }
 }
@@ -68,16 +68,16 @@ class BufferedReader {
   }
 
   /** Reads one line and returns it without the line terminator. */
-  async line(): Promise<string> {
-    let line = "";
+  async readLine(): Promise<string> {
+    let readLine = "";
     for (;;) {
       if (this.buffered.length === 0) await this.#refill();
       const end = this.buffered.indexOf(10);
       const part = end < 0 ? this.buffered : this.buffered.subarray(0, end);
-      line += String.fromCharCode(...part.subarray(0, MAX_LINE_BYTES));
+      readLine += String.fromCharCode(...part.subarray(0, MAX_LINE_BYTES));
       this.buffered = this.buffered.subarray(end < 0 ? part.length : end + 1);
-      if (line.length > MAX_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
-      if (end >= 0) return line.replace(/\r$/, "");
+      if (readLine.length > MAX_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
+      if (end >= 0) return readLine.replace(/\r$/, "");
     }
   }
 

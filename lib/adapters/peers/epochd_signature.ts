@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { notReadable, readText } from "../../base/content.ts";
+import { explainWhyUnreadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { parseSignature, verifySignature } from "../../base/minisign.ts";
 import { signatureOf } from "../../install/succession.ts";
@@ -45,7 +45,7 @@ export async function unsigned(path: string, publicKeys: readonly string[]): Pro
 
 async function whyWritableByOthers(path: string): Promise<string | undefined> {
   const info = await Deno.stat(path);
-  return notReadable(info, Infinity) ?? ownerProblem(info, thisTrust()) ?? writableByOthers(info);
+  return explainWhyUnreadable(info, Infinity) ?? ownerProblem(info, thisTrust()) ?? writableByOthers(info);
 }
 
 async function contentOf(path: string): Promise<Parameters<typeof verifySignature>[2]> {

@@ -11,7 +11,7 @@ import { launcherName } from "../../native/launch/launcher.ts";
 import type { Surroundings } from "../../runtime/upgrade/upgrade_obstacle.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { ownArguments } from "../system/own_arguments.ts";
-import { ownSession } from "../../base/start_directory.ts";
+import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { reason } from "../../base/errors.ts";
 import { isAlive } from "../processes/launch_records.ts";
 import { readProcStatSync } from "../processes/proc_stat.ts";
@@ -55,7 +55,7 @@ export async function startSuccessor(
       env,
       clearEnv: true,
       // Use the same working directory, so that relative paths in the arguments keep their meaning.
-      ...ownSession(),
+      ...getDetachedSpawnOptions(),
     }).spawn();
   } catch (error) {
     return { problem: reason(error) };

@@ -1,4 +1,4 @@
-import { childDirectory } from "../../base/start_directory.ts";
+import { getChildWorkingDirectory } from "../../base/start_directory.ts";
 import { endFirst } from "./first_to_end.ts";
 import { waitedForCpuMs } from "./proc_stat.ts";
 
@@ -27,7 +27,7 @@ export async function runBounded(path: string, args: readonly string[], { timeou
   try {
     child = new Deno.Command(path, {
       args: [...args],
-      cwd: childDirectory(),
+      cwd: getChildWorkingDirectory(),
       stdin: "null",
       stdout: "piped",
       stderr: "piped",

@@ -15,7 +15,7 @@ import { endAsOthers, endFirst } from "./first_to_end.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
-import { ownSession } from "../../base/start_directory.ts";
+import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 
 export interface EnvoyProcessesOptions {
@@ -55,7 +55,7 @@ export class EnvoyProcesses implements Processes {
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
     const start = () => starter.start(path, args, env, epoch);
     try {
-      const outcome = sockets?.start(epoch, socketPath, start) ?? { started: start() };
+      const outcome = sockets?.startWithReservedName(epoch, socketPath, start) ?? { started: start() };
       if ("refusal" in outcome) return { kind: "failed", refusal: outcome.refusal };
       const { started } = outcome;
       endFirst(started.pid);
@@ -116,7 +116,9 @@ export interface Starter {
  */
 export const ownChildren: Starter = {
   start: (path, args, env) =>
-    new EnvoyProcess(new Deno.Command(path, { args: [...args], env: { ...env }, ...ownSession() }).spawn()),
+    new EnvoyProcess(
+      new Deno.Command(path, { args: [...args], env: { ...env }, ...getDetachedSpawnOptions() }).spawn(),
+    ),
 };
 
 class EnvoyProcess implements ChildProcess {

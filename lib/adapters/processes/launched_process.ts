@@ -8,7 +8,7 @@
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { ChildProcess } from "../../runtime/service/ports.ts";
-import { ownSession } from "../../base/start_directory.ts";
+import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { followSupervisorEnv } from "../../native/preload/preload.ts";
 import { ownChildren, type Starter } from "./child_process.ts";
 import { osError } from "../system/libc.ts";
@@ -38,7 +38,7 @@ export class Launcher implements Starter {
     const { code, signal } = new Deno.Command(this.path, {
       args: ["start", record, this.records.wordsOf(epoch), "--", path, ...args],
       env: { ...env },
-      ...ownSession(),
+      ...getDetachedSpawnOptions(),
     }).outputSync();
     if (signal === null && code > 0 && code < FIRST_OWN_CODE) throw osError(code);
     if (code === NO_RECORD) throw new RecordNotWritten(`${record} cannot be written`);

@@ -1,4 +1,4 @@
-import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
+import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import {
   type InetRow,
   listeningUnixRows,
@@ -36,7 +36,7 @@ export class BoundSockets {
       return (await this.#unix).filter(({ path }) => path === place.path)
         .map(({ inode }) => ({ inode: Number(inode), isExact: true }));
     }
-    const wanted = ipv4Bytes(place.host) ?? ipv6Bytes(place.host);
+    const wanted = parseIpv4(place.host) ?? parseIpv6(place.host);
     if (wanted === undefined) return [];
     const tables = await Promise.all([this.#rows(place.protocol), this.#rows(`${place.protocol}6`)]);
     return tables.flatMap((rows) => rows.get(place.port) ?? []).flatMap(({ host, inode, uid }) => {

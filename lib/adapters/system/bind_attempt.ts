@@ -6,7 +6,7 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { ipv4Bytes, ipv6Bytes } from "../../base/ip_bytes.ts";
+import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import { errno, type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
 
 export interface BindWish {
@@ -75,8 +75,8 @@ export function attemptBind(wish: BindWish): BindAnswer {
  * address.
  */
 export function socketAddress(host: string, port: number): Uint8Array<ArrayBuffer> | undefined {
-  const four = ipv4Bytes(host);
-  const bytes = four ?? ipv6Bytes(host);
+  const four = parseIpv4(host);
+  const bytes = four ?? parseIpv6(host);
   if (bytes === undefined) return undefined;
   const isV4 = four !== undefined;
   const address = new Uint8Array(isV4 ? 16 : 28);

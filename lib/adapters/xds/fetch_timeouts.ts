@@ -25,7 +25,7 @@ export interface InitialFetchState {
   /** When Envoy started, in Unix milliseconds like `now`. */
   readonly startedAt: number;
   readonly now: number;
-  /** The responses to `SOURCES_TARGET` and `LISTENERS_TARGET`. Each is undefined if its request failed. */
+  /** The responses to `CONFIG_SOURCES_URL` and `DYNAMIC_LISTENERS_URL`. Each is undefined if its request failed. */
   readonly sources: string | undefined;
   readonly listeners: string | undefined;
 }

@@ -28,10 +28,10 @@ Deno.test("the FleetLock client goes by the status of a response that is too lar
   await using server = Deno.serve(LOCAL, () => new Response(bomb, { status, headers }));
   const url = `http://127.0.0.1:${server.addr.port}`;
   const lock = new FleetLock({ url, group: "edge", id: "a", timeoutMs: 60_000 });
-  assert.deepEqual(await lock.ask(), { kind: "open" });
+  assert.deepEqual(await lock.requestApproval(), { kind: "open" });
   status = 500;
   const why = `${url}/v1/pre-reboot returned status 500: the response is larger than 65536 bytes`;
-  assert.deepEqual(await lock.ask(), { kind: "closed", why });
+  assert.deepEqual(await lock.requestApproval(), { kind: "closed", why });
 });
 
 Deno.test("commands stop reading an endless response or event from the API socket", async () => {

@@ -24,10 +24,10 @@ Deno.test("SocketNames: an Envoy with files has its abstract name for life, and 
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
-  const first = own.start(0, "/x/envoy", sleeper);
+  const first = own.startWithReservedName(0, "/x/envoy", sleeper);
   ok("started" in first);
   deepStrictEqual(domainSockets(baseId), [`envoy_domain_socket_child_${baseId * 10}`]);
-  const second = own.start(0, "/x/envoy", sleeper);
+  const second = own.startWithReservedName(0, "/x/envoy", sleeper);
   ok("refusal" in second);
   strictEqual(second.refusal.name, "base_id_held");
   await end(first.started);
@@ -39,12 +39,12 @@ Deno.test("SocketNames: a later epoch starts although another process has taken 
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
   await using _squatter = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 1}`, "x").untilBound();
-  const next = own.start(1, getSocketPathPrefix(dir.path), sleeper);
+  const next = own.startWithReservedName(1, getSocketPathPrefix(dir.path), sleeper);
   ok("started" in next);
   await end(next.started);
   await using _older = await new DatagramSocket(`${getSocketPathPrefix(dir.path)}_child_${baseId * 10 + 1}`, "/x")
     .untilBound();
-  const refused = own.start(4, getSocketPathPrefix(dir.path), sleeper);
+  const refused = own.startWithReservedName(4, getSocketPathPrefix(dir.path), sleeper);
   ok("refusal" in refused);
   strictEqual(refused.refusal.name, "spawn_failed");
 });

@@ -16,18 +16,18 @@ Deno.test("a bootstrap + let through as the file says", async () => {
   const file = new ApprovalFile(path, () => bootstrapPath);
   const ask = async (text: string) => {
     Deno.writeTextFileSync(path, text);
-    return await file.ask(OTHER);
+    return await file.requestApproval(OTHER);
   };
-  assert.equal((await file.ask(OTHER)).kind, "away");
+  assert.equal((await file.requestApproval(OTHER)).kind, "away");
   const open = { kind: "open", digest };
-  assert.deepEqual(await file.ask(digest), open);
+  assert.deepEqual(await file.requestApproval(digest), open);
   for (const text of [digest, digest.slice(0, 12), `${OTHER},${digest}`, `${OTHER}\n${digest}\n`, "*"]) {
     assert.deepEqual(await ask(text), open, text);
   }
   const again = async (text: string, mark?: string) => {
     Deno.writeTextFileSync(path, text);
     const refused = [{ digest, refusal: refusal("verdict_bad", "x"), ...(mark === undefined ? {} : { mark }) }];
-    const answer = await file.ask(OTHER, refused);
+    const answer = await file.requestApproval(OTHER, refused);
     return answer.kind === "open" ? answer.mark : answer.kind;
   };
   assert.deepEqual([await again(digest), await again("*"), await again(`${digest}@1`)], ["closed", "closed", "1"]);

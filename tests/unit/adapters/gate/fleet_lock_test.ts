@@ -8,11 +8,11 @@ import { freePort } from "../../../support/ports.ts";
 Deno.test("a place + taken, taken again by the same node, given back to another", async () => {
   await using server = new FleetLockServer(1);
   const [one, other] = ["a", "b"].map((id) => new FleetLock({ url: server.url, group: "edge", id }));
-  assert.deepEqual([await one!.ask(), await one!.ask()], [{ kind: "open" }, { kind: "open" }]);
+  assert.deepEqual([await one!.requestApproval(), await one!.requestApproval()], [{ kind: "open" }, { kind: "open" }]);
   const why = `${server.url}v1/pre-reboot returned status 500: all 1 semaphore slots currently locked`;
-  assert.deepEqual(await other!.ask(), { kind: "closed", why });
-  assert.equal(await one!.leave(), undefined);
-  assert.deepEqual(await other!.ask(), { kind: "open" });
+  assert.deepEqual(await other!.requestApproval(), { kind: "closed", why });
+  assert.equal(await one!.releaseLock(), undefined);
+  assert.deepEqual(await other!.requestApproval(), { kind: "open" });
   assert.deepEqual(server.requests[0], { operation: "pre-reboot", id: "a", group: "edge" });
 });
 
@@ -20,13 +20,13 @@ for (const trouble of ["no_server", "no_etcd"] as const) {
   Deno.test(`${trouble} + away, and no word of the fleet`, async () => {
     await using server = new FleetLockServer(1);
     server.fault = trouble;
-    assert.equal((await new FleetLock({ url: server.url, group: "edge", id: "a" }).ask()).kind, "away");
+    assert.equal((await new FleetLock({ url: server.url, group: "edge", id: "a" }).requestApproval()).kind, "away");
   });
 }
 
 Deno.test("no server listens + away, with the address", async () => {
   const url = `http://127.0.0.1:${freePort()}`;
-  const answer = await new FleetLock({ url, group: "edge", id: "a" }).ask();
+  const answer = await new FleetLock({ url, group: "edge", id: "a" }).requestApproval();
   assert.ok(answer.kind === "away" && answer.problem.includes(`${url}/v1/pre-reboot`), JSON.stringify(answer));
 });
 
@@ -34,7 +34,7 @@ Deno.test("a server that says nothing + away in time", async () => {
   const listener = Deno.listen({ port: 0, hostname: "127.0.0.1" });
   try {
     const url = `http://127.0.0.1:${(listener.addr as Deno.NetAddr).port}`;
-    const answer = await new FleetLock({ url, group: "edge", id: "a", timeoutMs: 100 }).ask();
+    const answer = await new FleetLock({ url, group: "edge", id: "a", timeoutMs: 100 }).requestApproval();
     assert.deepEqual(answer, { kind: "away", problem: `POST ${url}/v1/pre-reboot: no response within 100 ms` });
   } finally {
     listener.close();
@@ -47,7 +47,7 @@ Deno.test("an answer in JSON, as Poseidon's fleetlock has it + its text", async 
     () => Response.json({ kind: "locked", value: "reboot lease unavailable" }, { status: 423 }),
   );
   const url = `http://127.0.0.1:${server.addr.port}`;
-  const answer = await new FleetLock({ url, group: "edge", id: "a" }).ask();
+  const answer = await new FleetLock({ url, group: "edge", id: "a" }).requestApproval();
   assert.deepEqual(answer, {
     kind: "closed",
     why: `${url}/v1/pre-reboot returned status 423: reboot lease unavailable`,

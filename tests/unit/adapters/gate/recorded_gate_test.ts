@@ -12,11 +12,11 @@ class Backend implements GateBackend {
   answer: GateResponse = { kind: "open" };
   left = 0;
 
-  ask(): Promise<GateResponse> {
+  requestApproval(): Promise<GateResponse> {
     return Promise.resolve(this.answer);
   }
 
-  leave(): Promise<string | undefined> {
+  releaseLock(): Promise<string | undefined> {
     this.left++;
     return Promise.resolve(undefined);
   }
