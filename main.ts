@@ -4,8 +4,8 @@
  * @module
  */
 
-import { cleanSignals } from "./lib/adapters/system/inherited_signals.ts";
-import { ownArguments } from "./lib/adapters/system/own_arguments.ts";
+import { resetInheritedSignals } from "./lib/adapters/system/inherited_signals.ts";
+import { readCommandLineArguments } from "./lib/adapters/system/own_arguments.ts";
 import { main } from "./lib/app/main.ts";
 import { trustSystemCas } from "./lib/base/system_cas.ts";
 
@@ -32,7 +32,7 @@ addEventListener("unhandledrejection", (event) => {
   void reportBugAndExit(event.reason);
 });
 
-const problem = cleanSignals();
+const problem = resetInheritedSignals();
 if (problem !== undefined) {
   Deno.stderr.writeSync(new TextEncoder().encode(`error: ${problem}\n`));
   Deno.exit(2);
@@ -41,7 +41,7 @@ if (problem !== undefined) {
 trustSystemCas();
 
 try {
-  Deno.exit(await main(ownArguments()));
+  Deno.exit(await main(readCommandLineArguments()));
 } catch (error) {
   await reportBugAndExit(error);
 }

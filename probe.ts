@@ -4,9 +4,9 @@
  * @module
  */
 
-import { probe } from "./lib/native/probe/main.ts";
+import { runProbe } from "./lib/native/probe/main.ts";
 
-const { exitCode, stdout, stderr, holds } = probe(Deno.args, Date.now());
+const { exitCode, stdout, stderr, waitsForSignal: holds } = runProbe(Deno.args, Date.now());
 if (holds) {
   await new Promise<void>((resolve) => {
     for (const signal of ["SIGTERM", "SIGINT"] as const) Deno.addSignalListener(signal, resolve);

@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { type Build, buildFile, describeRuntime } from "../lib/base/build.ts";
-import { digestOf as sha256Of } from "../lib/install/file_copy.ts";
+import { sha256File as sha256Of } from "../lib/install/file_copy.ts";
 import { formatManifest, type Manifest, manifestName, programFiles } from "../lib/install/manifest.ts";
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
 import { buildLauncher } from "./native/launcher.ts";
@@ -22,7 +22,7 @@ import { projectDir, toolsDir } from "./toolchain.ts";
 export const distDir: string = join(projectDir, "dist");
 
 /** Returns the output directory for an architecture: dist/ for the host's, and a subdirectory for any other. */
-export function distOf(processor: Processor): string {
+export function distDirFor(processor: Processor): string {
   return processor === OWN_PROCESSOR ? distDir : join(distDir, PROCESSORS[processor].image);
 }
 
@@ -55,18 +55,18 @@ export const INPUTS: readonly string[] = [
 
 /** Builds all executables for an architecture. Returns false if they were already up to date. */
 export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boolean> {
-  const output = distOf(processor);
+  const output = distDirFor(processor);
   await Deno.mkdir(distDir, { recursive: true });
   using lock = await Deno.open(join(distDir, ".lock"), { create: true, write: true });
   await lock.lock(true);
 
   const toolchain = await findToolchain(processor);
   const built: Build = {
-    commit: await commitOf(INPUTS),
+    commit: await findLastCommit(INPUTS),
     bundler: Deno.version.deno,
     substitutePin: toolchain.runtime.substitutePin,
   };
-  const digest = await digestOf(toolchain, built);
+  const digest = await hashBuildInputs(toolchain, built);
   const stamp = join(output, ".digest");
   const names = [
     ...PROGRAMS.map((program) => program.executable),
@@ -83,7 +83,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   rmSync(work, { recursive: true, force: true });
   await Deno.mkdir(work, { recursive: true });
   // Build sequentially: two first-time `deno bundle` runs conflict in Deno's esbuild cache.
-  for (const { entry, executable } of PROGRAMS) await build(entry, join(work, executable), toolchain, built);
+  for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, built);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
   await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
   await buildStandIn(join(work, STAND_IN), `${processor}-linux-musl`);
@@ -115,7 +115,7 @@ const V8_FLAGS = [
   "--invocation-count-for-turbofan=30000",
 ];
 
-async function build(
+async function buildExecutable(
   entry: string,
   output: string,
   { bundler, compiler, denort }: Toolchain,
@@ -124,7 +124,7 @@ async function build(
   const bundle = `${output}.bundle`;
   // Split the bundle so that each command evaluates only the code it uses. In a single file, every `node:` import would
   // run at startup.
-  await deno(bundler, ["bundle", "--quiet", "--code-splitting", "--outdir", bundle, entry]);
+  await runDeno(bundler, ["bundle", "--quiet", "--code-splitting", "--outdir", bundle, entry]);
   // Disable the code cache: epochd often runs as root, and Deno would read the cache from a predictable path in /tmp.
   const flags = ["--quiet", "--allow-all", "--no-check", "--no-config", "--no-lock", "--no-code-cache"];
   flags.push(`--v8-flags=${V8_FLAGS.join(",")}`);
@@ -132,19 +132,19 @@ async function build(
   await Deno.writeTextFile(record, JSON.stringify(built));
   // The executable embeds the mtimes of these files. Fix them so that the build is reproducible.
   const timeSeconds = Number(Deno.env.get("SOURCE_DATE_EPOCH") ?? 0);
-  for (const path of filesUnder(bundle)) await Deno.utime(path, timeSeconds, timeSeconds);
+  for (const path of listFiles(bundle)) await Deno.utime(path, timeSeconds, timeSeconds);
   // Include every chunk explicitly: Deno 2.6.10 silently omits a lazily imported module that it cannot parse.
-  const included = filesUnder(bundle).flatMap((path) => ["--include", path]);
-  await deno(compiler, ["compile", ...flags, ...included, "--output", output, main], { DENORT_BIN: denort });
+  const included = listFiles(bundle).flatMap((path) => ["--include", path]);
+  await runDeno(compiler, ["compile", ...flags, ...included, "--output", output, main], { DENORT_BIN: denort });
 }
 
-async function digestOf({ compiler, denort, library }: Toolchain, built: Build): Promise<string> {
+async function hashBuildInputs({ compiler, denort, library }: Toolchain, built: Build): Promise<string> {
   const hash = createHash("sha256").update(JSON.stringify(built));
-  for (const path of INPUTS.flatMap((input) => filesUnder(join(projectDir, input)))) {
+  for (const path of INPUTS.flatMap((input) => listFiles(join(projectDir, input)))) {
     const name = relative(projectDir, path);
     const text = await Deno.readTextFile(path);
-    refuseLazyPackage(name, text);
-    refuseWholeZod(name, text);
+    assertNoDynamicPackageImport(name, text);
+    assertNoNamedZodImport(name, text);
     hash.update(`${name}\0${text}\0`);
   }
   for (const path of [compiler, denort, zig, library]) {
@@ -158,7 +158,7 @@ async function digestOf({ compiler, denort, library }: Toolchain, built: Build):
  * Returns the last commit that changed `inputs`, with `+changes` if they have uncommitted edits. Without a git
  * repository, as in an image build, returns EPOCHD_COMMIT.
  */
-async function commitOf(inputs: readonly string[]): Promise<string> {
+async function findLastCommit(inputs: readonly string[]): Promise<string> {
   const git = async (...args: string[]) =>
     (await captureStdout("git", ["-C", projectDir, ...args, "--", ...inputs])).trim();
   const commit = await git("log", "-1", "--format=%H");
@@ -170,7 +170,7 @@ async function commitOf(inputs: readonly string[]): Promise<string> {
  * Throws if a source file imports a package dynamically. In a split bundle, a dynamically imported CommonJS package
  * loses its named exports, and only the compiled executable would fail.
  */
-function refuseLazyPackage(name: string, text: string): void {
+function assertNoDynamicPackageImport(name: string, text: string): void {
   const found = text.match(/\bimport\(\s*"(?![./]|node:)([^"]+)"/)?.[1];
   if (found) {
     throw new Error(
@@ -183,23 +183,23 @@ function refuseLazyPackage(name: string, text: string): void {
  * Throws if a source file imports `{ z }` from zod. That import bundles the messages of forty languages, which costs 20
  * ms at startup and 5 MB of memory.
  */
-function refuseWholeZod(name: string, text: string): void {
+function assertNoNamedZodImport(name: string, text: string): void {
   if (/\bimport \{[^}]*\bz\b[^}]*\} from "zod(\/mini)?"/.test(text)) {
     throw new Error(`${name} imports { z } from "zod": write import * as z from "zod"`);
   }
 }
 
-function filesUnder(path: string): string[] {
+function listFiles(path: string): string[] {
   if (!Deno.statSync(path).isDirectory) return [path];
-  return Array.from(Deno.readDirSync(path), (entry) => join(path, entry.name)).sort().flatMap(filesUnder);
+  return Array.from(Deno.readDirSync(path), (entry) => join(path, entry.name)).sort().flatMap(listFiles);
 }
 
-async function deno(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<void> {
+async function runDeno(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<void> {
   // Use a fixed cache directory for each Deno version, because the bundle names its modules by their cache path.
   await run(command, args, { cwd: projectDir, env: { DENO_DIR: join(toolsDir, "cache", basename(command)), ...env } });
 }
 
-function substituteWarning({ runtime }: Toolchain): string {
+function formatSubstituteRuntimeWarning({ runtime }: Toolchain): string {
   if (runtime.substitutePin === undefined) return "";
   return `\nruntime: Deno ${runtime.version}, ${describeRuntime(runtime)}\n` +
     "This build refuses client certificates (--api-client-ca). See docs/releasing.md.";
@@ -210,19 +210,19 @@ if (import.meta.main) Deno.exit(await main(Deno.args));
 async function main([flag, name = "", ...rest]: readonly string[]): Promise<number> {
   const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? parseProcessor(name) : undefined;
   if (processor === undefined || rest.length > 0) {
-    say(`invalid arguments "${[flag, name, ...rest].join(" ")}": expected none, or --arch with amd64 or arm64`);
+    printError(`invalid arguments "${[flag, name, ...rest].join(" ")}": expected none, or --arch with amd64 or arm64`);
     return 2;
   }
   try {
-    const text = (await compile(processor)) ? `built ${distOf(processor)}` : `${distOf(processor)} is up to date`;
-    Deno.stdout.writeSync(new TextEncoder().encode(`${text}${substituteWarning(await findToolchain(processor))}\n`));
+    const text = (await compile(processor)) ? `built ${distDirFor(processor)}` : `${distDirFor(processor)} is up to date`;
+    Deno.stdout.writeSync(new TextEncoder().encode(`${text}${formatSubstituteRuntimeWarning(await findToolchain(processor))}\n`));
     return 0;
   } catch (error) {
-    say(error instanceof Error ? error.message : String(error));
+    printError(error instanceof Error ? error.message : String(error));
     return 1;
   }
 }
 
-function say(text: string): void {
+function printError(text: string): void {
   Deno.stderr.writeSync(new TextEncoder().encode(`compile: ${text}\n`));
 }

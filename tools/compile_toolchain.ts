@@ -41,8 +41,8 @@ export async function findToolchain(processor: Processor): Promise<Toolchain> {
   return {
     bundler: join(toolsDir, "bin/deno"),
     compiler: join(toolsDir, compiler),
-    denort: join(isOwn ? join(toolsDir, "compile") : otherDir(processor), `denort-${runtime.version}`),
-    library: isOwn ? await findLibrary() : join(await bringOther(processor), LIBRARY),
+    denort: join(isOwn ? join(toolsDir, "compile") : crossToolchainDir(processor), `denort-${runtime.version}`),
+    library: isOwn ? await findLibgcc() : join(await fetchCrossSysroot(processor), LIBRARY),
     runtime,
   };
 }
@@ -51,12 +51,12 @@ export async function findToolchain(processor: Processor): Promise<Toolchain> {
  * Downloads Debian's libc and libgcc for another architecture, and with `--envoy` also an Envoy binary. Returns the
  * library directory.
  */
-export async function bringOther(processor: Processor, ...flags: readonly "--envoy"[]): Promise<string> {
+export async function fetchCrossSysroot(processor: Processor, ...flags: readonly "--envoy"[]): Promise<string> {
   await runPython("tools/other_processor.py", processor, ...flags);
-  return join(otherDir(processor), "system/usr", PROCESSORS[processor].triplet, "lib");
+  return join(crossToolchainDir(processor), "system/usr", PROCESSORS[processor].triplet, "lib");
 }
 
-export function otherDir(processor: Processor): string {
+export function crossToolchainDir(processor: Processor): string {
   return join(toolsDir, "other", processor);
 }
 
@@ -70,14 +70,14 @@ function readRuntimeRecord(): Runtime & { readonly compiler: string } {
  * Finds the host's libgcc_s.so.1. It is shipped next to epochd, where denort's RUNPATH finds it, because Envoy's
  * distroless image has no libgcc.
  */
-async function findLibrary(): Promise<string> {
+async function findLibgcc(): Promise<string> {
   const { triplet } = PROCESSORS[OWN_PROCESSOR];
   const dirs = [`/lib/${triplet}`, `/usr/lib/${triplet}`, "/lib64", "/usr/lib64", "/usr/lib", "/lib"];
-  const asked = await captureStdout("gcc", [`-print-file-name=${LIBRARY}`]);
+  const fromGcc = await captureStdout("gcc", [`-print-file-name=${LIBRARY}`]);
   const cached = await captureStdout("ldconfig", ["-p"]);
   const fromCache = cached.split("\n").filter((line) => line.includes(LIBRARY) && line.includes(LIBRARY_MARK));
   const candidates = [
-    asked.trim(),
+    fromGcc.trim(),
     ...fromCache.map((line) => line.split("=>").at(-1)!.trim()),
     ...dirs.map((dir) => join(dir, LIBRARY)),
   ];

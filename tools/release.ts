@@ -9,8 +9,8 @@
  */
 import { join } from "node:path";
 import config from "../deno.json" with { type: "json" };
-import { digestOf } from "../lib/install/file_copy.ts";
-import { compile, distDir, distOf } from "./compile.ts";
+import { sha256File } from "../lib/install/file_copy.ts";
+import { compile, distDir, distDirFor } from "./compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { IMAGE_FILES, type ImageProgram } from "./image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
@@ -45,7 +45,7 @@ export async function buildRelease(allowsSubstitute: boolean): Promise<void> {
   for (const processor of processors) {
     const { image } = PROCESSORS[processor];
     await compile(processor);
-    const signature = await signer?.sign(join(distOf(processor), "epochd"), `epochd ${config.version} ${image}`);
+    const signature = await signer?.sign(join(distDirFor(processor), "epochd"), `epochd ${config.version} ${image}`);
     const content = await listReleaseFiles(processor, signature);
     const archived = content.filter((file): file is ArchiveFile & typeof file => file.path !== undefined);
     const folder = `${NAME}-linux-${image}`;
@@ -62,7 +62,7 @@ export async function buildRelease(allowsSubstitute: boolean): Promise<void> {
   await Deno.writeTextFile(join(out, `${NAME}.cdx.json`), await generateSbom(runtime, timeSeconds));
 
   const names = Array.from(Deno.readDirSync(out), ({ name }) => name).sort();
-  const digests = await Promise.all(names.map((name) => digestOf(join(out, name))));
+  const digests = await Promise.all(names.map((name) => sha256File(join(out, name))));
   await Deno.writeTextFile(join(out, SUMS), names.map((name, at) => `${digests[at]}  ${name}\n`).join(""));
   if (signer !== undefined) {
     const signature = await signer.sign(join(out, SUMS), `epochd ${config.version}`);

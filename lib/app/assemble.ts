@@ -19,16 +19,16 @@ import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { IdlePredecessorDetector } from "../adapters/metrics/idle_predecessor.ts";
 import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
-import { AdminHolder } from "../adapters/sockets/admin_holder.ts";
-import { LaunchRecords, placeOf } from "../adapters/processes/launch_records.ts";
+import { AdminSocketVerifier } from "../adapters/sockets/admin_holder.ts";
+import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
 import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
-import { fingerprint } from "../adapters/files/fingerprint.ts";
+import { fingerprintExecutable } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
-import { BinarySlots, MAX_BINARY_BYTES } from "../adapters/binary_store/slots.ts";
+import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/slots.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
-import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
+import { findUntrustedComponent, currentTrustContext } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { RefusedFile } from "../adapters/files/refused_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
@@ -56,7 +56,7 @@ export interface ServiceAdapters {
   readonly refused: RefusedFile;
   readonly marker: FileReadyMarker | undefined;
   /** The binary store. Undefined unless `binary_dir` is set. */
-  readonly binaryStore: BinarySlots | undefined;
+  readonly binaryStore: FileBinaryStore | undefined;
   /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
   isBaseIdInUse(): Promise<boolean>;
   /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
@@ -122,9 +122,9 @@ export function createServiceAdapters(
     kind: chooseHotRestartSockets(config),
     isShared: config.crossPod,
   });
-  const orphans = new OrphanCleanup({ baseId: config.baseId, place: placeOf(self.bootId) ?? self.bootId });
+  const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
   const snapshots = new Snapshots(config.stateDir, { isShared: config.crossPod });
-  const slots = config.binaryDir === undefined ? undefined : new BinarySlots(config.binaryDir, () => ({
+  const slots = config.binaryDir === undefined ? undefined : new FileBinaryStore(config.binaryDir, () => ({
     publicKeys: config.binaryPublicKeys,
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
@@ -141,7 +141,7 @@ export function createServiceAdapters(
       envoyPath: executable ?? settings.envoyPath,
       executable: slots === undefined || executable !== undefined
         ? undefined
-        : () => slots.executable(settings.envoyPath),
+        : () => slots.resolveExecutable(settings.envoyPath),
       bootstrapPath: settings.envoyConfig,
       flags,
       adminAddress: settings.adminAddress,
@@ -150,7 +150,7 @@ export function createServiceAdapters(
       checks,
       checkFirstStart: async (layout) => {
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
-        const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.end();
+        const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
         if (ended.length > 0) emit({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
         const obstacle = await segment.checkFirstStart(layout);
         // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
@@ -161,7 +161,7 @@ export function createServiceAdapters(
       checkHandoff: () => segment.checkHandoff(),
       checkBindable: (addresses, executable) =>
         checkAddresses(addresses, { sockets: () => segment.listSockets(), executable, pids: () => processes.living }),
-      fingerprint: settings.crossPod ? fingerprint : undefined,
+      fingerprint: settings.crossPod ? fingerprintExecutable : undefined,
     });
     return { preflight, flags };
   };
@@ -172,7 +172,7 @@ export function createServiceAdapters(
   const preloadLibrary = () => {
     const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
     const directories = [config.stateDir, ...paths.map(dirname)];
-    return writeLibrary(directories.values().filter((directory) => distrust(directory, thisTrust()) === undefined));
+    return writeLibrary(directories.values().filter((directory) => findUntrustedComponent(directory, currentTrustContext()) === undefined));
   };
   const preflight = new CurrentPreflight(createGeneration(config));
   const marker = config.readyMarker === undefined
@@ -182,7 +182,7 @@ export function createServiceAdapters(
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
   const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.getPlanFlags(plan));
-  const holder = new AdminHolder({ uids: () => segment.getAllowedEnvoyUids() });
+  const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,
     file: new CounterOffsetsFile(config.stateDir),
@@ -196,8 +196,8 @@ export function createServiceAdapters(
   );
   const processes = new EnvoyProcesses({
     flagsOf: (plan) => preflight.getPlanFlags(plan),
-    isStill: (path, digest) => binaries.isStill(path, digest),
-    restore: (path) => snapshots.restore(path),
+    hasDigest: (path, digest) => binaries.hasDigest(path, digest),
+    restoreBootstrap: (path) => snapshots.restore(path),
     sockets,
     starter,
     environment: (epoch) => ({
@@ -284,8 +284,8 @@ export function createServiceAdapters(
       // If this fails, the successor's next stats flush provides the connection count.
       if (config.drain === "until_empty") idle.watch(epoch).catch(() => {});
     },
-    closeBinaries: () => binaries.settle(),
-    shownDigest: (digest) => binaries.sha256Of(digest),
+    closeBinaries: () => binaries.hashPending(),
+    shownDigest: (digest) => binaries.resolveSha256(digest),
     createWatcher: (subject) =>
       new ContentWatch({
         binaries: subject === "binary" ? binaries : undefined,
@@ -313,7 +313,7 @@ function createLaunchRecords(stateDir: string, bootId: string, segment: SharedMe
     const look = await segment.inspect();
     return look.kind === "present" && look.initializing === true;
   };
-  return new LaunchRecords({ stateDir, place: placeOf(bootId) ?? bootId, initializing });
+  return new LaunchRecords({ stateDir, pidScope: readPidScope(bootId) ?? bootId, isInitializing: initializing });
 }
 
 function explainAdoptedConcurrency(requested: number): string {

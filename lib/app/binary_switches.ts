@@ -1,5 +1,5 @@
-import { runBounded } from "../adapters/processes/bounded_run.ts";
-import { headerProblem } from "../adapters/processes/child_process.ts";
+import { runWithTimeout } from "../adapters/processes/bounded_run.ts";
+import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
 import { BinarySwitch } from "../runtime/binaries/binary_switch.ts";
@@ -92,9 +92,9 @@ async function checkExecutable(
   path: string,
   { drained, gone }: SwitchOptions,
 ): Promise<{ readonly version: string } | Refusal> {
-  const headerRefusal = headerProblem(path);
+  const headerRefusal = checkBinaryHeader(path);
   if (headerRefusal !== undefined) return headerRefusal;
-  const ran = await runBounded(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: gone });
+  const ran = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: gone });
   const version = ran.kind === "ended" && ran.code === 0 ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
   if (version === undefined) {
     const why = ran.kind === "timeout"

@@ -8,9 +8,9 @@
 import { socketProblem } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
-import { onSignals } from "../adapters/system/signals.ts";
-import { predecessor } from "../adapters/peers/successor_supervisor.ts";
-import { foreignLink } from "../adapters/files/trusted_path.ts";
+import { installSignalHandlers } from "../adapters/system/signals.ts";
+import { watchPredecessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
+import { findUntrustedLogPath } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/peers/boot_id.ts";
 import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
@@ -48,7 +48,7 @@ type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
  */
 export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number): Promise<number> {
   const { config } = loaded;
-  const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, foreignLink);
+  const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findUntrustedLogPath);
   const logFileProblem = logFile?.open();
   const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
   const log = makeObservable(
@@ -101,7 +101,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
     log.supervisor({ kind: "bug", problem: `${where}: ${what}` });
   };
-  const predecessorLives = predecessor();
+  const predecessorLives = watchPredecessorSupervisor();
   const succeeds = predecessorLives !== undefined;
   const supervisor = new Supervisor({
     version,
@@ -174,7 +174,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   };
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
-  onSignals(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
+  installSignalHandlers(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
   const turn = waitForApiTakeover(supervisor, config);
   const ended = supervisor.run();
   runningServices.startWatches();

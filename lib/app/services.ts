@@ -1,14 +1,14 @@
 import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrapes.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
-import { type Named, watchSlotFile } from "../adapters/peers/slot_file.ts";
+import { type SlotSelection, watchSlotFile } from "../adapters/peers/slot_file.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
-import { servingProblem, thisPlace } from "../native/launch/launcher.ts";
+import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/observed.ts";
 import type { RunningServices } from "../runtime/configuration/running_services.ts";
@@ -18,7 +18,7 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
-import type { RefusedFound } from "../adapters/files/refused_file.ts";
+import type { RefusedAtStartup } from "../adapters/files/refused_file.ts";
 import type { InitialGateState } from "../adapters/gate/recorded_gate.ts";
 
 interface ServiceEntry {
@@ -53,7 +53,7 @@ export class Services implements RunningServices {
    */
   async prepare(name: string, config: ServiceConfig): Promise<string | undefined> {
     if (config.onSupervisorDeath === "serve") {
-      const problem = servingProblem(thisPlace());
+      const problem = checkEnvoyCanOutliveEpochd(readLaunchEnvironment());
       if (problem !== undefined) return problem;
     }
     const adapters = this.#createAdapters(name, config);
@@ -66,7 +66,7 @@ export class Services implements RunningServices {
     if (problem !== undefined) return problem;
     const slots = await adapters.binaryStore?.prepare();
     if (slots !== undefined && "problem" in slots) return slots.problem;
-    for (const what of slots?.mended ?? []) this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
+    for (const what of slots?.repairs ?? []) this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
     const { shownDigest } = adapters;
     const links = adapters.binaryStore &&
       new SwitchedLinks(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
@@ -76,7 +76,7 @@ export class Services implements RunningServices {
     // If the base ID is in use, this start will be refused. Do not count it, because the state directory may belong to
     // the running supervisor.
     const isCounted = config.crossPod || !await adapters.isBaseIdInUse();
-    const { refused, instead } = await adapters.refused.begin(config.envoyConfig, { isCounted });
+    const { refused, instead } = await adapters.refused.loadAtStartup(config.envoyConfig, { isCounted });
     if (instead !== undefined) this.#logFallbackBootstrap(name, instead);
     service.submit({ kind: "refused_found", refused, first: instead?.first });
     const begun = await adapters.gate?.load(config.slot !== undefined, { isCounted });
@@ -100,7 +100,7 @@ export class Services implements RunningServices {
     return undefined;
   }
 
-  #logFallbackBootstrap(service: string, { first, configured }: NonNullable<RefusedFound["instead"]>): void {
+  #logFallbackBootstrap(service: string, { first, configured }: NonNullable<RefusedAtStartup["instead"]>): void {
     const { digest, refusal: { detail: why } } = configured;
     this.log.supervisor({ kind: "good_bootstrap_taken", service, bootstrap: first, refused: digest, why });
   }
@@ -150,7 +150,7 @@ export class Services implements RunningServices {
     });
   }
 
-  #onSlotFileChange(name: string, service: Service, named: Named): void {
+  #onSlotFileChange(name: string, service: Service, named: SlotSelection): void {
     if (named.kind === "unusable") {
       return this.log.supervisor({ kind: "slot_file_unusable", service: name, problem: named.problem });
     }

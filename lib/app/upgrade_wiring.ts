@@ -1,7 +1,7 @@
 import { SystemClock } from "../adapters/system/clock.ts";
-import { checkEpochd } from "../adapters/peers/epochd_file.ts";
-import { unsigned } from "../adapters/peers/epochd_signature.ts";
-import { startSuccessor, surroundings } from "../adapters/peers/successor_supervisor.ts";
+import { checkEpochdExecutable } from "../adapters/peers/epochd_file.ts";
+import { verifyEpochdSignature } from "../adapters/peers/epochd_signature.ts";
+import { startSuccessorSupervisor, inspectUpgradeEnvironment } from "../adapters/peers/successor_supervisor.ts";
 import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.ts";
 import { isInPod } from "../config/core_settings.ts";
 import { runningExecutable } from "../install/succession.ts";
@@ -30,14 +30,14 @@ export function wireUpgrade(
     tell: emit,
     status: () => supervisor.status(),
     services: () => running().services,
-    surroundings: () => surroundings(isInPod()),
+    surroundings: () => inspectUpgradeEnvironment(isInPod()),
     checkAhead: async () =>
       await refuseDuringProbation(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     check: async (executable) =>
-      await unsigned(executable, running().upgradePublicKeys) ?? await checkEpochd(executable),
+      await verifyEpochdSignature(executable, running().upgradePublicKeys) ?? await checkEpochdExecutable(executable),
     runningExecutable,
-    start: (executable) => startSuccessor(executable),
+    start: (executable) => startSuccessorSupervisor(executable),
     ask: async (pid) => {
       const { createApiClient } = await import("../api/client/client.ts");
       const answer = await createApiClient(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {

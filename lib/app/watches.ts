@@ -85,8 +85,8 @@ export class Watches {
       ? new NamedFilesWatch({
         bootstrapPath: path,
         configYaml: findFlagValue(config.envoyArgs, "--config-yaml"),
-        watching: (files) => this.emit({ kind: "named_files_watched", service: service.name, files }),
-        changed: (path) => {
+        onWatchListChange: (files) => this.emit({ kind: "named_files_watched", service: service.name, files }),
+        onFileChange: (path) => {
           service.submit({ kind: "named_file_changed", path, jitter: Math.random() });
           early.check();
         },

@@ -5,7 +5,7 @@
  */
 
 import { dirname } from "node:path";
-import { AdminHolder, isPrivate } from "../adapters/sockets/admin_holder.ts";
+import { AdminSocketVerifier, isPrivateDirectory } from "../adapters/sockets/admin_holder.ts";
 import { addressText } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
@@ -15,7 +15,7 @@ import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unk
 export async function checkAdmin({ serving, root }: CheckedService): Promise<CheckResult> {
   if (serving === undefined) return unknown("no serving Envoy was found, so its admin cannot be checked");
   const { identity, epoch, admin, pid } = serving;
-  const holder = await new AdminHolder({ procDir: `${root}/proc` }).look(admin, pid);
+  const holder = await new AdminSocketVerifier({ procDir: `${root}/proc` }).checkOwner(admin, pid);
   if (holder.kind === "other") {
     return warn(
       `admin of epoch ${epoch}, ${addressText(admin)}: ${holder.detail}`,
@@ -39,14 +39,14 @@ export async function checkAdmin({ serving, root }: CheckedService): Promise<Che
     return ok(`${summary}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
   }
   const directory = dirname(admin.path);
-  if (isPrivate(directory)) return ok(summary);
+  if (isPrivateDirectory(directory)) return ok(summary);
   return warn(
     `${summary}; other users can modify ${directory}, which contains the admin socket`,
     `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can take its path and block the next epoch`,
   );
 }
 
-type AdminSocketOwner = Exclude<Awaited<ReturnType<AdminHolder["look"]>>, { kind: "other" }>;
+type AdminSocketOwner = Exclude<Awaited<ReturnType<AdminSocketVerifier["checkOwner"]>>, { kind: "other" }>;
 
 function describeSocketOwner(holder: AdminSocketOwner, { pid }: ServingEnvoy): string {
   if (holder.kind === "unseen") {

@@ -5,9 +5,9 @@
  */
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { runBounded } from "../adapters/processes/bounded_run.ts";
+import { runWithTimeout } from "../adapters/processes/bounded_run.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
-import { slotsOf } from "../adapters/binary_store/slots.ts";
+import { createBinaryStore } from "../adapters/binary_store/slots.ts";
 import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
@@ -37,12 +37,12 @@ export async function checkBootstrap({ config, serving }: CheckedService): Promi
 }
 
 async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<string> {
-  const found = await slotsOf(config)?.executable();
+  const found = await createBinaryStore(config)?.resolveExecutable();
   return found?.kind === "found" ? found.path : config.envoyPath;
 }
 
 async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> {
-  const ran = await runBounded(envoyPath, ["--version"], { timeoutMs: 5_000, signal: new AbortController().signal });
+  const ran = await runWithTimeout(envoyPath, ["--version"], { timeoutMs: 5_000, signal: new AbortController().signal });
   return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
 }
 

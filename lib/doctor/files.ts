@@ -4,13 +4,13 @@
  * @module
  */
 
-import { hearOf } from "../adapters/system/directory_news.ts";
+import { watchDirectories } from "../adapters/system/directory_news.ts";
 import { dirname } from "node:path";
 import { isMountPoint } from "../adapters/system/mounts.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
-import { distrust, thisTrust } from "../adapters/files/trusted_path.ts";
+import { findUntrustedComponent, currentTrustContext } from "../adapters/files/trusted_path.ts";
 
 /** Checks that epochd can detect changes to the bootstrap and the binary that it is configured to watch. */
 export function checkFileWatches({ root, config }: CheckedService): readonly CheckResult[] {
@@ -31,7 +31,7 @@ export function checkFileWatches({ root, config }: CheckedService): readonly Che
   const directories = new Set(watched.map((path) => dirname(path)));
   for (const directory of directories) {
     try {
-      hearOf([directory], () => {}).close();
+      watchDirectories([directory], () => {}).close();
     } catch (error) {
       findings.push(warn(
         `cannot watch ${directory} (${reason(error)}): epochd polls its files every ${FILE_POLL_MS / 1000} s instead`,
@@ -60,7 +60,7 @@ export function checkStateDir({ root, supervisor, config: { stateDir } }: Checke
   if (info.uid !== null && info.uid !== uid) {
     return fail(`${stateDir} belongs to uid ${info.uid}, epochd runs as uid ${uid}`, `chown ${uid} ${stateDir}`);
   }
-  const foreign = distrust(stateDir, { ...thisTrust(), uid });
+  const foreign = findUntrustedComponent(stateDir, { ...currentTrustContext(), uid });
   if (foreign !== undefined) {
     return fail(
       `${foreign}: other users could control what epochd runs`,

@@ -1,4 +1,4 @@
-import { ancestry } from "../adapters/system/cpus.ts";
+import { listCgroupAncestors } from "../adapters/system/cpus.ts";
 import { type CheckedService, type CheckResult, fail, formatBytes, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /**
@@ -61,7 +61,7 @@ function readCgroupMemoryLimit(
     if (type !== "cgroup2" && !isCgroupV1) continue;
     const path = (isCgroupV1 ? /^\d+:[^:]*\bmemory\b[^:]*:(.*)$/m : /^0::(.*)$/m).exec(cgroups)?.[1];
     if (path === undefined) continue;
-    for (const dir of ancestry({ root: base, point }, path)) {
+    for (const dir of listCgroupAncestors({ root: base, point }, path)) {
       const bytes = Number(
         tryReadText(`${root}${dir}/${isCgroupV1 ? "memory.limit_in_bytes" : "memory.max"}`)?.trim() || NaN,
       );

@@ -1,4 +1,4 @@
-import { slotsOf } from "../adapters/binary_store/slots.ts";
+import { createBinaryStore } from "../adapters/binary_store/slots.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";
@@ -13,11 +13,11 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
   const directory = await Deno.makeTempDir({ prefix: "epochd-doctor-" });
-  const slots = slotsOf(config);
+  const slots = createBinaryStore(config);
   try {
     const preflight = new EnvoyPreflight({
       envoyPath: config.envoyPath,
-      executable: slots && (() => slots.executable()),
+      executable: slots && (() => slots.resolveExecutable()),
       bootstrapPath: config.envoyConfig,
       flags: () => ({
         baseId: config.baseId,

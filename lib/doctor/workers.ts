@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ancestry, countUsableCpus } from "../adapters/system/cpus.ts";
+import { listCgroupAncestors, countUsableCpus } from "../adapters/system/cpus.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */
@@ -72,7 +72,7 @@ function readCgroupPidLimits(
     if (type !== "cgroup2" && !isPids) continue;
     const path = (isPids ? /^\d+:[^:]*\bpids\b[^:]*:(.*)$/m : /^0::(.*)$/m).exec(cgroups)?.[1];
     if (path === undefined) continue;
-    for (const dir of ancestry({ root: base, point }, path)) {
+    for (const dir of listCgroupAncestors({ root: base, point }, path)) {
       const [max, current] = [tryReadText(`${root}${dir}/pids.max`), tryReadText(`${root}${dir}/pids.current`)].map(
         Number,
       );

@@ -10,7 +10,7 @@ import { writeNewFile } from "../base/new_file.ts";
 const CHUNK_BYTES = 1_048_576;
 
 /** Returns the SHA-256 of a file in hex, or undefined if the file does not exist. */
-export async function digestOf(path: string): Promise<string | undefined> {
+export async function sha256File(path: string): Promise<string | undefined> {
   try {
     using file = await Deno.open(path);
     const hash = createHash("sha256");
@@ -23,7 +23,7 @@ export async function digestOf(path: string): Promise<string | undefined> {
 }
 
 /** Copies a file to a path that must not exist, and syncs the copy to disk. */
-export async function copyToNew(from: string, to: string, mode: number): Promise<void> {
+export async function copyToNewFile(from: string, to: string, mode: number): Promise<void> {
   using source = await Deno.open(from);
   await writeNewFile(to, readChunks(source), { mode });
 }

@@ -8,19 +8,19 @@ import { closeSync, constants, fchmodSync, openSync } from "node:fs";
 import { lchown } from "node:fs/promises";
 import { reason } from "../base/errors.ts";
 
-export interface Owner {
+export interface DirectoryOwner {
   readonly uid: number;
   readonly gid: number;
 }
 
 /** Parses `UID:GID`. Returns undefined if the text is malformed or an id is out of range. */
-export function parseOwner(text: string): Owner | undefined {
+export function parseUidGid(text: string): DirectoryOwner | undefined {
   const [, uid, gid] = /^(\d{1,10}):(\d{1,10})$/.exec(text) ?? [];
   const [u, g] = [Number(uid), Number(gid)];
   return uid !== undefined && u < 2 ** 32 - 1 && g < 2 ** 32 - 1 ? { uid: u, gid: g } : undefined;
 }
 
-export type Prepared =
+export type HostDirResult =
   | { readonly kind: "prepared"; readonly path: string; readonly changed: boolean }
   | { readonly kind: "failed"; readonly problem: string };
 
@@ -31,8 +31,8 @@ const MODE = 0o700;
  * Creates a directory if needed and gives it to `owner` with mode 0700, because kubelet creates hostPath directories as
  * root. The directory's contents are not changed.
  */
-export async function prepareHostDir(path: string, owner: Owner): Promise<Prepared> {
-  const failed = (why: string): Prepared => ({ kind: "failed", problem: `cannot prepare ${path}: ${why}` });
+export async function prepareHostDir(path: string, owner: DirectoryOwner): Promise<HostDirResult> {
+  const failed = (detail: string): HostDirResult => ({ kind: "failed", problem: `cannot prepare ${path}: ${detail}` });
   try {
     await Deno.mkdir(path, { recursive: true, mode: MODE });
     const info = await Deno.lstat(path);
@@ -40,12 +40,12 @@ export async function prepareHostDir(path: string, owner: Owner): Promise<Prepar
     if (info.isSymlink) return failed("it is a symbolic link, expected a directory");
     if (!info.isDirectory) return failed("it is not a directory");
     const isOwned = info.uid === owner.uid && info.gid === owner.gid;
-    const isClosed = ((info.mode ?? 0) & 0o7777) === MODE;
+    const hasPrivateMode = ((info.mode ?? 0) & 0o7777) === MODE;
     // Run chmod while root still owns the directory. After the chown it would need an additional capability.
-    if (!isClosed) chmodDirectory(path, MODE);
+    if (!hasPrivateMode) chmodDirectory(path, MODE);
     // Use lchown instead of fchown: with only CAP_CHOWN, root cannot open another user's private directory.
     if (!isOwned) await lchown(path, owner.uid, owner.gid);
-    return { kind: "prepared", path, changed: !isOwned || !isClosed };
+    return { kind: "prepared", path, changed: !isOwned || !hasPrivateMode };
   } catch (error) {
     if (error instanceof Deno.errors.AlreadyExists) return failed("it is not a directory");
     return failed(reason(error));

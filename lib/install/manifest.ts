@@ -38,6 +38,6 @@ export function parseManifest(text: string): Manifest | string {
 }
 
 /** Returns the mode of an installed file: 0755 for executables and 0644 for the rest. */
-export function modeOf(name: InstalledName | "epochd-operator"): number {
+export function installedFileMode(name: InstalledName | "epochd-operator"): number {
   return name.startsWith("epochd") ? 0o755 : 0o644;
 }

@@ -7,18 +7,18 @@
 
 import { basename, dirname, join } from "node:path";
 import { readText } from "../base/content.ts";
-import { copyToNew, digestOf } from "./file_copy.ts";
+import { copyToNewFile, sha256File } from "./file_copy.ts";
 import { formatManifest, manifestName, parseManifest } from "./manifest.ts";
 import { reason } from "../base/errors.ts";
 import { syncDirectory } from "../base/sync_directory.ts";
 
 /** Matches a staging directory. Its name ends with the pid of the process that created it. */
-const STAGED = /\.next-(\d{1,10})$/;
+const STAGING_DIRECTORY = /\.next-(\d{1,10})$/;
 /**
  * Files that epochd expects next to its executable, and that are therefore linked into the staging directory. The
  * library may be absent if the system provides it.
  */
-const BESIDE = ["libgcc_s.so.1", "epochd-stand-in"];
+const COMPANION_FILES = ["libgcc_s.so.1", "epochd-stand-in"];
 
 /**
  * Returns the installed path for a running executable, even if the file has been deleted or is still in the staging
@@ -27,7 +27,7 @@ const BESIDE = ["libgcc_s.so.1", "epochd-stand-in"];
 export function installedPath(running: string): string {
   const path = running.replace(/ \(deleted\)$/, "");
   const [above, name] = [dirname(path), basename(path)];
-  return STAGED.test(above) && basename(above).startsWith(`${name}.next-`) ? join(dirname(above), name) : path;
+  return STAGING_DIRECTORY.test(above) && basename(above).startsWith(`${name}.next-`) ? join(dirname(above), name) : path;
 }
 
 /** The path of this process's executable according to the kernel, or "" when epochd runs from source. */
@@ -46,7 +46,7 @@ export function previousPath(installed: string): string {
 }
 
 /** Returns the path of an executable's minisign signature. */
-export function signatureOf(path: string): string {
+export function signaturePath(path: string): string {
   return `${path}.minisig`;
 }
 
@@ -61,21 +61,21 @@ export async function isSameFile(one: string, other: string): Promise<boolean> {
  * installed base name, because a process is named after its file and `pidof epochd` must find it. On failure, removes
  * the directory and returns an error message.
  */
-export async function stage(file: string, installed: string): Promise<{ readonly path: string } | string> {
+export async function stageExecutable(file: string, installed: string): Promise<{ readonly path: string } | string> {
   const directory = `${installed}.next-${Deno.pid}`;
   const path = join(directory, basename(installed));
   try {
-    await removeLeft(installed);
+    await removeAbandonedStaging(installed);
     makePublicDirectory(directory);
-    for (const name of BESIDE) {
+    for (const name of COMPANION_FILES) {
       if (await exists(join(dirname(installed), name))) await Deno.symlink(`../${name}`, join(directory, name));
     }
-    await copyToNew(file, path, 0o755);
-    if (await exists(signatureOf(file))) await copyToNew(signatureOf(file), signatureOf(path), 0o644);
+    await copyToNewFile(file, path, 0o755);
+    if (await exists(signaturePath(file))) await copyToNewFile(signaturePath(file), signaturePath(path), 0o644);
     await syncDirectory(directory);
     return { path };
   } catch (error) {
-    await discard(path);
+    await discardStagedExecutable(path);
     return `cannot copy ${file} to ${path}: ${reason(error)}`;
   }
 }
@@ -91,9 +91,9 @@ function makePublicDirectory(path: string): void {
 }
 
 /** Removes a staged executable together with its staging directory. */
-export async function discard(staged: string): Promise<void> {
+export async function discardStagedExecutable(staged: string): Promise<void> {
   const directory = dirname(staged);
-  if (!STAGED.test(directory)) return;
+  if (!STAGING_DIRECTORY.test(directory)) return;
   await Deno.remove(directory, { recursive: true }).catch(() => {});
 }
 
@@ -101,16 +101,16 @@ export async function discard(staged: string): Promise<void> {
  * Renames the staged executable over the installed one, keeps the old one as `.previous`, and updates the signatures
  * and SHA256SUMS. Returns an error message, or undefined on success.
  */
-export async function putInPlace(staged: string, installed: string): Promise<string | undefined> {
+export async function installStagedExecutable(staged: string, installed: string): Promise<string | undefined> {
   const kept = `${installed}.kept-${Deno.pid}`;
   try {
-    await keep(installed, kept);
+    await saveAsPrevious(installed, kept);
     await moveSignature(installed, previousPath(installed));
     await Deno.rename(staged, installed);
     await moveSignature(staged, installed);
     await syncDirectory(dirname(installed));
-    await retellManifest(installed);
-    await discard(staged);
+    await updateManifestDigest(installed);
+    await discardStagedExecutable(staged);
     return undefined;
   } catch (error) {
     return `cannot replace ${installed} with ${staged}: ${reason(error)}`;
@@ -122,18 +122,18 @@ export async function putInPlace(staged: string, installed: string): Promise<str
 
 /** Moves an executable's signature along with it. If it has none, removes the stale signature at the destination. */
 async function moveSignature(from: string, to: string): Promise<void> {
-  const [before, after] = [signatureOf(from), signatureOf(to)];
+  const [before, after] = [signaturePath(from), signaturePath(to)];
   if (await exists(before)) await Deno.rename(before, after);
   else if (await exists(after)) await Deno.remove(after);
 }
 
-async function keep(installed: string, kept: string): Promise<void> {
+async function saveAsPrevious(installed: string, kept: string): Promise<void> {
   try {
     await Deno.link(installed, kept);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return;
     // The file system does not support hard links, so copy the file.
-    await copyToNew(installed, kept, 0o755);
+    await copyToNewFile(installed, kept, 0o755);
   }
   await Deno.rename(kept, previousPath(installed));
 }
@@ -142,11 +142,11 @@ async function keep(installed: string, kept: string): Promise<void> {
  * Updates the digest of `epochd` in SHA256SUMS. Otherwise a later `epochd install` from this directory would reject the
  * new file.
  */
-async function retellManifest(installed: string): Promise<void> {
+async function updateManifestDigest(installed: string): Promise<void> {
   const path = join(dirname(installed), manifestName);
   if (basename(installed) !== "epochd") return;
   const manifest = parseManifest(await readText(path).catch(() => ""));
-  const digest = await digestOf(installed);
+  const digest = await sha256File(installed);
   if (typeof manifest === "string" || digest === undefined) return;
   const temporary = `${path}.next-${Deno.pid}`;
   await Deno.writeTextFile(temporary, formatManifest({ ...manifest, epochd: digest }), {
@@ -157,7 +157,7 @@ async function retellManifest(installed: string): Promise<void> {
 }
 
 /** Removes the staging directories left by killed upgrades, unless a process is still running from them. */
-async function removeLeft(installed: string): Promise<void> {
+async function removeAbandonedStaging(installed: string): Promise<void> {
   const directory = dirname(installed);
   const running = new Set<string>();
   for await (const { name } of Deno.readDir("/proc")) {
@@ -166,10 +166,10 @@ async function removeLeft(installed: string): Promise<void> {
     if (exe !== undefined) running.add(exe);
   }
   for await (const { name, isDirectory } of Deno.readDir(directory)) {
-    const pid = isDirectory && name.startsWith(`${basename(installed)}.next-`) ? STAGED.exec(name)?.[1] : undefined;
+    const pid = isDirectory && name.startsWith(`${basename(installed)}.next-`) ? STAGING_DIRECTORY.exec(name)?.[1] : undefined;
     if (pid === undefined || await exists(`/proc/${pid}`)) continue;
     const path = join(directory, name, basename(installed));
-    if (!running.has(path)) await discard(path);
+    if (!running.has(path)) await discardStagedExecutable(path);
   }
 }
 

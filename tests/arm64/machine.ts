@@ -4,8 +4,8 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import { bringOther, otherDir } from "../../tools/compile_toolchain.ts";
-import { compile, distOf } from "../../tools/compile.ts";
+import { fetchCrossSysroot, crossToolchainDir } from "../../tools/compile_toolchain.ts";
+import { compile, distDirFor } from "../../tools/compile.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
@@ -36,11 +36,11 @@ export async function arm64SkipReason(): Promise<string | undefined> {
 export async function startMachine(): Promise<Machine> {
   await compile("aarch64");
   if (OWN_PROCESSOR !== "aarch64") return await startEmulator();
-  return { envoy: envoyPath(), program: (name) => [join(distOf("aarch64"), name)], async [Symbol.asyncDispose]() {} };
+  return { envoy: envoyPath(), program: (name) => [join(distDirFor("aarch64"), name)], async [Symbol.asyncDispose]() {} };
 }
 
 async function startEmulator(): Promise<Machine> {
-  const libraries = await bringOther("aarch64", "--envoy");
+  const libraries = await fetchCrossSysroot("aarch64", "--envoy");
   const script = join(projectDir, "tests/arm64/machine.sh");
   const child = new Deno.Command("unshare", {
     args: ["--user", "--map-root-user", "--mount", script, `/usr/bin/${EMULATOR}`],
@@ -60,8 +60,8 @@ async function startEmulator(): Promise<Machine> {
   const enter = ["--target", String(child.pid), "--user", "--mount", "--"];
   const environment = `QEMU_LD_PREFIX=${dirname(libraries)}`;
   return {
-    envoy: join(otherDir("aarch64"), "envoy"),
-    program: (name) => ["nsenter", ...enter, "env", environment, join(distOf("aarch64"), name)],
+    envoy: join(crossToolchainDir("aarch64"), "envoy"),
+    program: (name) => ["nsenter", ...enter, "env", environment, join(distDirFor("aarch64"), name)],
     async [Symbol.asyncDispose]() {
       child.kill("SIGKILL");
       await child.status;

@@ -48,10 +48,10 @@ Deno.test("admin socket ownership is checked by uid when Envoy's file descriptor
     const lib = new URL("../../lib/adapters/sockets/", import.meta.url).href;
     const program = dir.write(
       "look.ts",
-      `import { AdminHolder } from "${lib}admin_holder.ts";
-import { readListening } from "${lib}listening_sockets.ts";
+      `import { AdminSocketVerifier } from "${lib}admin_socket_verifier.ts";
+import { readListenerPresence } from "${lib}listening_sockets.ts";
 const [pid, admin] = [Number(Deno.args[0]), { kind: "tcp", host: "127.0.0.1", port: ${port} } as const];
-console.log(JSON.stringify([await new AdminHolder().look(admin, pid), await readListening(pid, admin) ?? null]));`,
+console.log(JSON.stringify([await new AdminSocketVerifier().checkOwner(admin, pid), await readListenerPresence(pid, admin) ?? null]));`,
     );
     Deno.chmodSync(program, 0o644);
     const { stdout, stderr } = await new Deno.Command("setpriv", {

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { probe } from "../../lib/native/probe/main.ts";
+import { runProbe } from "../../lib/native/probe/main.ts";
 import { compileProbe, zig } from "../../tools/native/probe.ts";
 import { tempDir } from "../support/tempdir.ts";
 
@@ -36,10 +36,10 @@ for (const { name, compiler, args } of builds) {
       await fc.assert(
         fc.asyncProperty(arbitraryArguments(dir.at("marker")), marker, async (words, state) => {
           await createMarker(dir.at("marker"), state);
-          const before = probe(words, Date.now());
+          const before = runProbe(words, Date.now());
           const { code, signal, stdout, stderr } = await new Deno.Command(path, { args: words, stdin: "null" })
             .output();
-          const after = probe(words, Date.now());
+          const after = runProbe(words, Date.now());
           const found = { exitCode: signal ?? code, stdout: decodeUtf8(stdout), stderr: decodeUtf8(stderr) };
           // The marker can expire while the C probe runs, so accept the expected result from before or after.
           const isAsBefore = isDeepStrictEqual(maskTimings(found), maskTimings(before));

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
-import { signatureOf } from "../../lib/install/succession.ts";
+import { signaturePath } from "../../lib/install/succession.ts";
 import { createSigner } from "../support/minisign.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
@@ -69,7 +69,7 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
   await using fixture = await createUpgradeFixture();
   const [key, stranger] = [createSigner(), createSigner()];
   const signFile = (path: string, by = key) =>
-    Deno.writeTextFileSync(signatureOf(path), by.sign(Deno.readFileSync(path)));
+    Deno.writeTextFileSync(signaturePath(path), by.sign(Deno.readFileSync(path)));
   signFile(fixture.installed);
   const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--upgrade-public-key", key.publicKey] });
   const missing = await fixture.upgrade(fixture.other);
@@ -83,7 +83,7 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
     foreign.stderr,
     /refused \(signature_invalid\): .*epochd\.minisig was made with key [0-9A-F]{16}, expected one of/,
   );
-  Deno.copyFileSync(signatureOf(fixture.installed), signatureOf(fixture.other));
+  Deno.copyFileSync(signaturePath(fixture.installed), signaturePath(fixture.other));
   const another = await fixture.upgrade(fixture.other);
   assert.match(another.stderr, /refused \(signature_invalid\): .*epochd\.minisig does not match the content/);
   assert.deepEqual([missing.code, foreign.code, another.code], [1, 1, 1]);

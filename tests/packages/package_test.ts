@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { digestOf } from "../../lib/install/file_copy.ts";
+import { sha256File } from "../../lib/install/file_copy.ts";
 import { formatManifest, manifestName, programFiles } from "../../lib/install/manifest.ts";
 import { version } from "../../lib/base/version.ts";
 import { compile, distDir } from "../../tools/compile.ts";
@@ -148,7 +148,7 @@ async function preparePackages(directory: TempDir, packager: string): Promise<vo
 async function withOtherVersion(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
   const epochd = await writeOtherVersion(directory.at("epochd"));
   const digests = await Promise.all(
-    programFiles.map((name) => digestOf(name === "epochd" ? epochd : join(distDir, name))),
+    programFiles.map((name) => sha256File(name === "epochd" ? epochd : join(distDir, name))),
   );
   const manifest = formatManifest(
     Object.fromEntries(programFiles.map((name, at) => [name, digests[at]!])) as Parameters<typeof formatManifest>[0],

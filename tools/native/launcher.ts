@@ -20,7 +20,7 @@ export async function buildLauncher(output: string, target: NativeTarget = nativ
  * Returns the path of a cached epochd-launch, and builds it if its source has changed. Set EPOCHD_LAUNCHER to this path
  * when running epochd from source.
  */
-export async function cachedLauncher(): Promise<string> {
+export async function ensureLauncherBuilt(): Promise<string> {
   const digest = createHash("sha256").update(await Deno.readTextFile(source)).update(flags.join(" ")).digest("hex");
   const directory = join(toolsDir, "cache/launcher");
   const path = join(directory, `epochd-launch-${digest.slice(0, 16)}`);
@@ -32,4 +32,4 @@ export async function cachedLauncher(): Promise<string> {
   return path;
 }
 
-if (import.meta.main) Deno.stdout.writeSync(new TextEncoder().encode(`${await cachedLauncher()}\n`));
+if (import.meta.main) Deno.stdout.writeSync(new TextEncoder().encode(`${await ensureLauncherBuilt()}\n`));

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { version } from "../../lib/base/version.ts";
 import {
   defaultMaxAge,
-  errorWords,
-  futureMs,
+  statErrorMessages,
+  maxFutureMs,
   help,
   maxAgeExpected,
   pathMissing,
@@ -53,7 +53,7 @@ export async function compileC(
   const include = `${output}.include`;
   await Deno.mkdir(include, { recursive: true });
   try {
-    await Deno.writeTextFile(join(include, "messages.h"), wordsHeader());
+    await Deno.writeTextFile(join(include, "messages.h"), generateMessagesHeader());
     const child = new Deno.Command(compiler, {
       args: [...args, "-I", include, "-o", output, input],
       env: { ZIG_GLOBAL_CACHE_DIR: join(toolsDir, "cache/zig"), ZIG_LOCAL_CACHE_DIR: join(include, "cache") },
@@ -68,20 +68,20 @@ export async function compileC(
   }
 }
 
-function wordsHeader(): string {
-  const words = {
+function generateMessagesHeader(): string {
+  const messages = {
     HELP: help,
     VERSION: `epochd-probe ${version} (native)\n`,
     DEFAULT_MAX_AGE: defaultMaxAge,
     MAX_AGE_EXPECTED: maxAgeExpected,
     PATH_MISSING: pathMissing,
-    ...Object.fromEntries(Object.entries(errorWords).map(([name, text]) => [`MESSAGE_${name}`, text])),
+    ...Object.fromEntries(Object.entries(statErrorMessages).map(([name, text]) => [`MESSAGE_${name}`, text])),
   };
-  const defines = Object.entries(words).map(([name, text]) => `#define ${name} ${cString(text)}\n`);
-  return [...defines, `#define FUTURE_MS INT64_C(${futureMs})\n`].join("");
+  const defines = Object.entries(messages).map(([name, text]) => `#define ${name} ${toCStringLiteral(text)}\n`);
+  return [...defines, `#define FUTURE_MS INT64_C(${maxFutureMs})\n`].join("");
 }
 
-function cString(text: string): string {
+function toCStringLiteral(text: string): string {
   // For printable ASCII and newlines, a JSON string is also a valid C string literal.
   if (/[^\n\x20-\x7e]/.test(text)) throw new Error(`not plain ASCII: ${JSON.stringify(text)}`);
   return JSON.stringify(text);

@@ -5,8 +5,8 @@
  */
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
-import { manifestName, modeOf, programFiles } from "../../lib/install/manifest.ts";
-import { distOf } from "../compile.ts";
+import { manifestName, installedFileMode, programFiles } from "../../lib/install/manifest.ts";
+import { distDirFor } from "../compile.ts";
 import type { Processor } from "../processor.ts";
 import { projectDir } from "../toolchain.ts";
 import { captureEpochdOutput, renderEpochdManPage, renderProbeManPage } from "./man.ts";
@@ -30,11 +30,11 @@ export async function listReleaseFiles(
   processor: Processor,
   signature: string | undefined,
 ): Promise<readonly ReleaseFile[]> {
-  const dist = distOf(processor);
+  const dist = distDirFor(processor);
   const programs = [...programFiles, manifestName].map((name): ReleaseFile => ({
     path: name,
     from: join(dist, name),
-    mode: modeOf(name),
+    mode: installedFileMode(name),
     installed: `${HOME}/${name}`,
   }));
   const signed = signature === undefined

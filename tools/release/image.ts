@@ -9,10 +9,10 @@ import { createReadStream, createWriteStream, existsSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
-import { digestOf } from "../../lib/install/file_copy.ts";
-import { modeOf } from "../../lib/install/manifest.ts";
-import { bringOther } from "../compile_toolchain.ts";
-import { distOf } from "../compile.ts";
+import { sha256File } from "../../lib/install/file_copy.ts";
+import { installedFileMode } from "../../lib/install/manifest.ts";
+import { fetchCrossSysroot } from "../compile_toolchain.ts";
+import { distDirFor } from "../compile.ts";
 import { listGlibcFiles, type SystemFile } from "../glibc.ts";
 import { buildImageConfig, type ImageFile, type ImageSpec, writeLayer } from "../image.ts";
 import { IMAGE_FILES, imageHome, type ImageProgram } from "../image_root.ts";
@@ -26,9 +26,9 @@ const TYPE = "application/vnd.oci.image";
 
 /** Describes the container image of one program for one CPU architecture. `name` includes the tag. */
 export async function buildImageSpec(program: ImageProgram, name: string, processor: Processor): Promise<ImageSpec> {
-  const dist = distOf(processor);
+  const dist = distDirFor(processor);
   const programs = IMAGE_FILES[program].map((file): ImageFile => {
-    return { path: `${imageHome}/${file}`, from: join(dist, file), mode: modeOf(file) };
+    return { path: `${imageHome}/${file}`, from: join(dist, file), mode: installedFileMode(file) };
   });
   const system = processor === OWN_PROCESSOR
     ? await listGlibcFiles(join(dist, program))
@@ -45,7 +45,7 @@ export async function buildImageSpec(program: ImageProgram, name: string, proces
 
 /** Returns a fixed list of glibc files for another CPU architecture, whose loader cannot be run here to list them. */
 async function listCrossGlibcFiles(processor: Processor): Promise<readonly SystemFile[]> {
-  const libraries = await bringOther(processor);
+  const libraries = await fetchCrossSysroot(processor);
   const { triplet } = PROCESSORS[processor];
   const loader = processor === "aarch64" ? "/lib/ld-linux-aarch64.so.1" : "/lib64/ld-linux-x86-64.so.2";
   const names = ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1"];
@@ -64,7 +64,7 @@ interface Descriptor {
 export async function writeOciArchive(specs: readonly ImageSpec[], work: string, out: string): Promise<void> {
   const blobs = new Map<string, string | Uint8Array>();
   const add = async (mediaType: string, from: string | Uint8Array): Promise<Descriptor> => {
-    const hex = typeof from === "string" ? await digestOf(from) : createHash("sha256").update(from).digest("hex");
+    const hex = typeof from === "string" ? await sha256File(from) : createHash("sha256").update(from).digest("hex");
     if (hex === undefined) throw new Error(`${from} does not exist`);
     blobs.set(hex, from);
     const size = typeof from === "string" ? (await Deno.stat(from)).size : from.length;

@@ -14,7 +14,7 @@ import { isMissing } from "../../base/errors.ts";
 import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
 
 type Links = SlotLinkTargets;
-type Name = keyof Links;
+type LinkName = keyof Links;
 
 /**
  * Parses trial.json. Returns undefined if any field is invalid, so that a partial record never causes a rollback.
@@ -23,12 +23,12 @@ type Name = keyof Links;
  */
 export function parseTrial(text: string): SlotTrial | undefined {
   const { digest, before, proven } = JSON.parse(text) as Partial<SlotTrial>;
-  if (!areTargets(before) || !(proven === undefined || areTargets(proven)) || !isDigestOrNone(digest)) return undefined;
+  if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) return undefined;
   return { before, digest, proven };
 }
 
 /** Reads and atomically updates the symlinks that select the current and the previous stored binary. */
-export class SlotLinks {
+export class StoreLinks {
   constructor(private readonly root: string) {}
 
   /**
@@ -37,7 +37,7 @@ export class SlotLinks {
    */
   async read(): Promise<Links> {
     const links: { current?: string; previous?: string } = {};
-    const [current, previous] = await Promise.all([this.#target("current"), this.#target("previous")]);
+    const [current, previous] = await Promise.all([this.#readTarget("current"), this.#readTarget("previous")]);
     if (current !== undefined) links.current = current;
     if (previous !== undefined) links.previous = previous;
     return links;
@@ -60,10 +60,10 @@ export class SlotLinks {
     };
     await this.#writeRecord(trial);
     try {
-      if (before.current !== digest) await this.#set("previous", before.current);
-      await this.#set("current", digest);
+      if (before.current !== digest) await this.#setTarget("previous", before.current);
+      await this.#setTarget("current", digest);
     } catch (error) {
-      await this.takeBack(trial, earlier).catch(() => {});
+      await this.undoSwitch(trial, earlier).catch(() => {});
       throw error;
     }
     return trial;
@@ -73,14 +73,14 @@ export class SlotLinks {
    * Restores both symlinks to `to` and removes trial.json. Returns false and leaves the symlinks alone if another tool
    * has changed `current` in the meantime.
    */
-  async goBack({ digest, before }: SlotTrial, to: Links = before): Promise<boolean> {
+  async rollBack({ digest, before }: SlotTrial, to: Links = before): Promise<boolean> {
     const now = await this.read();
     // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
     // restored one.
     const isOurs = [digest, before.current, to.current].includes(now.current);
     if (isOurs) {
-      await this.#set("current", to.current);
-      await this.#set("previous", to.previous);
+      await this.#setTarget("current", to.current);
+      await this.#setTarget("previous", to.previous);
     }
     await this.removeRecord();
     return isOurs;
@@ -90,22 +90,22 @@ export class SlotLinks {
    * Rolls back a switch that a killed epochd left unfinished, to the last binary that passed probation. Returns the
    * restored targets, or undefined if another tool has changed `current`.
    */
-  async mend(trial: SlotTrial): Promise<SlotLinkTargets | undefined> {
+  async rollBackAfterCrash(trial: SlotTrial): Promise<SlotLinkTargets | undefined> {
     const to = trial.proven ?? trial.before;
-    return await this.goBack(trial, to) ? to : undefined;
+    return await this.rollBack(trial, to) ? to : undefined;
   }
 
   /** Undoes a failed switch: restores the symlinks and the trial.json that existed before it. */
-  async takeBack(trial: SlotTrial, earlier: SlotTrial | undefined): Promise<boolean> {
-    const isOurs = await this.goBack(trial);
+  async undoSwitch(trial: SlotTrial, earlier: SlotTrial | undefined): Promise<boolean> {
+    const isOurs = await this.rollBack(trial);
     if (earlier !== undefined) await this.#writeRecord(earlier);
     return isOurs;
   }
 
   /** Sets both symlinks directly, without recording a switch that could be rolled back. */
-  async point(links: Links): Promise<void> {
-    await this.#set("previous", links.previous);
-    await this.#set("current", links.current);
+  async setTargets(links: Links): Promise<void> {
+    await this.#setTarget("previous", links.previous);
+    await this.#setTarget("current", links.current);
   }
 
   async readRecord(): Promise<SlotTrial | undefined> {
@@ -130,14 +130,14 @@ export class SlotLinks {
     return join(this.root, "trial.json");
   }
 
-  async #target(name: Name): Promise<string | undefined> {
+  async #readTarget(name: LinkName): Promise<string | undefined> {
     const target = await Deno.readLink(join(this.root, name)).catch(() => undefined);
     return target !== undefined && isDigest(target) ? target : undefined;
   }
 
-  async #set(name: Name, digest: string | undefined): Promise<void> {
+  async #setTarget(name: LinkName, digest: string | undefined): Promise<void> {
     const path = join(this.root, name);
-    if (await this.#target(name) === digest && (digest !== undefined || !await isThere(path))) return;
+    if (await this.#readTarget(name) === digest && (digest !== undefined || !await pathExists(path))) return;
     if (digest === undefined) await Deno.remove(path);
     else {
       const temporary = temporaryFor(path);
@@ -154,7 +154,7 @@ export class SlotLinks {
   }
 }
 
-function areTargets(value: unknown): value is Links {
+function isLinkTargets(value: unknown): value is Links {
   if (value === null || typeof value !== "object" || Array.isArray(value)) return false;
   const { current, previous } = value as Record<string, unknown>;
   return isDigestOrNone(current) && isDigestOrNone(previous);
@@ -164,6 +164,6 @@ function isDigestOrNone(value: unknown): value is string | undefined {
   return value === undefined || (typeof value === "string" && isDigest(value));
 }
 
-async function isThere(path: string): Promise<boolean> {
+async function pathExists(path: string): Promise<boolean> {
   return await Deno.lstat(path).then(() => true, () => false);
 }

@@ -2,7 +2,7 @@ import { type MinisignKey, parsePublicKey } from "../../base/minisign.ts";
 import { readOwnerWritableText } from "../files/owner_writable_file.ts";
 import { reason } from "../../base/errors.ts";
 
-export type Keys = { readonly kind: "read"; readonly keys: readonly MinisignKey[] } | {
+export type PublicKeysResult = { readonly kind: "read"; readonly keys: readonly MinisignKey[] } | {
   readonly kind: "unusable";
   readonly problem: string;
 };
@@ -12,7 +12,7 @@ export type Keys = { readonly kind: "read"; readonly keys: readonly MinisignKey[
  * rotated. One unusable key fails the whole list, because ignoring it would silently change which signatures are
  * accepted.
  */
-export async function readKeys(values: readonly string[]): Promise<Keys> {
+export async function readPublicKeys(values: readonly string[]): Promise<PublicKeysResult> {
   const keys: MinisignKey[] = [];
   for (const value of values) {
     const inline = parsePublicKey(value);

@@ -18,17 +18,17 @@ import type {
 import { readText, statKey } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";
-import { readKeys } from "./minisign_keys.ts";
-import { SlotLinks } from "./links.ts";
-import { isDigest, SlotFiles } from "./slot_files.ts";
+import { readPublicKeys } from "./minisign_keys.ts";
+import { StoreLinks } from "./links.ts";
+import { isDigest, StoreLayout } from "./slot_files.ts";
 import {
   checkSignature,
-  discard,
-  incomingPrefix,
-  MOST_SIGNATURE_BYTES,
-  receive,
-  writeRefusal,
-  writeWhole,
+  removeDirectory,
+  INCOMING_PREFIX,
+  MAX_SIGNATURE_BYTES,
+  receiveUpload,
+  writeErrorToRefusal,
+  writeNewTextFile,
 } from "./upload.ts";
 import { reason } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
@@ -36,7 +36,7 @@ import { syncDirectory } from "../../base/sync_directory.ts";
 /** Size limit of a pushed binary: 1 GiB. */
 export const MAX_BINARY_BYTES = 1_073_741_824;
 
-export interface SlotRules {
+export interface BinaryStoreSettings {
   readonly publicKeys: readonly string[];
   readonly maxBytes: number;
   /** Path of the installed Envoy (`envoy_path`), which runs when no stored binary is selected. */
@@ -44,45 +44,45 @@ export interface SlotRules {
 }
 
 /** Pruning keeps this many of the newest stored binaries, in addition to the current, previous and running ones. */
-const KEPT = 3;
+const KEEP_NEWEST_COUNT = 3;
 /**
  * Timeout for the store's lock. Another supervisor holds it briefly at startup, and while a new binary is on probation.
  */
-const LOCK_MS = 500;
-const oldPrefix = ".old-";
+const LOCK_TIMEOUT_MS = 500;
+const TRASH_PREFIX = ".old-";
 const temporaryName = /^(current|previous|trial\.json)\.[0-9a-f]{8}\.tmp$/;
-const BUFFER = 262_144;
+const READ_BUFFER_BYTES = 262_144;
 /**
  * The mtime of a file modified this recently is not trusted: a second write in the same kernel tick would not change
  * it.
  */
-const RACY_MS = 100;
+const RECENT_WRITE_MS = 100;
 
 /** Creates the binary store for a service, or returns undefined if `binary_dir` is not set. */
-export function slotsOf(config: {
+export function createBinaryStore(config: {
   readonly binaryDir?: string;
   readonly binaryPublicKeys: readonly string[];
   readonly envoyPath: string;
-}): BinarySlots | undefined {
+}): FileBinaryStore | undefined {
   const { binaryDir, binaryPublicKeys: publicKeys, envoyPath: installed } = config;
   return binaryDir === undefined
     ? undefined
-    : new BinarySlots(binaryDir, () => ({ publicKeys, maxBytes: MAX_BINARY_BYTES, installed }));
+    : new FileBinaryStore(binaryDir, () => ({ publicKeys, maxBytes: MAX_BINARY_BYTES, installed }));
 }
 
 /** Receives, verifies, lists and prunes stored Envoy binaries, and switches the symlink that selects one. */
-export class BinarySlots implements Slots {
-  readonly #files: SlotFiles;
-  readonly #links: SlotLinks;
+export class FileBinaryStore implements Slots {
+  readonly #files: StoreLayout;
+  readonly #links: StoreLinks;
   readonly #lock: FileLock;
   /**
    * Cache of successful verifications: maps a digest to the file's stat and the ids of the public keys that were used.
    */
-  readonly #good = new Map<string, string>();
+  readonly #verified = new Map<string, string>();
 
-  constructor(readonly directory: string, private readonly rules: () => SlotRules, files = new SlotFiles(directory)) {
+  constructor(readonly directory: string, private readonly settings: () => BinaryStoreSettings, files = new StoreLayout(directory)) {
     this.#files = files;
-    this.#links = new SlotLinks(this.#files.root);
+    this.#links = new StoreLinks(this.#files.root);
     this.#lock = new FileLock(join(this.#files.root, ".lock"));
   }
 
@@ -90,20 +90,20 @@ export class BinarySlots implements Slots {
    * Creates the store's directory if needed and cleans up after a killed supervisor. Returns a log line for each
    * repair.
    */
-  async prepare(): Promise<{ readonly problem: string } | { readonly mended: readonly string[] }> {
+  async prepare(): Promise<{ readonly problem: string } | { readonly repairs: readonly string[] }> {
     const { root } = this.#files;
     try {
       await Deno.mkdir(root, { recursive: true, mode: 0o755 });
     } catch (error) {
       if (!(error instanceof Deno.errors.AlreadyExists)) return { problem: `cannot create ${root}: ${reason(error)}` };
     }
-    const unsafe = await this.#files.problem();
+    const unsafe = await this.#files.checkRoot();
     if (unsafe !== undefined) return { problem: unsafe.detail };
     try {
       // Repair nothing without the lock. Either another supervisor is switching binaries and still needs its temporary
       // files, or this user has read-only access and another tool fills the store.
-      if (await this.take() !== undefined) return { mended: [] };
-      return { mended: await this.#mend() };
+      if (await this.take() !== undefined) return { repairs: [] };
+      return { repairs: await this.#repairAfterCrash() };
     } catch (error) {
       return { problem: `cannot use the binary store ${root}: ${reason(error)}` };
     } finally {
@@ -111,20 +111,20 @@ export class BinarySlots implements Slots {
     }
   }
 
-  async executable(installed = this.rules().installed): Promise<Executable> {
+  async resolveExecutable(installed = this.settings().installed): Promise<Executable> {
     const { current } = await this.#links.read();
     if (current === undefined) {
-      const strange = await Deno.lstat(join(this.#files.root, "current")).then(() => true, () => false);
-      if (!strange) return { kind: "found", path: installed };
+      const hasInvalidLink = await Deno.lstat(join(this.#files.root, "current")).then(() => true, () => false);
+      if (!hasInvalidLink) return { kind: "found", path: installed };
       const detail = `${
         join(this.#files.root, "current")
       } does not point to a stored binary: expected a link to a sha256`;
       return { kind: "refused", refusal: refusal("slot_unsafe", detail) };
     }
-    const wrong = await this.verify(current);
-    return wrong === undefined
-      ? { kind: "found", path: this.#files.binaryOf(current) }
-      : { kind: "refused", refusal: wrong };
+    const problem = await this.verify(current);
+    return problem === undefined
+      ? { kind: "found", path: this.#files.binaryPath(current) }
+      : { kind: "refused", refusal: problem };
   }
 
   /** Path of the selected binary through the `current` symlink. Watch this path to detect a switch. */
@@ -133,13 +133,13 @@ export class BinarySlots implements Slots {
   }
 
   pathOf(digest: string | undefined): string {
-    return digest === undefined ? this.rules().installed : this.#files.binaryOf(digest);
+    return digest === undefined ? this.settings().installed : this.#files.binaryPath(digest);
   }
 
   /** Returns the digest of the stored binary at `path`, or undefined if the path is not in the store. */
   digestOf(path: string): string | undefined {
     const digest = path.split("/").at(-2) ?? "";
-    return isDigest(digest) && this.#files.binaryOf(digest) === path ? digest : undefined;
+    return isDigest(digest) && this.#files.binaryPath(digest) === path ? digest : undefined;
   }
 
   /**
@@ -147,58 +147,58 @@ export class BinarySlots implements Slots {
    * file's stat or the public keys have changed.
    */
   async verify(digest: string): Promise<Refusal | undefined> {
-    const unsafe = await this.#files.problem();
+    const unsafe = await this.#files.checkRoot();
     if (unsafe !== undefined) return unsafe;
-    const keys = await readKeys(this.rules().publicKeys);
+    const keys = await readPublicKeys(this.settings().publicKeys);
     if (keys.kind === "unusable") return refusal("signature_invalid", keys.problem);
-    const entry = await this.#files.file(digest);
+    const entry = await this.#files.checkFile(digest);
     if (entry.kind === "refused") return entry.refusal;
-    const good = `${statKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
-    if (this.#good.get(digest) === good) return undefined;
-    const wrong = await this.#verifyContent(digest, keys.keys).catch((error) =>
-      refusal("slot_unsafe", `cannot read ${this.#files.binaryOf(digest)}: ${reason(error)}`)
+    const cacheKey = `${statKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
+    if (this.#verified.get(digest) === cacheKey) return undefined;
+    const problem = await this.#verifyContent(digest, keys.keys).catch((error) =>
+      refusal("slot_unsafe", `cannot read ${this.#files.binaryPath(digest)}: ${reason(error)}`)
     );
-    const isRacy = Math.abs(Date.now() - (entry.info.mtime?.getTime() ?? Infinity)) < RACY_MS;
-    if (wrong === undefined && !isRacy) this.#good.set(digest, good);
-    return wrong;
+    const isRacy = Math.abs(Date.now() - (entry.info.mtime?.getTime() ?? Infinity)) < RECENT_WRITE_MS;
+    if (problem === undefined && !isRacy) this.#verified.set(digest, cacheKey);
+    return problem;
   }
 
   async receive(upload: Upload): Promise<ReceivedBinary> {
-    const unsafe = await this.#files.problem();
+    const unsafe = await this.#files.checkRoot();
     if (unsafe !== undefined) return { kind: "refused", refusal: unsafe };
-    const { maxBytes, publicKeys } = this.rules();
-    const keys = await readKeys(publicKeys);
+    const { maxBytes, publicKeys } = this.settings();
+    const keys = await readPublicKeys(publicKeys);
     if (keys.kind === "unusable") return { kind: "refused", refusal: refusal("signature_invalid", keys.problem) };
-    const received = await receive(this.#files.root, upload, { maxBytes, keys: keys.keys });
+    const received = await receiveUpload(this.#files.root, upload, { maxBytes, keys: keys.keys });
     if (received.kind === "refused") return received;
     const { directory, digest } = received;
-    return { kind: "received", digest, path: join(directory, "envoy"), discard: () => discard(directory) };
+    return { kind: "received", digest, path: join(directory, "envoy"), discard: () => removeDirectory(directory) };
   }
 
   async adopt(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined> {
     const { digest, path } = received;
     const incoming = path.slice(0, -"/envoy".length);
-    const target = this.#files.directoryOf(digest);
+    const target = this.#files.directoryPath(digest);
     try {
       if (await this.verify(digest) === undefined) return await received.discard();
-      const aside = join(this.#files.root, `${oldPrefix}${crypto.randomUUID()}`);
-      await Deno.rename(target, aside).catch(() => {});
-      await writeWhole(join(incoming, "version"), `${version}\n`);
+      const trashPath = join(this.#files.root, `${TRASH_PREFIX}${crypto.randomUUID()}`);
+      await Deno.rename(target, trashPath).catch(() => {});
+      await writeNewTextFile(join(incoming, "version"), `${version}\n`);
       await Deno.chmod(incoming, 0o755);
       await syncDirectory(incoming);
       await Deno.rename(incoming, target);
       await syncDirectory(this.#files.root);
-      await discard(aside);
+      await removeDirectory(trashPath);
       return await this.verify(digest);
     } catch (error) {
       await received.discard();
-      return writeRefusal(target, error);
+      return writeErrorToRefusal(target, error);
     }
   }
 
   async take(): Promise<string | undefined> {
     const { path } = this.#lock;
-    return await this.#lock.take(LOCK_MS).then(
+    return await this.#lock.acquire(LOCK_TIMEOUT_MS).then(
       (taken) => taken ? undefined : `another supervisor holds ${path}`,
       (error) => `cannot open ${path}: ${reason(error)}`,
     );
@@ -213,11 +213,11 @@ export class BinarySlots implements Slots {
   }
 
   async switchTo(digest: string | undefined): Promise<SlotTrial | Refusal> {
-    return await this.#links.switchTo(digest).catch((error) => writeRefusal(join(this.#files.root, "current"), error));
+    return await this.#links.switchTo(digest).catch((error) => writeErrorToRefusal(join(this.#files.root, "current"), error));
   }
 
   async goBack(trial: SlotTrial): Promise<boolean | string> {
-    return await this.#links.goBack(trial).catch(reason);
+    return await this.#links.rollBack(trial).catch(reason);
   }
 
   async accept(): Promise<string | undefined> {
@@ -230,19 +230,19 @@ export class BinarySlots implements Slots {
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
     const links: SlotLinkTargets = { current: digest, previous };
-    return await this.#links.point(links).then(() => undefined, reason);
+    return await this.#links.setTargets(links).then(() => undefined, reason);
   }
 
   async list(runningPath: string | undefined): Promise<readonly SlotInfo[]> {
     const { current, previous } = await this.#links.read();
-    const slots: SlotInfo[] = [];
-    for (const digest of await this.#digests()) {
-      const entry = await this.#files.file(digest);
+    const binaries: SlotInfo[] = [];
+    for (const digest of await this.#listDigests()) {
+      const entry = await this.#files.checkFile(digest);
       if (entry.kind === "refused") continue;
-      const version = await readText(this.#files.versionOf(digest)).catch(() => "");
-      const signed = (await this.#files.file(digest, this.#files.signatureOf(digest))).kind === "there";
-      const binary = this.#files.binaryOf(digest);
-      slots.push({
+      const version = await readText(this.#files.versionPath(digest)).catch(() => "");
+      const signed = (await this.#files.checkFile(digest, this.#files.signaturePath(digest))).kind === "there";
+      const binary = this.#files.binaryPath(digest);
+      binaries.push({
         digest,
         version: version === "" ? undefined : version.trim().slice(0, 100),
         sizeBytes: entry.info.size,
@@ -253,7 +253,7 @@ export class BinarySlots implements Slots {
         signed,
       });
     }
-    return slots.sort((one, other) => other.atMs - one.atMs);
+    return binaries.sort((one, other) => other.atMs - one.atMs);
   }
 
   /**
@@ -267,50 +267,50 @@ export class BinarySlots implements Slots {
     const { before, proven } = record ?? {};
     const named = [record?.digest, before?.current, before?.previous, proven?.current, proven?.previous];
     const kept = new Set([current, previous, ...named]);
-    const slots = await this.list(undefined);
-    for (const { digest } of slots.slice(KEPT)) {
-      if (kept.has(digest) || running.includes(this.#files.binaryOf(digest))) continue;
+    const binaries = await this.list(undefined);
+    for (const { digest } of binaries.slice(KEEP_NEWEST_COUNT)) {
+      if (kept.has(digest) || running.includes(this.#files.binaryPath(digest))) continue;
       // Rename before deleting, so that a partly deleted binary never appears under its digest.
-      const aside = join(this.#files.root, `${oldPrefix}${crypto.randomUUID()}`);
-      await Deno.rename(this.#files.directoryOf(digest), aside).catch(() => {});
-      await discard(aside);
-      this.#good.delete(digest);
+      const trashPath = join(this.#files.root, `${TRASH_PREFIX}${crypto.randomUUID()}`);
+      await Deno.rename(this.#files.directoryPath(digest), trashPath).catch(() => {});
+      await removeDirectory(trashPath);
+      this.#verified.delete(digest);
     }
   }
 
-  async #mend(): Promise<readonly string[]> {
+  async #repairAfterCrash(): Promise<readonly string[]> {
     const { root } = this.#files;
-    const mended: string[] = [];
+    const repairs: string[] = [];
     for await (const { name } of Deno.readDir(root)) {
-      const isLeft = name.startsWith(incomingPrefix) || name.startsWith(oldPrefix) || temporaryName.test(name);
-      if (!isLeft) continue;
-      await discard(join(root, name));
-      mended.push(`removed ${name}, left over from an interrupted push`);
+      const isLeftover = name.startsWith(INCOMING_PREFIX) || name.startsWith(TRASH_PREFIX) || temporaryName.test(name);
+      if (!isLeftover) continue;
+      await removeDirectory(join(root, name));
+      repairs.push(`removed ${name}, left over from an interrupted push`);
     }
     const trial = await this.#links.readRecord();
-    const back = trial === undefined ? undefined : await this.#links.mend(trial);
+    const back = trial === undefined ? undefined : await this.#links.rollBackAfterCrash(trial);
     if (trial !== undefined && back !== undefined) {
-      const to = back.current ?? this.rules().installed;
-      mended.push(`rolled back to ${to}: ${trial.digest ?? this.rules().installed} had not passed probation`);
+      const to = back.current ?? this.settings().installed;
+      repairs.push(`rolled back to ${to}: ${trial.digest ?? this.settings().installed} had not passed probation`);
     }
     const { current, previous } = await this.#links.read();
-    const wrong = current === undefined ? undefined : await this.verify(current);
-    if (current !== undefined && wrong !== undefined) {
+    const problem = current === undefined ? undefined : await this.verify(current);
+    if (current !== undefined && problem !== undefined) {
       const isGood = previous !== undefined && await this.verify(previous) === undefined;
       const next = isGood ? previous : undefined;
-      await this.#links.point({ current: next });
-      mended.push(`current is now ${next ?? this.rules().installed} instead of ${current}: ${wrong.detail}`);
-      return mended;
+      await this.#links.setTargets({ current: next });
+      repairs.push(`current is now ${next ?? this.settings().installed} instead of ${current}: ${problem.detail}`);
+      return repairs;
     }
-    const entry = previous === undefined ? undefined : await this.#files.file(previous);
+    const entry = previous === undefined ? undefined : await this.#files.checkFile(previous);
     if (entry?.kind === "refused" && entry.refusal.name === "slot_unknown") {
-      await this.#links.point({ current });
-      mended.push(`removed the "previous" symlink: ${entry.refusal.detail}`);
+      await this.#links.setTargets({ current });
+      repairs.push(`removed the "previous" symlink: ${entry.refusal.detail}`);
     }
-    return mended;
+    return repairs;
   }
 
-  async #digests(): Promise<readonly string[]> {
+  async #listDigests(): Promise<readonly string[]> {
     const names: string[] = [];
     try {
       for await (const { name } of Deno.readDir(this.#files.root)) if (isDigest(name)) names.push(name);
@@ -321,13 +321,13 @@ export class BinarySlots implements Slots {
   }
 
   async #verifyContent(digest: string, keys: readonly MinisignKey[]): Promise<Refusal | undefined> {
-    const path = this.#files.binaryOf(digest);
+    const path = this.#files.binaryPath(digest);
     let sizeBytes = 0;
     const sha256 = createHash("sha256");
     const blake2b = keys.length === 0 ? undefined : createHash("blake2b512");
     {
       using file = await Deno.open(path);
-      const buffer = new Uint8Array(BUFFER);
+      const buffer = new Uint8Array(READ_BUFFER_BYTES);
       for (let count = await file.read(buffer); count !== null; count = await file.read(buffer)) {
         const piece = buffer.subarray(0, count);
         sizeBytes += count;
@@ -343,10 +343,10 @@ export class BinarySlots implements Slots {
       );
     }
     if (blake2b === undefined) return undefined;
-    const signature = this.#files.signatureOf(digest);
-    const entry = await this.#files.file(digest, signature);
+    const signature = this.#files.signaturePath(digest);
+    const entry = await this.#files.checkFile(digest, signature);
     if (entry.kind === "refused" && entry.refusal.name !== "slot_unknown") return entry.refusal;
-    if (entry.kind === "there" && entry.info.size > MOST_SIGNATURE_BYTES) {
+    if (entry.kind === "there" && entry.info.size > MAX_SIGNATURE_BYTES) {
       return refusal("signature_invalid", `${signature} has ${entry.info.size} bytes: expected a minisign signature`);
     }
     const text = entry.kind === "there" ? await readText(signature) : undefined;

@@ -13,50 +13,50 @@ import { type MinisignKey, parseSignature, verifySignature } from "../../base/mi
 import { errnoOf, reason } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
-export interface UploadRules {
+export interface UploadPolicy {
   readonly maxBytes: number;
   /** Trusted public keys. If the list is not empty, a binary must be signed by one of them. */
   readonly keys: readonly MinisignKey[];
 }
 
-export type Received =
+export type UploadResult =
   | { readonly kind: "received"; readonly directory: string; readonly digest: string; readonly signed: boolean }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
 /** Name prefix of an upload's temporary directory, until the binary is moved into the store. */
-export const incomingPrefix = ".incoming-";
+export const INCOMING_PREFIX = ".incoming-";
 /** Size limit for a minisign signature file. */
-export const MOST_SIGNATURE_BYTES = 4_096;
+export const MAX_SIGNATURE_BYTES = 4_096;
 /** Disk space that an upload must leave free for the symlinks, trial.json and other tools that write to the store. */
 const SPARE_BYTES = 1_048_576;
 
 /**
  * Writes an upload to a new temporary directory under `root` and verifies it. A refused upload leaves no files behind.
  */
-export async function receive(root: string, upload: Upload, rules: UploadRules): Promise<Received> {
-  const directory = join(root, `${incomingPrefix}${crypto.randomUUID()}`);
+export async function receiveUpload(root: string, upload: Upload, rules: UploadPolicy): Promise<UploadResult> {
+  const directory = join(root, `${INCOMING_PREFIX}${crypto.randomUUID()}`);
   try {
-    const early = signatureTooLarge(upload.signature) ??
+    const early = checkSignatureSize(upload.signature) ??
       (upload.sizeBytes === undefined
         ? undefined
-        : tooLarge(upload.sizeBytes, rules) ?? await noRoom(root, upload.sizeBytes));
-    if (early !== undefined) return refused(early);
+        : checkBinarySize(upload.sizeBytes, rules) ?? await checkFreeSpace(root, upload.sizeBytes));
+    if (early !== undefined) return refusedResult(early);
     await Deno.mkdir(directory, { mode: 0o700 });
-    const taken = await take(directory, upload, rules);
-    if (taken.kind === "refused") await discard(directory);
+    const taken = await writeAndVerify(directory, upload, rules);
+    if (taken.kind === "refused") await removeDirectory(directory);
     return taken;
   } catch (error) {
-    await discard(directory);
-    return refused(writeRefusal(directory, error));
+    await removeDirectory(directory);
+    return refusedResult(writeErrorToRefusal(directory, error));
   }
 }
 
 /** Removes a directory recursively and ignores errors. */
-export async function discard(directory: string): Promise<undefined> {
+export async function removeDirectory(directory: string): Promise<undefined> {
   await Deno.remove(directory, { recursive: true }).catch(() => {});
 }
 
-async function take(directory: string, upload: Upload, rules: UploadRules): Promise<Received> {
+async function writeAndVerify(directory: string, upload: Upload, rules: UploadPolicy): Promise<UploadResult> {
   const path = join(directory, "envoy");
   const sha256 = createHash("sha256");
   const blake2b = createHash("blake2b512");
@@ -67,13 +67,13 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
     for (;;) {
       const next = await pieces.next().catch((error) => ({ broken: reason(error) }));
       if ("broken" in next) {
-        return refused(refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`));
+        return refusedResult(refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`));
       }
       if (next.done) break;
       const piece: Uint8Array = next.value;
       bytes += piece.length;
-      const over = tooLarge(bytes, rules);
-      if (over !== undefined) return refused(over);
+      const over = checkBinarySize(bytes, rules);
+      if (over !== undefined) return refusedResult(over);
       if (upload.sizeBytes !== undefined && bytes > upload.sizeBytes) break;
       sha256.update(piece);
       blake2b.update(piece);
@@ -81,25 +81,25 @@ async function take(directory: string, upload: Upload, rules: UploadRules): Prom
     }
     if (upload.sizeBytes !== undefined && bytes !== upload.sizeBytes) {
       const got = bytes > upload.sizeBytes ? "more" : String(bytes);
-      return refused(
+      return refusedResult(
         refusal("size_differs", `cannot receive the binary: got ${got} bytes, expected ${upload.sizeBytes}`),
       );
     }
-    if (bytes === 0) return refused(refusal("size_differs", "cannot receive the binary: it is empty"));
+    if (bytes === 0) return refusedResult(refusal("size_differs", "cannot receive the binary: it is empty"));
     await file.sync();
   }
   const digest = sha256.digest("hex");
   if (upload.sha256 !== undefined && digest !== upload.sha256) {
     const detail = `cannot receive the binary: its sha256 is ${digest}, expected ${upload.sha256}`;
-    return refused(refusal("digest_differs", detail));
+    return refusedResult(refusal("digest_differs", detail));
   }
-  const wrong = await checkSignature(upload.signature, rules.keys, {
+  const signatureRefusal = await checkSignature(upload.signature, rules.keys, {
     blake2b512: blake2b.digest(),
     sizeBytes: bytes,
     readAll: () => Deno.readFile(path),
   }, "the pushed binary");
-  if (wrong !== undefined) return refused(wrong);
-  if (upload.signature !== undefined) await writeWhole(join(directory, "envoy.minisig"), upload.signature);
+  if (signatureRefusal !== undefined) return refusedResult(signatureRefusal);
+  if (upload.signature !== undefined) await writeNewTextFile(join(directory, "envoy.minisig"), upload.signature);
   // Make the file executable only now that it is verified. The preflight runs it next.
   await Deno.chmod(path, 0o755);
   await syncDirectory(directory);
@@ -116,18 +116,18 @@ export async function checkSignature(
   text: string | undefined,
   keys: readonly MinisignKey[],
   signed: Parameters<typeof verifySignature>[2],
-  what: string,
+  subject: string,
 ): Promise<Refusal | undefined> {
   if (keys.length === 0) return undefined;
   if (text === undefined) {
     const ids = keys.map(({ id }) => id).join(", ");
-    return refusal("signature_missing", `${what} has no signature, but binary_public_keys requires one by ${ids}`);
+    return refusal("signature_missing", `${subject} has no signature, but binary_public_keys requires one by ${ids}`);
   }
   const signature = parseSignature(text);
-  const why = signature === undefined
+  const problem = signature === undefined
     ? "is not a minisign signature"
     : await verifySignature(signature, keys, signed).catch((error) => reason(error));
-  return why === undefined ? undefined : refusal("signature_invalid", `the signature of ${what} ${why}`);
+  return problem === undefined ? undefined : refusal("signature_invalid", `the signature of ${subject} ${problem}`);
 }
 
 /**
@@ -135,7 +135,7 @@ export async function checkSignature(
  *
  * @throws {Error} If the file already exists or cannot be written.
  */
-export async function writeWhole(path: string, text: string): Promise<void> {
+export async function writeNewTextFile(path: string, text: string): Promise<void> {
   using file = await Deno.open(path, { write: true, createNew: true, mode: 0o600 });
   const bytes = new TextEncoder().encode(text);
   for (let sent = 0; sent < bytes.length;) sent += await file.write(bytes.subarray(sent));
@@ -143,7 +143,7 @@ export async function writeWhole(path: string, text: string): Promise<void> {
   await Deno.chmod(path, 0o644);
 }
 
-function tooLarge(bytes: number, { maxBytes }: UploadRules): Refusal | undefined {
+function checkBinarySize(bytes: number, { maxBytes }: UploadPolicy): Refusal | undefined {
   if (bytes <= maxBytes) return undefined;
   return refusal("binary_too_large", `the binary has ${bytes} bytes or more, the limit is ${maxBytes}`);
 }
@@ -151,14 +151,14 @@ function tooLarge(bytes: number, { maxBytes }: UploadRules): Refusal | undefined
 /**
  * Refuses an oversized signature at upload time. Otherwise it would be stored and then fail every later verification.
  */
-function signatureTooLarge(text = ""): Refusal | undefined {
+function checkSignatureSize(text = ""): Refusal | undefined {
   const { length } = new TextEncoder().encode(text);
-  if (length <= MOST_SIGNATURE_BYTES) return undefined;
-  const expected = `expected a minisign signature of at most ${MOST_SIGNATURE_BYTES}`;
+  if (length <= MAX_SIGNATURE_BYTES) return undefined;
+  const expected = `expected a minisign signature of at most ${MAX_SIGNATURE_BYTES}`;
   return refusal("signature_invalid", `the signature of the pushed binary has ${length} bytes: ${expected}`);
 }
 
-async function noRoom(root: string, bytes: number): Promise<Refusal | undefined> {
+async function checkFreeSpace(root: string, bytes: number): Promise<Refusal | undefined> {
   const free = await statfs(root).then(({ bavail, bsize }) => Number(bavail) * Number(bsize), () => undefined);
   if (free === undefined || free >= bytes + SPARE_BYTES) return undefined;
   return refusal("disk_full", `the binary has ${bytes} bytes, but ${root} has only ${free} free`);
@@ -168,12 +168,12 @@ async function noRoom(root: string, bytes: number): Promise<Refusal | undefined>
  * Converts a write error into a refusal. A full disk is detected by errno (ENOSPC, EDQUOT, EFBIG), because error texts
  * vary by locale and runtime.
  */
-export function writeRefusal(path: string, error: unknown): Refusal {
+export function writeErrorToRefusal(path: string, error: unknown): Refusal {
   const errno = errnoOf(error);
   const isFull = errno === 28 || errno === 122 || errno === 27;
   return refusal(isFull ? "disk_full" : "slots_unwritable", `cannot write ${path}: ${reason(error)}`);
 }
 
-function refused(why: Refusal): Received {
+function refusedResult(why: Refusal): UploadResult {
   return { kind: "refused", refusal: why };
 }

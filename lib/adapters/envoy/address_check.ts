@@ -9,7 +9,7 @@ import { dirname } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { isMissing } from "../../base/errors.ts";
 import { hostPort } from "../../base/address.ts";
-import { addsRights } from "../system/file_rights.ts";
+import { grantsPrivileges } from "../system/file_rights.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
 import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";
@@ -77,7 +77,7 @@ function probeInetAddress(socket: InetSocket, executable: string | undefined): B
   const answer = attemptBind(socket);
   if (answer.kind !== "refused") return undefined;
   if (answer.errno === EADDRINUSE) return { kind: "in_use" };
-  if (answer.errno === EACCES && executable !== undefined && addsRights(executable) === false) {
+  if (answer.errno === EACCES && executable !== undefined && grantsPrivileges(executable) === false) {
     return { kind: "forbidden", cause: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
   }
   if (answer.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
@@ -119,7 +119,7 @@ async function confirmBindConflict(
   if (obstacle.kind === "impossible") {
     return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }
-  const existing = await bound.at(socket);
+  const existing = await bound.findConflicts(socket);
   if (obstacle.kind === "forbidden" && existing.length === 0) {
     return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }

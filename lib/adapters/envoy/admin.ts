@@ -9,8 +9,8 @@ import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
 import { addressText } from "../../base/address.ts";
-import { AdminHolder } from "../sockets/admin_holder.ts";
-import { stalledOutput } from "../processes/stalled_output.ts";
+import { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { addFetchDeadlines, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";
 import { findListenerError, LISTENER_ERROR_DETAILS_URL, LISTENER_ERRORS_URL } from "../xds/listener_errors.ts";
@@ -36,7 +36,7 @@ export interface EnvoyAdminOptions {
   readonly busyTimeoutMs?: number;
   /** The response size limit; default 8 MiB. For comparison, /server_info of Envoy 1.40.0 is 125 kB. */
   readonly maxBytes?: number;
-  readonly holder?: AdminHolder;
+  readonly holder?: AdminSocketVerifier;
   /**
    * The pids of all known Envoys on this base id. They share a log lock, so one that is blocked on its output can block
    * all.
@@ -52,7 +52,7 @@ export class EnvoyAdmin implements Admin {
   readonly #timeoutMs: number;
   readonly #busyTimeoutMs: number;
   readonly #maxBytes: number;
-  readonly #holder: AdminHolder;
+  readonly #holder: AdminSocketVerifier;
   readonly #pids: () => Iterable<number>;
   #listenerError: { readonly key: string; readonly why: string | undefined } | undefined;
   #stall: { readonly atMs: number; readonly found: string | undefined } | undefined;
@@ -61,7 +61,7 @@ export class EnvoyAdmin implements Admin {
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#busyTimeoutMs = options.busyTimeoutMs ?? 60_000;
     this.#maxBytes = options.maxBytes ?? 8_388_608;
-    this.#holder = options.holder ?? new AdminHolder();
+    this.#holder = options.holder ?? new AdminSocketVerifier();
     this.#pids = options.pids ?? (() => []);
   }
 
@@ -181,7 +181,7 @@ export class EnvoyAdmin implements Admin {
     const now = performance.now();
     if (this.#stall === undefined || now - this.#stall.atMs >= BLOCKED_OUTPUT_CACHE_MS) {
       const pids = [...(pid === undefined ? [] : [pid]), ...this.#pids()];
-      this.#stall = { atMs: now, found: stalledOutput(pids, this.#stall?.found) };
+      this.#stall = { atMs: now, found: detectStalledOutput(pids, this.#stall?.found) };
     }
     return this.#stall.found;
   }
@@ -207,7 +207,7 @@ export class EnvoyAdmin implements Admin {
     target: string,
   ): Promise<AdminResult> {
     const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
-      const holder = await this.#holder.look(admin, pid);
+      const holder = await this.#holder.checkOwner(admin, pid);
       if (holder.kind !== "other") return undefined;
       return { kind: "none", why: "refused", detail: `${method} ${target} of ${addressText(admin)}: ${holder.detail}` };
     };

@@ -7,10 +7,10 @@
 import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import { type Ran, type Run, runBounded } from "../processes/bounded_run.ts";
+import { type RunResult, type RunOptions, runWithTimeout } from "../processes/bounded_run.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/envoy_error.ts";
-import { execRefusal } from "../processes/child_process.ts";
+import { execErrorToRefusal } from "../processes/child_process.ts";
 
 const SIGKILL_EXIT_CODE = 137;
 
@@ -94,7 +94,7 @@ export class EnvoyChecks {
     const call = `run ${path} --hot-restart-version`;
     switch (result.kind) {
       case "failed":
-        return refuse(execRefusal(path, result.error), false);
+        return refuse(execErrorToRefusal(path, result.error), false);
       case "timeout":
         return refuse(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`), false);
       case "aborted":
@@ -125,10 +125,10 @@ export class EnvoyChecks {
   ): Promise<CacheableResult<Refusal | undefined>> {
     const timeoutMs = this.options.validateTimeoutMs ?? 30_000;
     const args = buildValidateArgs(flags, plan.bootstrapPath);
-    const result = await this.#runs.run(() => runBounded(plan.binaryPath, args, { timeoutMs, signal }));
+    const result = await this.#runs.run(() => runWithTimeout(plan.binaryPath, args, { timeoutMs, signal }));
     switch (result.kind) {
       case "failed":
-        return { value: execRefusal(plan.binaryPath, result.error), final: false };
+        return { value: execErrorToRefusal(plan.binaryPath, result.error), final: false };
       case "timeout":
         return {
           value: refusal("binary_hangs", `run ${plan.binaryPath} --mode validate: did not exit within ${timeoutMs} ms`),
@@ -168,9 +168,9 @@ export class EnvoyChecks {
 /**
  * Runs a program, retrying until the timeout while exec fails with ETXTBSY (another process is still writing the file).
  */
-async function runRetryingWhileBusy(path: string, args: readonly string[], run: Run): Promise<Ran> {
+async function runRetryingWhileBusy(path: string, args: readonly string[], run: RunOptions): Promise<RunResult> {
   for (const started = performance.now();;) {
-    const result = await runBounded(path, args, run);
+    const result = await runWithTimeout(path, args, run);
     const isBusy = result.kind === "failed" && /os error 26\b/.test(String(result.error));
     if (!isBusy || performance.now() - started >= run.timeoutMs) return result;
     await new Promise((resolve) => setTimeout(resolve, 50));

@@ -10,7 +10,7 @@ import type { ConnectionCount } from "../../observe/observed.ts";
 import type { AskedEnvoy } from "../../runtime/service/ports.ts";
 import type { IdlePredecessorDetector } from "../metrics/idle_predecessor.ts";
 import type { StaleConnectionCounter } from "../metrics/stale_count.ts";
-import { countAccepted, readListening } from "../sockets/listening_sockets.ts";
+import { countAcceptedConnections, readListenerPresence } from "../sockets/listening_sockets.ts";
 import { buildGaugesUrl, type EnvoyAdmin, parseStats, sumConnections } from "./admin.ts";
 
 /**
@@ -57,9 +57,9 @@ export async function readPredecessorConnections(
   witness: IdlePredecessorDetector,
   stale: StaleConnectionCounter,
 ): Promise<RemainingConnections | undefined> {
-  const listening = hasStoppedListening ? { admin: false, traffic: false } : await readListening(pid, admin);
+  const listening = hasStoppedListening ? { admin: false, traffic: false } : await readListenerPresence(pid, admin);
   const last = await readLastStatsFlush(envoy, successor, await stale.getStaleCount((epoch) => epoch.pid === pid));
-  const sockets = last?.connections === 0 ? await countAccepted(pid, admin) : last?.connections;
+  const sockets = last?.connections === 0 ? await countAcceptedConnections(pid, admin) : last?.connections;
   if (listening === undefined || last === undefined || sockets === undefined) return undefined;
   const listens = listening.admin || listening.traffic;
   const isIdle = !listens && sockets === 0 && await witness.isIdle(pid);

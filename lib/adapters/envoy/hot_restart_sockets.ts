@@ -5,11 +5,11 @@
  * an owner and a mode (ADR 20). @module
  */
 
-import { boundFiles } from "../system/unix_names.ts";
+import { filterBoundSocketFiles } from "../system/unix_names.ts";
 
 type Role = "parent" | "child";
 
-import { descriptorLink } from "../processes/descriptor_link.ts";
+import { readDescriptorLink } from "../processes/descriptor_link.ts";
 
 /** A unix socket that a running Envoy has bound for the hot restart protocol. */
 export interface HotRestartSocket {
@@ -99,7 +99,7 @@ function findSocketFiles(procNetUnix: string, baseId: number, path: string): Hot
   const all = SOCKET_INDEXES.flatMap((slot) =>
     (["child", "parent"] as const).map((role) => ({ role, slot, file: getSocketFilePath(path, baseId, role, slot) }))
   );
-  const bound = boundFiles(all.map(({ file }) => file));
+  const bound = filterBoundSocketFiles(all.map(({ file }) => file));
   const lines = bound.length === 0 ? [] : procNetUnix.split("\n");
   return all.filter(({ file }) => bound.includes(file)).map(({ role, slot, file }) => {
     const line = lines.find((one) => one.endsWith(` ${file}`));
@@ -143,7 +143,7 @@ async function findOpenSockets(fdDir: string, wanted: ReadonlySet<string>): Prom
   try {
     let count = 0;
     for (const { name } of Deno.readDirSync(fdDir)) {
-      const target = descriptorLink(`${fdDir}/${name}`);
+      const target = readDescriptorLink(`${fdDir}/${name}`);
       if (wanted.has(target)) held.push(target);
       // Stop early: Envoy opens these sockets at startup, so they come before its many connections.
       if (held.length === wanted.size) break;

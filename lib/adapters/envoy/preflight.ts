@@ -13,7 +13,7 @@ import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EnvoyChecks } from "./checks.ts";
-import { headerProblem } from "../processes/child_process.ts";
+import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "./snapshots.ts";
 import { addressText } from "../../base/address.ts";
@@ -77,7 +77,7 @@ export class EnvoyPreflight implements Preflight {
     const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
     if (executable.kind === "refused") return toRefusedOutcome(executable.refusal);
     const envoyPath = executable.path;
-    const [bootstrap, binary] = await Promise.all([kept ?? readContent(bootstrapPath), binaries.look(envoyPath)]);
+    const [bootstrap, binary] = await Promise.all([kept ?? readContent(bootstrapPath), binaries.inspect(envoyPath)]);
     if (bootstrap.kind === "unusable") {
       const names = {
         missing: "bootstrap_missing",
@@ -96,7 +96,7 @@ export class EnvoyPreflight implements Preflight {
     }
     const looked = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
     const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, looked });
-    const foreign = headerProblem(envoyPath);
+    const foreign = checkBinaryHeader(envoyPath);
     if (foreign !== undefined) return refuse(foreign);
     const read = this.#readBootstrap(bootstrap);
     if (read.kind === "no") return refuse(read.refusal);

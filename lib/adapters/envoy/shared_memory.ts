@@ -12,9 +12,9 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RepairOutcome, Vitals } from "../../core/model/event.ts";
 import type { Segment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
-import { type Descriptor, descriptorTo, isUnchanged } from "../processes/descriptor_link.ts";
-import { findListening } from "../sockets/listening_sockets.ts";
-import { deadState, readProcStatSync } from "../processes/proc_stat.ts";
+import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
+import { findListenerDescriptors } from "../sockets/listening_sockets.ts";
+import { describeHaltedState, readProcStatSync } from "../processes/proc_stat.ts";
 import { errnoOf, reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 
@@ -156,19 +156,19 @@ export class SharedMemory implements Segment {
   async vitals(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
     const process = readProcStatSync(pid, this.#procDir);
     if (process === undefined) return { alive: false, detail: `process ${pid} is gone` };
-    const dead = deadState(process.state);
+    const dead = describeHaltedState(process.state);
     if (dead !== undefined) return { alive: false, detail: `process ${pid} is ${dead}` };
     const name = `parent socket of epoch ${epoch}`;
     const identity = `${pid} ${process.startTicks}`;
     try {
-      if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isUnchanged)) {
+      if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isDescriptorUnchanged)) {
         return this.#lastHealthy.vitals;
       }
       const parent = (await this.listSockets()).find(({ role, udp, slot }) =>
         role === "parent" && !udp && slot === epoch % 3
       );
       const hasParentSocket = parent !== undefined;
-      const by = admin && await findListening(pid, admin, this.#procDir);
+      const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
       const listens = by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
       const hasNoListener = listens !== undefined && !listens.admin && !listens.traffic;
       const vitals: Vitals = {
@@ -180,7 +180,7 @@ export class SharedMemory implements Segment {
       };
       this.#lastHealthy = undefined;
       if (parent !== undefined && by?.admin !== undefined && by.traffic !== undefined) {
-        const own = descriptorTo(`${this.#procDir}/${pid}/fd`, `socket:[${parent.inode}]`);
+        const own = findDescriptor(`${this.#procDir}/${pid}/fd`, `socket:[${parent.inode}]`);
         if (own !== undefined) this.#lastHealthy = { process: identity, by: [own, by.admin, by.traffic], vitals };
       }
       return vitals;

@@ -2,7 +2,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { SocketKind } from "../../runtime/service/ports.ts";
 import { isMissing } from "../../base/errors.ts";
 import { EADDRINUSE } from "../system/libc.ts";
-import { boundFiles, startWithName } from "../system/unix_names.ts";
+import { filterBoundSocketFiles, spawnWithReservedSocketName } from "../system/unix_names.ts";
 import {
   findSocketOwnerPids,
   getAbstractSocketName,
@@ -60,7 +60,7 @@ export class SocketNames {
   #detectSocketPath(role: "parent" | "child", epoch: number): string | undefined {
     const { baseId, isShared, procDir = "/proc" } = this.options;
     if (!isShared) return this.#getConfiguredPath();
-    if (boundFiles([getSocketFilePath(this.#path, baseId, role, epoch)]).length > 0) return this.#path;
+    if (filterBoundSocketFiles([getSocketFilePath(this.#path, baseId, role, epoch)]).length > 0) return this.#path;
     const isAbstract = parseHotRestartSockets(Deno.readTextFileSync(`${procDir}/net/unix`), baseId)
       .some((one) => one.role === role && !one.udp && one.slot === epoch % 3);
     return isAbstract ? undefined : this.#getConfiguredPath();
@@ -82,14 +82,14 @@ export class SocketNames {
     if (path === undefined) return { started: start() };
     const { baseId } = this.options;
     const name = getAbstractSocketName(baseId, "child", epoch);
-    const outcome = startWithName(name, start);
+    const outcome = spawnWithReservedSocketName(name, start);
     if ("started" in outcome) return outcome;
     if (outcome.errno !== EADDRINUSE) {
       return { refusal: refusal("spawn_failed", `bind the abstract socket ${name}: errno ${outcome.errno}`) };
     }
     // Any local user can bind the abstract name. That must not block a hot restart, so continue if no Envoy has bound
     // the socket file.
-    if (epoch > 0 && boundFiles([getSocketFilePath(this.#path, baseId, "child", epoch)]).length === 0) {
+    if (epoch > 0 && filterBoundSocketFiles([getSocketFilePath(this.#path, baseId, "child", epoch)]).length === 0) {
       return { started: start() };
     }
     const detail = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;

@@ -6,16 +6,16 @@
 
 import { createHash } from "node:crypto";
 import { sha256, statKey } from "../../base/content.ts";
-import { ELF_HEADER_BYTES, elfSize } from "../binary_store/elf.ts";
+import { ELF_HEADER_BYTES, minimumElfSize } from "../binary_store/elf.ts";
 import { isMissing, reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-export type Look =
+export type BinaryInspection =
   | { readonly kind: "usable"; readonly digest: string }
   | { readonly kind: "unusable"; readonly why: "missing" | "not_executable" | "unreadable"; readonly problem: string };
 
 /** One distinct binary content, with the stats of all files that were found to contain it. */
-interface Known {
+interface KnownBinary {
   readonly digest: string;
   readonly size: number;
   readonly stats: Set<string>;
@@ -37,7 +37,7 @@ const hashes = new Map<string, Promise<string>>();
  * The mtime of a file modified this recently is not trusted: a second write in the same kernel tick (up to 10 ms) would
  * not change it.
  */
-const RACY_MS = 100;
+const RECENT_WRITE_MS = 100;
 
 /**
  * Assigns each Envoy binary a digest that is equal for equal content, for the lifetime of this process. Hashing takes
@@ -45,10 +45,10 @@ const RACY_MS = 100;
  * hashed later, or when another file of the same size appears.
  */
 export class BinaryDigests {
-  readonly #known: Known[] = [];
+  readonly #known: KnownBinary[] = [];
   readonly #queue = new TaskQueue();
   /** Number of files hashed so far. */
-  hashed = 0;
+  hashedCount = 0;
 
   constructor(private readonly wallMs: () => number = Date.now) {}
 
@@ -56,14 +56,14 @@ export class BinaryDigests {
    * Checks that `path` is a complete executable and returns its digest. Calls are serialized, so no content is hashed
    * twice.
    */
-  look(path: string): Promise<Look> {
-    return this.#queue.run(() => this.#lookNow(path));
+  inspect(path: string): Promise<BinaryInspection> {
+    return this.#queue.run(() => this.#inspectNow(path));
   }
 
   /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
-  isStill(path: string, digest: string): boolean {
+  hasDigest(path: string, digest: string): boolean {
     try {
-      return this.#byStat(statKey(Deno.statSync(path)))?.digest === digest;
+      return this.#findByStat(statKey(Deno.statSync(path)))?.digest === digest;
     } catch {
       return false;
     }
@@ -74,21 +74,21 @@ export class BinaryDigests {
    * overwriting such a binary in place looks like a `touch`, but the kernel refuses that write (ETXTBSY) while an Envoy
    * runs the binary.
    */
-  settle(): Promise<void> {
+  hashPending(): Promise<void> {
     return this.#queue.run(() => this.#hashAllHeld());
   }
 
   /** Returns the SHA-256 of the binary with this digest, or the digest itself if the binary has not been hashed yet. */
-  sha256Of(digest: string): string {
+  resolveSha256(digest: string): string {
     return this.#known.find((content) => content.digest === digest)?.sha256 ?? digest;
   }
 
   close(): void {
-    for (const content of this.#known) release(content);
+    for (const content of this.#known) closeHeldFile(content);
   }
 
-  async #lookNow(path: string): Promise<Look> {
-    const unusable = (why: "missing" | "not_executable" | "unreadable", text: string): Look => {
+  async #inspectNow(path: string): Promise<BinaryInspection> {
+    const unusable = (why: "missing" | "not_executable" | "unreadable", text: string): BinaryInspection => {
       return { kind: "unusable", why, problem: `cannot use ${path} as Envoy's binary: ${text}` };
     };
     let file: Deno.FsFile | undefined;
@@ -100,17 +100,17 @@ export class BinaryDigests {
       if ((mode & 0o111) === 0) {
         return unusable("not_executable", `is not executable (mode 0${(mode & 0o7777).toString(8)})`);
       }
-      const seen = this.#byStat(statKey(info));
+      const seen = this.#findByStat(statKey(info));
       if (seen !== undefined) return { kind: "usable", digest: seen.digest };
       file = await Deno.open(path);
       const opened = await file.stat();
       const header = new Uint8Array(ELF_HEADER_BYTES);
-      const whole = elfSize(header.subarray(0, await file.read(header) ?? 0));
+      const minimumSize = minimumElfSize(header.subarray(0, await file.read(header) ?? 0));
       if (opened.size === 0) return unusable("not_executable", "is empty");
-      if (opened.size < whole) {
-        return unusable("not_executable", `is truncated: ${opened.size} of at least ${whole} bytes`);
+      if (opened.size < minimumSize) {
+        return unusable("not_executable", `is truncated: ${opened.size} of at least ${minimumSize} bytes`);
       }
-      const content = await this.#contentOf(file, opened);
+      const content = await this.#identifyContent(file, opened);
       if (content.held === file) file = undefined;
       return { kind: "usable", digest: content.digest };
     } catch (error) {
@@ -120,14 +120,14 @@ export class BinaryDigests {
     }
   }
 
-  async #contentOf(file: Deno.FsFile, info: Deno.FileInfo): Promise<Known> {
+  async #identifyContent(file: Deno.FsFile, info: Deno.FileInfo): Promise<KnownBinary> {
     const stat = statKey(info);
-    const isRacy = this.#isRacy(info);
+    const isRacy = this.#isRecentlyModified(info);
     const stats = new Set(isRacy ? [] : [stat]);
     if (!isRacy && !this.#known.some(({ size }) => size === info.size)) {
       return await this.#remember({ digest: `stat:${sha256(stat).slice(0, 16)}`, size: info.size, stats, held: file });
     }
-    const digest = await this.#hash(file);
+    const digest = await this.#hashCached(file);
     for (const other of this.#known) {
       if (other.size !== info.size) continue;
       other.sha256 ??= await this.#hashHeld(other);
@@ -142,14 +142,14 @@ export class BinaryDigests {
    * Adds a binary to the cache. Older ones are hashed and closed first, because an open descriptor keeps a replaced
    * binary's disk space in use.
    */
-  async #remember(content: Known): Promise<Known> {
+  async #remember(content: KnownBinary): Promise<KnownBinary> {
     await this.#hashAllHeld();
     this.#known.push(content);
-    for (const oldest of this.#known.splice(0, this.#known.length - MAX_KNOWN)) release(oldest);
+    for (const oldest of this.#known.splice(0, this.#known.length - MAX_KNOWN)) closeHeldFile(oldest);
     return content;
   }
 
-  #byStat(stat: string): Known | undefined {
+  #findByStat(stat: string): KnownBinary | undefined {
     return this.#known.find(({ stats }) => stats.has(stat));
   }
 
@@ -161,36 +161,36 @@ export class BinaryDigests {
    * Hashes and closes a binary that is held open. If it cannot be read, returns its stat-based digest, which matches no
    * other binary.
    */
-  async #hashHeld(content: Known): Promise<string> {
+  async #hashHeld(content: KnownBinary): Promise<string> {
     if (content.held === undefined) return content.digest;
     try {
-      return await this.#hash(content.held);
+      return await this.#hashCached(content.held);
     } catch {
       return content.digest;
     } finally {
-      release(content);
+      closeHeldFile(content);
     }
   }
 
-  async #hash(file: Deno.FsFile): Promise<string> {
-    this.hashed++;
+  async #hashCached(file: Deno.FsFile): Promise<string> {
+    this.hashedCount++;
     const info = await file.stat();
     const stat = statKey(info);
     const known = hashes.get(stat);
     if (known !== undefined) return await known;
-    const hash = this.#hashNow(file);
-    if (this.#isRacy(info)) return await hash;
+    const hash = this.#computeSha256(file);
+    if (this.#isRecentlyModified(info)) return await hash;
     hashes.set(stat, hash);
     hash.catch(() => hashes.delete(stat));
     if (hashes.size > MAX_KNOWN) hashes.delete(hashes.keys().next().value!);
     return await hash;
   }
 
-  #isRacy({ mtime }: Deno.FileInfo): boolean {
-    return mtime === null || Math.abs(this.wallMs() - mtime.getTime()) < RACY_MS;
+  #isRecentlyModified({ mtime }: Deno.FileInfo): boolean {
+    return mtime === null || Math.abs(this.wallMs() - mtime.getTime()) < RECENT_WRITE_MS;
   }
 
-  async #hashNow(file: Deno.FsFile): Promise<string> {
+  async #computeSha256(file: Deno.FsFile): Promise<string> {
     await file.seek(0, Deno.SeekMode.Start);
     const hash = createHash("sha256");
     // Hash in small chunks, so that signals and timers are delayed by less than a millisecond.
@@ -202,7 +202,7 @@ export class BinaryDigests {
   }
 }
 
-function release(content: Known): void {
+function closeHeldFile(content: KnownBinary): void {
   content.held?.close();
   delete content.held;
 }

@@ -8,41 +8,41 @@ import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
 import { readContent, statKey } from "../../base/content.ts";
 import type { BinaryDigests } from "./binary_digests.ts";
-import { type Change, hearNow, hearOf } from "../system/directory_news.ts";
+import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/directory_news.ts";
 import { isMountPoint } from "../system/mounts.ts";
-import { sameDirectories, type WatchPoints, watchPoints } from "./watch_points.ts";
+import { hasSameDirectories, type WatchPoints, findWatchPoints } from "./watch_points.ts";
 import { reason } from "../../base/errors.ts";
 
 /** Strategy for reading one kind of watched file: a small configuration file or a large binary. */
-interface Subject {
-  look(path: string): Promise<Content>;
+interface ReadStrategy {
+  read(path: string): Promise<Content>;
   /** If true, the file is read after every inotify event. If false, it is read only when its stat has changed. */
   readonly readAtEvents: boolean;
   /** If true, writing the file may take seconds, so it is read only after its stat has stopped changing. */
-  readonly settles: boolean;
+  readonly waitsForStableStat: boolean;
   /** Runs deferred work. Called when a poll finds the file unchanged. */
-  idle?(): Promise<void>;
+  onIdle?(): Promise<void>;
 }
 
 /** Small files are read after every event, because two writes in the same kernel tick can leave the stat unchanged. */
-const smallFile: Subject = {
+const smallFileStrategy: ReadStrategy = {
   readAtEvents: true,
-  settles: false,
-  async look(path) {
+  waitsForStableStat: false,
+  async read(path) {
     const read = await readContent(path);
     return read.kind === "read" ? { kind: "usable", digest: read.digest } : { kind: "unusable", problem: read.problem };
   },
 };
 
-function largeFile(binaries: BinaryDigests): Subject {
+function createBinaryStrategy(binaries: BinaryDigests): ReadStrategy {
   return {
     readAtEvents: false,
-    settles: true,
-    async look(path) {
-      const look = await binaries.look(path);
+    waitsForStableStat: true,
+    async read(path) {
+      const look = await binaries.inspect(path);
       return look.kind === "usable" ? look : { kind: "unusable", problem: look.problem };
     },
-    idle: () => binaries.settle(),
+    onIdle: () => binaries.hashPending(),
   };
 }
 
@@ -60,7 +60,7 @@ export interface ContentWatchOptions {
    */
   readonly pollMs?: number;
   readonly settleMs?: number;
-  readonly hearOf?: typeof hearOf;
+  readonly watchDirectories?: typeof watchDirectories;
 }
 
 type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "fallback">>;
@@ -69,36 +69,36 @@ type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "fallback">
  * Receives a watched file's new content. `lastChange` is the latest inotify event for the path since the previous call,
  * if any.
  */
-export type Report = (content: Content, last?: Change) => void;
+export type ContentListener = (content: Content, lastChange?: FileChange) => void;
 
 /** Watches files. Each watch reports the file's digest once at the start and again whenever the content changes. */
 export class ContentWatch implements WatchedContent {
-  readonly #subject: Subject;
+  readonly #strategy: ReadStrategy;
   readonly #settings: WatchSettings;
 
   constructor(private readonly given: ContentWatchOptions = {}) {
     const options = given;
-    this.#subject = options.binaries === undefined ? smallFile : largeFile(options.binaries);
+    this.#strategy = options.binaries === undefined ? smallFileStrategy : createBinaryStrategy(options.binaries);
     this.#settings = {
       pollMs: options.pollMs ?? FILE_POLL_MS,
       settleMs: options.settleMs ?? 200,
-      hearOf: options.hearOf ?? hearOf,
+      watchDirectories: options.watchDirectories ?? watchDirectories,
     };
   }
 
   watch(
     path: string,
-    report: Report,
+    report: ContentListener,
     mode: (mode: WatchMode, why: string) => void,
   ): { close(): void } {
     const { fallback } = this.given;
     const paths = fallback === undefined ? [path] as const : [path, fallback] as const;
-    const watch = new OneWatch(paths, this.#subject, this.#settings, report, mode);
+    const watch = new PathWatch(paths, this.#strategy, this.#settings, report, mode);
     return { close: () => watch.close() };
   }
 }
 
-class OneWatch {
+class PathWatch {
   readonly #closing = new AbortController();
   #watcher: { close(): void } | undefined;
   #points: WatchPoints = { directories: new Map(), paths: new Set() };
@@ -106,21 +106,21 @@ class OneWatch {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #running = false;
   /** The reason for another check, queued while the current check is running. */
-  #again: "event" | "poll" | undefined;
+  #queuedCheck: "event" | "poll" | undefined;
   #lastStat = "";
   #reported: Content | undefined;
-  #lastChange: Change | undefined;
+  #lastChange: FileChange | undefined;
   #moves = 0;
 
   constructor(
     private readonly paths: readonly [string, ...string[]],
-    private readonly subject: Subject,
+    private readonly strategy: ReadStrategy,
     private readonly options: WatchSettings,
-    private readonly report: Report,
-    private readonly tellMode: (mode: WatchMode, why: string) => void,
+    private readonly report: ContentListener,
+    private readonly onModeChange: (mode: WatchMode, why: string) => void,
   ) {
-    this.#wake("event");
-    this.#poll();
+    this.#requestCheck("event");
+    this.#schedulePoll();
   }
 
   close(): void {
@@ -133,7 +133,7 @@ class OneWatch {
   /**
    * Returns the first watched path that exists. If none does, returns the last one, which is then reported as missing.
    */
-  #path(): string {
+  #resolvePath(): string {
     return this.paths.find((path) => exists(path)) ?? this.paths.at(-1)!;
   }
 
@@ -141,10 +141,10 @@ class OneWatch {
     return this.#closing.signal.aborted;
   }
 
-  #poll(): void {
+  #schedulePoll(): void {
     this.#timer = setTimeout(() => {
-      this.#wake("poll");
-      this.#poll();
+      this.#requestCheck("poll");
+      this.#schedulePoll();
     }, this.options.pollMs);
   }
 
@@ -152,17 +152,17 @@ class OneWatch {
    * Checks the file, one check at a time. Requests that arrive during a check are merged into one more check, so they
    * do not pile up on a hung file system.
    */
-  async #wake(why: "event" | "poll"): Promise<void> {
+  async #requestCheck(why: "event" | "poll"): Promise<void> {
     if (this.#running) {
-      if (this.#again !== "event") this.#again = why;
+      if (this.#queuedCheck !== "event") this.#queuedCheck = why;
       return;
     }
     this.#running = true;
     try {
-      for (let next: "event" | "poll" | undefined = why; next !== undefined && !this.#closed; next = this.#again) {
-        this.#again = undefined;
-        await this.#follow();
-        await this.#check(next);
+      for (let next: "event" | "poll" | undefined = why; next !== undefined && !this.#closed; next = this.#queuedCheck) {
+        this.#queuedCheck = undefined;
+        await this.#updateWatches();
+        await this.#checkForChange(next);
       }
     } finally {
       this.#running = false;
@@ -170,88 +170,88 @@ class OneWatch {
   }
 
   /** Resolves the path's symlinks again and moves the inotify watches to the directories that it now passes through. */
-  async #follow(): Promise<void> {
-    const points = await this.#walk();
+  async #updateWatches(): Promise<void> {
+    const points = await this.#findWatchPoints();
     if (this.#closed) return;
-    const same = sameDirectories(points, this.#points);
+    const same = hasSameDirectories(points, this.#points);
     this.#points = points;
     if (this.#watcher !== undefined && same) return;
     const old = this.#watcher;
     try {
-      this.#watcher = this.options.hearOf([...points.directories.keys()], (path, change) => {
-        if (this.#closed || (path !== undefined && !this.#concerns(path))) return;
+      this.#watcher = this.options.watchDirectories([...points.directories.keys()], (path, change) => {
+        if (this.#closed || (path !== undefined && !this.#isWatchedPath(path))) return;
         this.#lastChange = change ?? this.#lastChange;
         if (change === "moved") this.#moves++;
-        this.#wake("event");
+        this.#requestCheck("event");
       });
-      const mounted = mountedOf(points.paths);
+      const mounted = findMountedFile(points.paths);
       if (mounted === undefined) this.#setMode("events", [...points.directories.keys()].join(", "));
       else this.#setMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
       // A symlink may have changed between resolving the path and adding the watch, so check again.
-      this.#again = "event";
+      this.#queuedCheck = "event";
     } catch (error) {
       this.#watcher = undefined;
       // kubelet may have removed a ConfigMap's old directory after the path was resolved. In that case, retry.
-      if (!sameDirectories(points, await this.#walk())) this.#again = "event";
+      if (!hasSameDirectories(points, await this.#findWatchPoints())) this.#queuedCheck = "event";
       else this.#setMode("polling", `cannot watch ${[...points.directories.keys()].join(", ")}: ${reason(error)}`);
     }
     old?.close();
   }
 
-  async #walk(): Promise<WatchPoints> {
-    return merged(await Promise.all(this.paths.map(watchPoints)));
+  async #findWatchPoints(): Promise<WatchPoints> {
+    return mergeWatchPoints(await Promise.all(this.paths.map(findWatchPoints)));
   }
 
-  #concerns(path: string): boolean {
+  #isWatchedPath(path: string): boolean {
     return this.#points.paths.has(path) || this.#points.directories.has(path);
   }
 
-  async #check(why: "event" | "poll"): Promise<void> {
-    const stat = await this.#stat();
-    if (stat === this.#lastStat && !(why === "event" && this.subject.readAtEvents)) {
-      if (why === "poll") await this.subject.idle?.();
+  async #checkForChange(why: "event" | "poll"): Promise<void> {
+    const stat = await this.#readStatKey();
+    if (stat === this.#lastStat && !(why === "event" && this.strategy.readAtEvents)) {
+      if (why === "poll") await this.strategy.onIdle?.();
       return;
     }
-    if (this.subject.settles && this.#reported !== undefined && stat !== await this.#statAfterRest()) {
+    if (this.strategy.waitsForStableStat && this.#reported !== undefined && stat !== await this.#readStatKeyAfterDelay()) {
       // The file is still being written.
-      this.#again = "event";
+      this.#queuedCheck = "event";
       return;
     }
     const moves = this.#moves;
-    let content = await this.subject.look(this.#path());
+    let content = await this.strategy.read(this.#resolvePath());
     if (content.kind === "unusable" && this.#reported?.kind === "usable") {
       // Editors truncate or unlink a file before they write it. Report an unusable file only if it stays unusable.
-      await this.#rest();
-      content = await this.subject.look(this.#path());
+      await this.#waitSettleDelay();
+      content = await this.strategy.read(this.#resolvePath());
     }
     if (this.#closed) return;
     // Process pending inotify events, because the file may have been replaced during the read. If so, discard this
     // result: the move event triggers another check.
-    hearNow();
+    flushInotifyEvents();
     if (this.#moves !== moves) return;
     // Store the stat from before the read, so that the next check detects a change made during the read.
     this.#lastStat = stat;
-    if (this.#reported !== undefined && sameContent(content, this.#reported)) return;
+    if (this.#reported !== undefined && isSameContent(content, this.#reported)) return;
     this.#reported = content;
     const last = this.#lastChange;
     this.#lastChange = undefined;
     this.report(content, last);
   }
 
-  async #stat(): Promise<string> {
+  async #readStatKey(): Promise<string> {
     try {
-      return statKey(await Deno.stat(this.#path()));
+      return statKey(await Deno.stat(this.#resolvePath()));
     } catch (error) {
       return reason(error);
     }
   }
 
-  async #statAfterRest(): Promise<string> {
-    await this.#rest();
-    return await this.#stat();
+  async #readStatKeyAfterDelay(): Promise<string> {
+    await this.#waitSettleDelay();
+    return await this.#readStatKey();
   }
 
-  #rest(): Promise<void> {
+  #waitSettleDelay(): Promise<void> {
     return new Promise((resolve) => {
       const { signal } = this.#closing;
       const done = () => {
@@ -267,11 +267,11 @@ class OneWatch {
   #setMode(mode: WatchMode, why: string): void {
     if (this.#mode === mode || this.#closed) return;
     this.#mode = mode;
-    this.tellMode(mode, why);
+    this.onModeChange(mode, why);
   }
 }
 
-function merged(all: readonly WatchPoints[]): WatchPoints {
+function mergeWatchPoints(all: readonly WatchPoints[]): WatchPoints {
   return {
     directories: new Map(all.flatMap(({ directories }) => [...directories])),
     paths: new Set(all.flatMap(({ paths }) => [...paths])),
@@ -282,7 +282,7 @@ function merged(all: readonly WatchPoints[]): WatchPoints {
  * Returns the first path that is itself a mount point. A bind-mounted file (subPath, `docker -v FILE:FILE`) keeps its
  * old content when the file is replaced outside the container.
  */
-function mountedOf(paths: ReadonlySet<string>): string | undefined {
+function findMountedFile(paths: ReadonlySet<string>): string | undefined {
   return [...paths].find((path) => isMountPoint(path));
 }
 
@@ -295,7 +295,7 @@ function exists(path: string): boolean {
   }
 }
 
-function sameContent(one: Content, other: Content): boolean {
+function isSameContent(one: Content, other: Content): boolean {
   if (one.kind === "usable") return other.kind === "usable" && one.digest === other.digest;
   return other.kind === "unusable" && one.problem === other.problem;
 }

@@ -16,27 +16,27 @@ export interface FileLockOptions {
    */
   readonly shared?: boolean;
   /** Overrides the detection of `FsFile.tryLock`. For tests. */
-  readonly canTry?: boolean;
+  readonly canTryLock?: boolean;
 }
 
 /** A flock(2) lock on a file that is shared with other processes, acquired with a timeout. */
 export class FileLock {
   readonly #exclusive: boolean;
   /** Whether the runtime has the non-blocking `FsFile.tryLock`. */
-  readonly canTry: boolean;
+  readonly canTryLock: boolean;
   #held: Deno.FsFile | undefined;
   /** Number of `release()` calls. An acquisition that started before the latest release is cancelled. */
   #releases = 0;
   readonly #queue = new TaskQueue();
   /** A `lock()` call that timed out but is still pending (Deno 2.6.10). The next acquisition reuses it. */
-  #late: { readonly file: Deno.FsFile; readonly granted: Promise<boolean> } | undefined;
+  #pendingLock: { readonly file: Deno.FsFile; readonly granted: Promise<boolean> } | undefined;
 
   constructor(readonly path: string, options: FileLockOptions = {}) {
     this.#exclusive = options.shared !== true;
-    this.canTry = options.canTry ?? "tryLock" in Deno.FsFile.prototype;
+    this.canTryLock = options.canTryLock ?? "tryLock" in Deno.FsFile.prototype;
   }
 
-  get held(): boolean {
+  get isHeld(): boolean {
     return this.#held !== undefined;
   }
 
@@ -46,10 +46,10 @@ export class FileLock {
    *
    * @throws {Error} If the lock file cannot be opened.
    */
-  take(waitMs: number): Promise<boolean> {
-    const deadline = performance.now() + waitMs;
+  acquire(timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs;
     const releases = this.#releases;
-    return this.#queue.run(() => this.#takeNow(deadline, releases));
+    return this.#queue.run(() => this.#acquireNow(deadline, releases));
   }
 
   /** Releases the lock and cancels all pending acquisitions. */
@@ -61,10 +61,10 @@ export class FileLock {
     this.#held = undefined;
   }
 
-  async #takeNow(deadline: number, releases: number): Promise<boolean> {
+  async #acquireNow(deadline: number, releases: number): Promise<boolean> {
     if (releases !== this.#releases) return false;
     if (this.#held !== undefined) return true;
-    const file = this.canTry ? await this.#poll(deadline, releases) : await this.#wait(deadline);
+    const file = this.canTryLock ? await this.#acquireByPolling(deadline, releases) : await this.#acquireByBlocking(deadline);
     if (file === undefined) return false;
     if (releases !== this.#releases) {
       file.close();
@@ -79,7 +79,7 @@ export class FileLock {
     return await Deno.open(this.path, { read: true, write: true, create: true, mode: 0o600 });
   }
 
-  async #poll(deadline: number, releases: number): Promise<Deno.FsFile | undefined> {
+  async #acquireByPolling(deadline: number, releases: number): Promise<Deno.FsFile | undefined> {
     const file = await this.#open();
     try {
       for (;;) {
@@ -96,38 +96,38 @@ export class FileLock {
     return undefined;
   }
 
-  async #wait(deadline: number): Promise<Deno.FsFile | undefined> {
-    const pending = this.#late ?? await this.#begin();
-    this.#late = undefined;
+  async #acquireByBlocking(deadline: number): Promise<Deno.FsFile | undefined> {
+    const pending = this.#pendingLock ?? await this.#startBlockingLock();
+    this.#pendingLock = undefined;
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const bound = new Promise<undefined>((resolve) => {
+    const timeout = new Promise<undefined>((resolve) => {
       timer = setTimeout(() => resolve(undefined), Math.max(0, deadline - performance.now()));
     });
     // Even a free lock is granted on another thread, so allow a short grace period after the timeout.
-    const granted = await Promise.race([pending.granted, bound.then(() => settled(pending.granted))]);
+    const granted = await Promise.race([pending.granted, timeout.then(() => awaitBriefly(pending.granted))]);
     clearTimeout(timer);
     if (granted === true) return pending.file;
     if (granted === false) {
       pending.file.close();
       throw new Error("flock failed");
     }
-    this.#late = pending;
+    this.#pendingLock = pending;
     pending.granted.then(() => {
-      if (this.#late !== pending) return;
-      this.#late = undefined;
+      if (this.#pendingLock !== pending) return;
+      this.#pendingLock = undefined;
       pending.file.close();
     });
     return undefined;
   }
 
-  async #begin() {
+  async #startBlockingLock() {
     const file = await this.#open();
     return { file, granted: file.lock(this.#exclusive).then(() => true, () => false) };
   }
 }
 
 /** Returns the promise's value, or undefined if it does not resolve within `RETRY_MS`. */
-function settled<T>(promise: Promise<T>): Promise<T | undefined> {
+function awaitBriefly<T>(promise: Promise<T>): Promise<T | undefined> {
   let timer: ReturnType<typeof setTimeout>;
   const moment = new Promise<undefined>((resolve) => timer = setTimeout(() => resolve(undefined), RETRY_MS));
   return Promise.race([promise, moment]).finally(() => clearTimeout(timer));

@@ -7,8 +7,8 @@ export interface NamedFilesOptions {
   readonly configYaml?: string;
   readonly pollMs?: number;
   /** Called with the full list of watched files whenever that list changes. */
-  readonly watching: (paths: readonly string[]) => void;
-  readonly changed: (path: string) => void;
+  readonly onWatchListChange: (paths: readonly string[]) => void;
+  readonly onFileChange: (path: string) => void;
 }
 
 /**
@@ -19,13 +19,13 @@ export class NamedFilesWatch {
   readonly #watches = new Map<string, () => void>();
   /** Files whose initial content has been read, so that changes to them can be detected. */
   readonly #known = new Set<string>();
-  #told = "";
+  #reportedList = "";
   readonly #bootstrap: { close(): void };
   readonly #watch: ContentWatch;
 
   constructor(private readonly options: NamedFilesOptions) {
     this.#watch = new ContentWatch({ pollMs: options.pollMs });
-    this.#bootstrap = this.#watch.watch(options.bootstrapPath, () => this.#follow(), () => {});
+    this.#bootstrap = this.#watch.watch(options.bootstrapPath, () => this.#updateWatches(), () => {});
   }
 
   close(): void {
@@ -34,7 +34,7 @@ export class NamedFilesWatch {
     this.#watches.clear();
   }
 
-  #follow(): void {
+  #updateWatches(): void {
     const { bootstrapPath, configYaml } = this.options;
     const named = new Map(findReferencedFiles(bootstrapPath, configYaml).map((file) => [file.path, file]));
     for (const [path, close] of this.#watches) {
@@ -43,33 +43,33 @@ export class NamedFilesWatch {
       this.#watches.delete(path);
       this.#known.delete(path);
     }
-    for (const [path, file] of named) if (!this.#watches.has(path)) this.#watches.set(path, this.#begin(file));
-    this.#tell();
+    for (const [path, file] of named) if (!this.#watches.has(path)) this.#watches.set(path, this.#watchFile(file));
+    this.#reportWatchList();
   }
 
-  #tell(): void {
+  #reportWatchList(): void {
     const paths = [...this.#watches.keys()];
-    if (paths.some((path) => !this.#known.has(path)) || this.#told === paths.join("\n")) return;
-    this.#told = paths.join("\n");
-    this.options.watching(paths);
+    if (paths.some((path) => !this.#known.has(path)) || this.#reportedList === paths.join("\n")) return;
+    this.#reportedList = paths.join("\n");
+    this.options.onWatchListChange(paths);
   }
 
-  #begin({ path, readAgain, hasResources }: ReferencedFile): () => void {
+  #watchFile({ path, readAgain, hasResources }: ReferencedFile): () => void {
     let before: { readonly digest: string | undefined; readonly inodes: Inodes } | undefined;
     const { close } = this.#watch.watch(path, (content, last) => {
-      const inodes = inodesOf(path);
-      const was = before;
+      const inodes = readInodes(path);
+      const previous = before;
       const digest = content.kind === "usable" ? content.digest : undefined;
       // Keep the last digest while the file is missing: nothing changes for Envoy until a new file appears.
-      before = { digest: digest ?? was?.digest, inodes };
-      if (was === undefined) {
+      before = { digest: digest ?? previous?.digest, inodes };
+      if (previous === undefined) {
         this.#known.add(path);
-        return this.#tell();
+        return this.#reportWatchList();
       }
-      if (digest === undefined || digest === was.digest) return;
-      if (hasResources) this.#follow();
+      if (digest === undefined || digest === previous.digest) return;
+      if (hasResources) this.#updateWatches();
       // Envoy reloads a file when it is moved into place, and misses any write that follows the move.
-      if (last === "written" || !readsAgain(readAgain, was.inodes, inodes)) this.options.changed(path);
+      if (last === "written" || !isReloadedByEnvoy(readAgain, previous.inodes, inodes)) this.options.onFileChange(path);
     }, () => {});
     return close;
   }
@@ -81,7 +81,7 @@ interface Inodes {
   readonly file: number | undefined;
 }
 
-function inodesOf(path: string): Inodes {
+function readInodes(path: string): Inodes {
   const inode = (stat: (path: string) => Deno.FileInfo) => {
     try {
       return stat(path).ino ?? undefined;
@@ -96,7 +96,7 @@ function inodesOf(path: string): Inodes {
  * Returns whether Envoy reloads the file by itself after this change. Envoy reacts only to moves, not to edits in
  * place.
  */
-function readsAgain(readAgain: ReloadTrigger, before: Inodes, now: Inodes): boolean {
+function isReloadedByEnvoy(readAgain: ReloadTrigger, before: Inodes, now: Inodes): boolean {
   switch (readAgain) {
     case "never":
       return false;

@@ -13,16 +13,16 @@ import { explainWhyUnreadable } from "../../base/content.ts";
  * @throws {Error} If the file cannot be read, or is writable by its group or by others.
  */
 export async function readOwnerWritableText(path: string): Promise<string> {
-  const unfit = explainWhyUnreadable(await Deno.stat(path));
-  if (unfit !== undefined) throw new Error(`read ${path}: ${unfit}`);
+  const typeError = explainWhyUnreadable(await Deno.stat(path));
+  if (typeError !== undefined) throw new Error(`read ${path}: ${typeError}`);
   using file = await Deno.open(path);
-  const wrong = writableByOthers(await file.stat());
-  if (wrong !== undefined) throw new Error(`read ${path}: ${wrong}`);
+  const modeError = checkOnlyOwnerCanWrite(await file.stat());
+  if (modeError !== undefined) throw new Error(`read ${path}: ${modeError}`);
   return await new Response(file.readable).text();
 }
 
 /** Returns an error message if the file is writable by its group or by others, and undefined otherwise. */
-export function writableByOthers({ mode }: Deno.FileInfo): string | undefined {
+export function checkOnlyOwnerCanWrite({ mode }: Deno.FileInfo): string | undefined {
   if (((mode ?? 0) & 0o022) === 0) return undefined;
   const shown = ((mode ?? 0) & 0o7777).toString(8).padStart(4, "0");
   return `its mode is ${shown}, so users other than its owner can write to it: expected 0644 or less (chmod go-w)`;

@@ -6,7 +6,7 @@
 
 import { readText } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
-import { ageMs, type ProcState, readProcStat } from "../processes/proc_stat.ts";
+import { readProcessAgeMs, type ProcState, readProcStat } from "../processes/proc_stat.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
@@ -45,8 +45,8 @@ export class FileReadyMarker implements ReadyMarker {
   }
 
   write(epoch: number): Promise<string | undefined> {
-    return this.#inTurn(async () => {
-      this.#refuseForeign();
+    return this.#runSerialized(async () => {
+      this.#assertFileOrMissing();
       // Create the temporary file exclusively, so that a planted symlink is not followed. The marker need not survive a
       // reboot, so it is not synced.
       const text = `${this.#wallMs()} ${epoch} ${this.#pid}\n`;
@@ -68,8 +68,8 @@ export class FileReadyMarker implements ReadyMarker {
    * marker and pids repeat across PID namespaces.
    */
   remove(): Promise<string | undefined> {
-    return this.#inTurn(async () => {
-      this.#refuseForeign();
+    return this.#runSerialized(async () => {
+      this.#assertFileOrMissing();
       if (await readText(this.path) === this.#written) await Deno.remove(this.path);
     }, "remove");
   }
@@ -78,24 +78,24 @@ export class FileReadyMarker implements ReadyMarker {
    * Removes a marker left by an earlier supervisor and calls `onRemoved` if there was one. Call it at startup. Returns
    * an error message if the marker cannot be removed or another running supervisor is refreshing it.
    */
-  removeStale(removed: () => void = () => {}): Promise<string | undefined> {
-    return this.#inTurn(async () => {
-      this.#refuseForeign();
-      const holder = this.#isPodLocal ? undefined : await this.#livingWriter();
+  removeStale(onRemoved: () => void = () => {}): Promise<string | undefined> {
+    return this.#runSerialized(async () => {
+      this.#assertFileOrMissing();
+      const holder = this.#isPodLocal ? undefined : await this.#findRunningWriter();
       if (holder !== undefined) {
         throw new Error(
           `it is held by pid ${holder}, a supervisor that is still refreshing it: use a different --ready-marker`,
         );
       }
       await Deno.remove(this.path);
-      removed();
+      onRemoved();
     }, "remove the old");
   }
 
   /**
    * Runs marker operations one at a time, in the order of the calls. Returns an error message if the operation fails.
    */
-  #inTurn(act: () => Promise<void>, verb: string): Promise<string | undefined> {
+  #runSerialized(act: () => Promise<void>, verb: string): Promise<string | undefined> {
     return this.#queue.run(async () => {
       try {
         await act();
@@ -112,7 +112,7 @@ export class FileReadyMarker implements ReadyMarker {
     await Deno.remove(this.#temporary).catch(() => {});
   }
 
-  #refuseForeign(): void {
+  #assertFileOrMissing(): void {
     let info: Deno.FileInfo;
     try {
       info = Deno.lstatSync(this.path);
@@ -126,7 +126,7 @@ export class FileReadyMarker implements ReadyMarker {
   }
 
   /** Returns the pid of another epochd that recently wrote the marker and is still running, if there is one. */
-  async #livingWriter(): Promise<number | undefined> {
+  async #findRunningWriter(): Promise<number | undefined> {
     const marker = parseMarker(await readText(this.path).catch(() => ""));
     if (marker === undefined || marker.pid === this.#pid) return undefined;
     const sinceMs = this.#wallMs() - marker.unixMs;
@@ -134,8 +134,8 @@ export class FileReadyMarker implements ReadyMarker {
     const writer = await readProcStat(marker.pid);
     if (writer === undefined || /[ZXx]/.test(writer.state) || !await isSupervisor(writer)) return undefined;
     // If the process is younger than the marker, the pid has been reused.
-    const livesMs = await ageMs(writer);
-    return livesMs !== undefined && livesMs + START_SLACK_MS < sinceMs ? undefined : marker.pid;
+    const writerAgeMs = await readProcessAgeMs(writer);
+    return writerAgeMs !== undefined && writerAgeMs + START_SLACK_MS < sinceMs ? undefined : marker.pid;
   }
 }
 

@@ -17,12 +17,12 @@ import { TaskQueue } from "../../base/task_queue.ts";
  * The rolled-back bootstraps found at startup. `instead` is set if the configured bootstrap is one of them; its `first`
  * field names the snapshot to start from.
  */
-export interface RefusedFound {
+export interface RefusedAtStartup {
   readonly refused: readonly RefusedBootstrap[];
   readonly instead?: { readonly first: string; readonly configured: RefusedBootstrap };
 }
 
-interface Recorded {
+interface RefusedRecord {
   readonly refused: readonly RefusedBootstrap[];
   /** File name of the last good bootstrap snapshot. */
   readonly good?: string;
@@ -30,7 +30,7 @@ interface Recorded {
   readonly starts: number;
 }
 
-const NOTHING: Recorded = { refused: [], starts: 0 };
+const EMPTY_RECORD: RefusedRecord = { refused: [], starts: 0 };
 
 /** Reads and writes `refused.json`, so that a rolled-back bootstrap stays refused after epochd restarts. */
 export class RefusedFile implements RefusedBootstraps {
@@ -45,7 +45,7 @@ export class RefusedFile implements RefusedBootstraps {
    * Loads the file and chooses the bootstrap for the first epoch. With `isCounted`, a start from the last good snapshot
    * is counted as one attempt.
    */
-  async begin(bootstrapPath: string, { isCounted = true } = {}): Promise<RefusedFound> {
+  async loadAtStartup(bootstrapPath: string, { isCounted = true } = {}): Promise<RefusedAtStartup> {
     const recorded = await this.#read();
     const { refused, good, starts } = recorded;
     if (refused.length === 0) return { refused };
@@ -69,27 +69,27 @@ export class RefusedFile implements RefusedBootstraps {
   /**
    * Writes `refused.json`. Errors such as a full disk are ignored: the running supervisor still has the list in memory.
    */
-  async #write(recorded: Recorded): Promise<void> {
+  async #write(recorded: RefusedRecord): Promise<void> {
     await replaceFile(this.#path, `${JSON.stringify(recorded)}\n`).catch(() => {});
   }
 
   /** Returns an empty record if `refused.json` is missing or corrupt. */
-  async #read(): Promise<Recorded> {
+  async #read(): Promise<RefusedRecord> {
     try {
       const { refused, good, starts } = JSON.parse(await readText(this.#path));
       return {
-        refused: refused.filter(isRefused),
+        refused: refused.filter(isRefusedBootstrap),
         good: typeof good === "string" ? good : undefined,
         starts: Number.isInteger(starts) ? starts : 0,
       };
     } catch {
-      return NOTHING;
+      return EMPTY_RECORD;
     }
   }
 }
 
 // deno-lint-ignore no-explicit-any
-function isRefused(value: any): value is RefusedBootstrap {
+function isRefusedBootstrap(value: any): value is RefusedBootstrap {
   const texts = [value?.digest, value?.refusal?.name, value?.refusal?.detail];
   return texts.every((text) => typeof text === "string") && ["string", "undefined"].includes(typeof value.mark);
 }

@@ -1,17 +1,17 @@
 import { dirname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
-import { distrustAbove, octal, thisTrust } from "./trusted_path.ts";
+import { findUntrustedParent, formatMode, currentTrustContext } from "./trusted_path.ts";
 
 /**
  * Creates the state directory if needed, and checks that it is writable by this user and by no other. Its files
  * determine what epochd and Envoy run. Returns an error message, or undefined if the directory is usable.
  */
-export async function prepareStateDir(path: string, trust = thisTrust()): Promise<string | undefined> {
-  const problem = (why: string) => `cannot use state directory ${path}: ${why}`;
+export async function prepareStateDir(path: string, trust = currentTrustContext()): Promise<string | undefined> {
+  const problem = (detail: string) => `cannot use state directory ${path}: ${detail}`;
   // Check the parents first, so that epochd creates nothing inside another user's directory.
-  const wrong = distrustAbove(path, trust);
-  if (wrong !== undefined) return problem(wrong);
+  const untrustedParent = findUntrustedParent(path, trust);
+  if (untrustedParent !== undefined) return problem(untrustedParent);
   try {
     await Deno.mkdir(path, { recursive: true, mode: 0o700 });
   } catch (error) {
@@ -20,7 +20,7 @@ export async function prepareStateDir(path: string, trust = thisTrust()): Promis
     return problem(reason(error));
   }
   // Check the parents again: another user may have created a missing one first.
-  const replaced = distrustAbove(path, trust);
+  const replaced = findUntrustedParent(path, trust);
   if (replaced !== undefined) return problem(replaced);
   try {
     const info = await Deno.stat(path);
@@ -36,12 +36,12 @@ export async function prepareStateDir(path: string, trust = thisTrust()): Promis
     if ((mode & 0o022) === 0o020 && trust.inPod && !isVolumeRoot(path)) await Deno.chmod(path, 0o700);
     else if ((mode & 0o022) !== 0) {
       const expected = trust.inPod ? `0700, or a directory below it such as ${join(path, "state")}` : "0700";
-      return problem(`has mode ${octal(mode)}, others may write to it: expected ${expected}`);
+      return problem(`has mode ${formatMode(mode)}, others may write to it: expected ${expected}`);
     }
     const probe = temporaryFor(join(path, ".write"));
     await Deno.writeTextFile(probe, "");
     await Deno.remove(probe);
-    await sweep(path);
+    await removeAbandonedTempFiles(path);
     return undefined;
   } catch (error) {
     return problem(reason(error));
@@ -62,7 +62,7 @@ const ABANDONED_MS = 60_000;
  * Removes temporary files left by a killed supervisor. Recent ones are kept, because another supervisor may be writing
  * them.
  */
-async function sweep(path: string): Promise<void> {
+async function removeAbandonedTempFiles(path: string): Promise<void> {
   for await (const { name, isFile } of Deno.readDir(path)) {
     if (!isFile || !name.endsWith(".tmp")) continue;
     const file = join(path, name);

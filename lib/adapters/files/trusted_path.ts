@@ -12,7 +12,7 @@ const MAX_LINKS = 40;
 const WRITABLE_BY_OTHERS = 0o022;
 const STICKY = 0o1000;
 
-export interface Trust {
+export interface TrustContext {
   readonly uid: number | null;
   /**
    * Whether epochd runs in a Kubernetes pod. kubelet creates an emptyDir with mode 0777, which is safe because only the
@@ -22,7 +22,7 @@ export interface Trust {
 }
 
 /** Returns the uid of this process and whether it runs in a Kubernetes pod. */
-export function thisTrust(): Trust {
+export function currentTrustContext(): TrustContext {
   return { uid: Deno.uid(), inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined };
 }
 
@@ -32,34 +32,34 @@ export function thisTrust(): Trust {
  *
  * @param finalSymlink Whether the last component may be a symlink.
  */
-export function distrust(path: string, trust: Trust, isLink: "followed" | "refused" = "followed"): string | undefined {
-  return walk(path, trust, { isLink, hasEnd: true });
+export function findUntrustedComponent(path: string, trust: TrustContext, finalSymlink: "followed" | "refused" = "followed"): string | undefined {
+  return checkPathComponents(path, trust, { finalSymlink, checksTarget: true });
 }
 
 /**
  * Like {@link findUntrustedComponent}, but does not check the file or directory that the path finally resolves to.
  * Every symlink is checked, including one in the last position, because its owner can retarget it later.
  */
-export function distrustAbove(path: string, trust: Trust): string | undefined {
-  return walk(path, trust, { isLink: "followed", hasEnd: false });
+export function findUntrustedParent(path: string, trust: TrustContext): string | undefined {
+  return checkPathComponents(path, trust, { finalSymlink: "followed", checksTarget: false });
 }
 
 /**
  * Returns a message if another user owns a symlink in a log file's path, or the file's directory. Such a symlink could
  * make root append to any file on the machine. Modes are not checked, because /var/log is group-writable on Ubuntu.
  */
-export function foreignLink(path: string, trust = thisTrust(), linksLeft = MAX_LINKS): string | undefined {
+export function findUntrustedLogPath(path: string, trust = currentTrustContext(), linksLeft = MAX_LINKS): string | undefined {
   const names = splitPath(resolve(path));
   for (const at of names.keys()) {
     const part = join("/", ...names.slice(0, at + 1));
     try {
       const info = Deno.lstatSync(part);
-      const isJudged = info.isSymlink || (!info.isFile && at >= names.length - 2);
-      const problem = isJudged ? ownerProblem(info, trust) : undefined;
+      const needsOwnerCheck = info.isSymlink || (!info.isFile && at >= names.length - 2);
+      const problem = needsOwnerCheck ? checkFileOwner(info, trust) : undefined;
       if (problem !== undefined) return `${part} ${problem}`;
       if (!info.isSymlink) continue;
       if (linksLeft === 0) return `${part}: too many levels of symbolic links`;
-      return foreignLink(resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)), trust, linksLeft - 1);
+      return findUntrustedLogPath(resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)), trust, linksLeft - 1);
     } catch (error) {
       if (!(error instanceof Deno.errors.NotFound)) return `${part}: ${reason(error)}`;
     }
@@ -71,10 +71,10 @@ export function foreignLink(path: string, trust = thisTrust(), linksLeft = MAX_L
  * Resolves `path` one component at a time and returns the first ownership or mode problem. With `checksTarget`, the
  * last component must be a directory that only its owner can write to.
  */
-function walk(
+function checkPathComponents(
   path: string,
-  trust: Trust,
-  { isLink, hasEnd }: { readonly isLink: "followed" | "refused"; readonly hasEnd: boolean },
+  trust: TrustContext,
+  { finalSymlink: isLink, checksTarget: hasEnd }: { readonly finalSymlink: "followed" | "refused"; readonly checksTarget: boolean },
 ): string | undefined {
   // Do not normalize the path: after a symlink, ".." refers to the parent of the link's target.
   let parts = splitPath(isAbsolute(path) ? path : `${resolve()}/${path}`);
@@ -87,8 +87,8 @@ function walk(
     try {
       const info = Deno.lstatSync(here);
       if (isLast && !hasEnd && !info.isSymlink) return undefined;
-      const foreign = ownerProblem(info, trust);
-      if (foreign !== undefined) return `${here} ${foreign}`;
+      const ownerError = checkFileOwner(info, trust);
+      if (ownerError !== undefined) return `${here} ${ownerError}`;
       if (info.isSymlink) {
         if ((isLast && isLink === "refused") || ++links > MAX_LINKS) {
           return `${here} is a symbolic link, expected a directory`;
@@ -105,7 +105,7 @@ function walk(
       const isVolume = trust.inPod && device !== -1 && info.dev !== device;
       const isGuarded = !isLast && ((mode & STICKY) !== 0 || isVolume);
       device = info.dev;
-      if ((mode & WRITABLE_BY_OTHERS) !== 0 && !isGuarded) return `${here} ${modeProblem(mode)}`;
+      if ((mode & WRITABLE_BY_OTHERS) !== 0 && !isGuarded) return `${here} ${describeUnsafeMode(mode)}`;
     } catch (error) {
       if (error instanceof Deno.errors.NotFound) return undefined;
       return `${here}: ${reason(error)}`;
@@ -117,18 +117,18 @@ function walk(
 }
 
 /** Returns an error message unless the file belongs to root or to the trusted user. */
-export function ownerProblem({ uid }: Deno.FileInfo, trust: Pick<Trust, "uid">): string | undefined {
+export function checkFileOwner({ uid }: Deno.FileInfo, trust: Pick<TrustContext, "uid">): string | undefined {
   if (uid === null || uid === 0 || uid === trust.uid || uid === rootUid()) return undefined;
   return `belongs to uid ${uid}: expected root or epochd's uid ${trust.uid}`;
 }
 
 /** Returns the error message for a mode that lets other users write. */
-export function modeProblem(mode: number): string {
-  return `has mode ${octal(mode)}, others may write to it: expected 0755 or less`;
+export function describeUnsafeMode(mode: number): string {
+  return `has mode ${formatMode(mode)}, others may write to it: expected 0755 or less`;
 }
 
 /** Formats the permission bits of a file mode as four octal digits, such as `0755`. */
-export function octal(mode: number): string {
+export function formatMode(mode: number): string {
   return (mode & 0o7777).toString(8).padStart(4, "0");
 }
 

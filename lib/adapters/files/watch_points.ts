@@ -23,7 +23,7 @@ const MAX_LINKS = 40;
  * its parent. Symlinks matter because a ConfigMap file links to `..data/NAME`, and kubelet updates it by swapping the
  * `..data` symlink.
  */
-export async function watchPoints(path: string): Promise<WatchPoints> {
+export async function findWatchPoints(path: string): Promise<WatchPoints> {
   const directories = new Map<string, string>();
   const paths = new Set<string>();
   const watch = async (point: string) => {
@@ -56,7 +56,7 @@ export async function watchPoints(path: string): Promise<WatchPoints> {
 }
 
 /** Returns whether both sets contain the same directories, by path and by inode. */
-export function sameDirectories(one: WatchPoints, other: WatchPoints): boolean {
+export function hasSameDirectories(one: WatchPoints, other: WatchPoints): boolean {
   return one.directories.size === other.directories.size &&
     [...one.directories].every(([path, id]) => other.directories.get(path) === id);
 }

@@ -8,7 +8,7 @@
 import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { HttpConnection } from "../http/http_client.ts";
-import type { AdminHolder } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
 
 /** The size limit for admin responses other than metrics scrapes. */
 const MAX_BODY_BYTES = 8_388_608;
@@ -28,12 +28,12 @@ export class HttpStatusError extends Error {
  * @throws {Error} If the connection fails or another process listens on the address.
  */
 export async function connectToAdmin(
-  holders: AdminHolder,
+  holders: AdminSocketVerifier,
   admin: AdminAddress,
   pid: number | undefined,
 ): Promise<HttpConnection> {
   const checkOwner = async () => {
-    const holder = await holders.look(admin, pid);
+    const holder = await holders.checkOwner(admin, pid);
     if (holder.kind === "other") throw new Error(holder.detail);
   };
   await checkOwner();

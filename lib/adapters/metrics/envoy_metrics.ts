@@ -14,7 +14,7 @@ import { ContinuedScrape, firstScrape, lastScrape } from "../../observe/metrics/
 import type { Exposition } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
-import type { AdminHolder } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import { connectToAdmin, getStream, getText, HttpStatusError } from "./admin_connection.ts";
@@ -42,7 +42,7 @@ interface ScrapedEpoch extends SavedCounterOffsets {
 
 /** The dependencies of `EnvoyMetrics`. */
 export interface EnvoyMetricsOptions {
-  readonly holder: AdminHolder;
+  readonly holder: AdminSocketVerifier;
   readonly file: CounterOffsetsFile;
   /** Called with an explanation when counters reset to zero or their offsets cannot be saved. */
   readonly problem: (problem: string) => void;

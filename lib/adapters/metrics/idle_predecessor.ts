@@ -2,7 +2,7 @@ import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
 import { CONNECTION_STATS_URL, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import type { AdminHolder } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
 import { connectToAdmin, getText } from "./admin_connection.ts";
 
 const IDLE_TIMEOUT_MS = 1_000;
@@ -16,7 +16,7 @@ export class IdlePredecessorDetector {
   /** The pid of the last predecessor that was found to be idle. */
   #idlePid: number | undefined;
 
-  constructor(private readonly holder: AdminHolder) {}
+  constructor(private readonly holder: AdminSocketVerifier) {}
 
   /** Records the connection counts of an epoch. Call this before its successor starts. */
   async watch({ plan, pid }: Epoch): Promise<void> {

@@ -9,7 +9,7 @@
 import type { Epoch } from "../../core/model/epoch.ts";
 import { buildGaugesUrl, parseStats } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import type { AdminHolder } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
 import { connectToAdmin, getText } from "./admin_connection.ts";
 
 /**
@@ -28,7 +28,7 @@ export class StaleConnectionCounter {
   /** The serving epoch and its predecessor. */
   #tracked: readonly TrackedEpoch[] = [];
 
-  constructor(private readonly holder: AdminHolder) {}
+  constructor(private readonly holder: AdminSocketVerifier) {}
 
   /**
    * Connects to an epoch as soon as it is LIVE. Later may be too late, since a successor in another pod takes the admin

@@ -1,13 +1,13 @@
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { runBounded } from "../processes/bounded_run.ts";
-import { ELF_HEADER_BYTES, elfSize, foreignHeader } from "../binary_store/elf.ts";
+import { runWithTimeout } from "../processes/bounded_run.ts";
+import { ELF_HEADER_BYTES, minimumElfSize, findElfHeaderProblem } from "../binary_store/elf.ts";
 import { reason } from "../../base/errors.ts";
 
-const RUN_MS = 20_000;
+const VERSION_TIMEOUT_MS = 20_000;
 /** Matches the dynamic loader's error for a missing shared library (exit code 127). */
-const LIBRARY = /error while loading shared libraries: ([^:]+):/;
+const MISSING_LIBRARY = /error while loading shared libraries: ([^:]+):/;
 
-export type CheckedFile =
+export type EpochdCheckResult =
   | { readonly kind: "usable"; readonly version: string }
   | { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
 
@@ -15,33 +15,33 @@ export type CheckedFile =
  * Checks that `path` is an epochd executable that runs on this machine, and returns the version that its `--version`
  * prints.
  */
-export async function checkEpochd(path: string): Promise<CheckedFile> {
-  const wrong = await lookAt(path);
-  if (wrong !== undefined) return wrong;
-  const ran = await runBounded(path, ["--version"], { timeoutMs: RUN_MS, signal: new AbortController().signal });
-  switch (ran.kind) {
+export async function checkEpochdExecutable(path: string): Promise<EpochdCheckResult> {
+  const refused = await checkExecutableFile(path);
+  if (refused !== undefined) return refused;
+  const result = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: new AbortController().signal });
+  switch (result.kind) {
     case "aborted":
     case "timeout":
-      return refuseUpgrade("executable_fails", `${path} --version did not exit within ${RUN_MS / 1000} s`);
+      return refuseUpgrade("executable_fails", `${path} --version did not exit within ${VERSION_TIMEOUT_MS / 1000} s`);
     case "failed":
-      return ran.error instanceof Deno.errors.PermissionDenied
-        ? refuseUpgrade("executable_not_executable", notExecutable(path))
-        : refuseUpgrade("executable_fails", `cannot run ${path}: ${reason(ran.error)}`);
+      return result.error instanceof Deno.errors.PermissionDenied
+        ? refuseUpgrade("executable_not_executable", describeNotExecutable(path))
+        : refuseUpgrade("executable_fails", `cannot run ${path}: ${reason(result.error)}`);
     case "ended":
-      return judge(path, ran.code, ran.stdout, ran.stderr);
+      return parseVersionOutput(path, result.code, result.stdout, result.stderr);
   }
 }
 
-function judge(path: string, code: number, stdout: string, stderr: string): CheckedFile {
-  const library = LIBRARY.exec(stderr)?.[1];
+function parseVersionOutput(path: string, code: number, stdout: string, stderr: string): EpochdCheckResult {
+  const library = MISSING_LIBRARY.exec(stderr)?.[1];
   if (library !== undefined) {
     const detail =
       `${path} cannot load ${library}: expected it next to the executable, where \`epochd install\` puts it`;
     return refuseUpgrade("executable_fails", detail);
   }
   if (code !== 0) {
-    const said = stderr.trim().split("\n")[0]?.slice(0, 200) ?? "";
-    return refuseUpgrade("executable_fails", `${path} --version exited with ${code}${said === "" ? "" : `: ${said}`}`);
+    const firstErrorLine = stderr.trim().split("\n")[0]?.slice(0, 200) ?? "";
+    return refuseUpgrade("executable_fails", `${path} --version exited with ${code}${firstErrorLine === "" ? "" : `: ${firstErrorLine}`}`);
   }
   const version = /^epochd (\S+) \(.*\)\n?$/.exec(stdout)?.[1];
   if (version !== undefined) return { kind: "usable", version };
@@ -52,19 +52,19 @@ function judge(path: string, code: number, stdout: string, stderr: string): Chec
   );
 }
 
-async function lookAt(path: string): Promise<Extract<CheckedFile, { kind: "refused" }> | undefined> {
+async function checkExecutableFile(path: string): Promise<Extract<EpochdCheckResult, { kind: "refused" }> | undefined> {
   try {
     const info = await Deno.stat(path);
     if (!info.isFile) return refuseUpgrade("executable_wrong", `${path} is not a regular file`);
-    if (((info.mode ?? 0) & 0o111) === 0) return refuseUpgrade("executable_not_executable", notExecutable(path));
+    if (((info.mode ?? 0) & 0o111) === 0) return refuseUpgrade("executable_not_executable", describeNotExecutable(path));
     using file = await Deno.open(path);
     const bytes = new Uint8Array(ELF_HEADER_BYTES);
     const header = bytes.subarray(0, await file.read(bytes) ?? 0);
-    const foreign = header[0] === 0x23 ? "a script, not an executable" : foreignHeader(header, Deno.build.arch);
-    if (foreign !== undefined) return refuseUpgrade("executable_wrong", `${path}: ${foreign}`);
-    const least = elfSize(header);
-    if (info.size >= least) return undefined;
-    return refuseUpgrade("executable_wrong", `${path} is truncated: ${info.size} bytes, expected ${least} or more`);
+    const headerProblem = header[0] === 0x23 ? "a script, not an executable" : findElfHeaderProblem(header, Deno.build.arch);
+    if (headerProblem !== undefined) return refuseUpgrade("executable_wrong", `${path}: ${headerProblem}`);
+    const minimumSize = minimumElfSize(header);
+    if (info.size >= minimumSize) return undefined;
+    return refuseUpgrade("executable_wrong", `${path} is truncated: ${info.size} bytes, expected ${minimumSize} or more`);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return refuseUpgrade("executable_missing", `${path} does not exist`);
     if (error instanceof Deno.errors.PermissionDenied) {
@@ -74,6 +74,6 @@ async function lookAt(path: string): Promise<Extract<CheckedFile, { kind: "refus
   }
 }
 
-function notExecutable(path: string): string {
+function describeNotExecutable(path: string): string {
   return `${path} cannot be executed by uid ${Deno.uid()}: expected mode 0755, on a file system without noexec`;
 }

@@ -2,11 +2,11 @@ import { createHash } from "node:crypto";
 import { explainWhyUnreadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { parseSignature, verifySignature } from "../../base/minisign.ts";
-import { signatureOf } from "../../install/succession.ts";
+import { signaturePath } from "../../install/succession.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { writableByOthers } from "../files/owner_writable_file.ts";
-import { distrustAbove, ownerProblem, thisTrust } from "../files/trusted_path.ts";
-import { readKeys } from "../binary_store/minisign_keys.ts";
+import { checkOnlyOwnerCanWrite } from "../files/owner_writable_file.ts";
+import { findUntrustedParent, checkFileOwner, currentTrustContext } from "../files/trusted_path.ts";
+import { readPublicKeys } from "../binary_store/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
 
@@ -14,41 +14,41 @@ type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
  * Verifies an epochd executable against the signature in `<path>.minisig`, and checks that no other user can replace
  * it. Returns a refusal, or undefined if the signature is valid or `publicKeys` is empty.
  */
-export async function unsigned(path: string, publicKeys: readonly string[]): Promise<Refused | undefined> {
+export async function verifyEpochdSignature(path: string, publicKeys: readonly string[]): Promise<Refused | undefined> {
   if (publicKeys.length === 0) return undefined;
-  const known = await readKeys(publicKeys);
+  const known = await readPublicKeys(publicKeys);
   if (known.kind === "unusable") return refuseUpgrade("signature_invalid", known.problem);
-  const beside = signatureOf(path);
+  const signatureFile = signaturePath(path);
   try {
-    const replaceable = distrustAbove(path, thisTrust()) ?? await whyWritableByOthers(path);
+    const replaceable = findUntrustedParent(path, currentTrustContext()) ?? await checkNotWritableByOthers(path);
     if (replaceable !== undefined) {
       return refuseUpgrade("signature_invalid", `another user could replace ${path} after the check: ${replaceable}`);
     }
-    const text = await readText(beside).catch((error) => {
+    const text = await readText(signatureFile).catch((error) => {
       if (error instanceof Deno.errors.NotFound) return undefined;
       throw error;
     });
     if (text === undefined) {
       const ids = known.keys.map(({ id }) => id).join(", ");
-      const detail = `${beside} does not exist, but upgrade.public_keys requires a signature by ${ids}`;
+      const detail = `${signatureFile} does not exist, but upgrade.public_keys requires a signature by ${ids}`;
       return refuseUpgrade("signature_missing", detail);
     }
     const signature = parseSignature(text);
-    const why = signature === undefined
+    const problem = signature === undefined
       ? "is not a minisign signature"
-      : await verifySignature(signature, known.keys, await contentOf(path));
-    return why === undefined ? undefined : refuseUpgrade("signature_invalid", `${beside} ${why}`);
+      : await verifySignature(signature, known.keys, await hashForSignature(path));
+    return problem === undefined ? undefined : refuseUpgrade("signature_invalid", `${signatureFile} ${problem}`);
   } catch (error) {
     return refuseUpgrade("signature_invalid", `cannot verify ${path}: ${reason(error)}`);
   }
 }
 
-async function whyWritableByOthers(path: string): Promise<string | undefined> {
+async function checkNotWritableByOthers(path: string): Promise<string | undefined> {
   const info = await Deno.stat(path);
-  return explainWhyUnreadable(info, Infinity) ?? ownerProblem(info, thisTrust()) ?? writableByOthers(info);
+  return explainWhyUnreadable(info, Infinity) ?? checkFileOwner(info, currentTrustContext()) ?? checkOnlyOwnerCanWrite(info);
 }
 
-async function contentOf(path: string): Promise<Parameters<typeof verifySignature>[2]> {
+async function hashForSignature(path: string): Promise<Parameters<typeof verifySignature>[2]> {
   using file = await Deno.open(path);
   const { size } = await file.stat();
   const hash = createHash("blake2b512");

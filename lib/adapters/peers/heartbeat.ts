@@ -15,20 +15,20 @@ import { reason } from "../../base/errors.ts";
  * Timeout for `epoch.lock`, which is normally held for milliseconds. If another process holds it longer, one heartbeat
  * is skipped.
  */
-const LOCK_WAIT_MS = 500;
+const LOCK_TIMEOUT_MS = 500;
 /** A successor's heartbeat younger than this (2.5 heartbeat intervals) is not overwritten. */
-const SUCCESSOR_MS = 2_500;
+const SUCCESSOR_FRESH_MS = 2_500;
 
-export interface Beat {
+export interface HeartbeatRecord {
   readonly epoch: number;
   readonly unixMs: number;
 }
 
 /** Reads and writes the heartbeat file, which tells peers which epoch is serving. */
-export class Heartbeat {
+export class HeartbeatFile {
   readonly #path: string;
   readonly #lock: FileLock;
-  #own: Beat | undefined;
+  #lastWritten: HeartbeatRecord | undefined;
 
   constructor(stateDir: string) {
     this.#path = join(stateDir, "epoch");
@@ -36,9 +36,9 @@ export class Heartbeat {
   }
 
   /** Returns the last heartbeat, or undefined if the file is missing or malformed. */
-  async read(): Promise<Beat | undefined> {
+  async read(): Promise<HeartbeatRecord | undefined> {
     try {
-      return parseBeat(await readText(this.#path));
+      return parseHeartbeat(await readText(this.#path));
     } catch {
       return undefined;
     }
@@ -48,17 +48,17 @@ export class Heartbeat {
    * Calls `beforeWrite` and writes the heartbeat, both under `epoch.lock`. Does neither if a successor's supervisor has
    * just written its own heartbeat. Returns an error message, or undefined on success.
    */
-  async write(beat: Beat, before: () => Promise<unknown> = () => Promise.resolve()): Promise<string | undefined> {
+  async write(beat: HeartbeatRecord, beforeWrite: () => Promise<unknown> = () => Promise.resolve()): Promise<string | undefined> {
     const temporary = temporaryFor(this.#path);
     try {
-      if (!await this.#lock.take(LOCK_WAIT_MS)) {
+      if (!await this.#lock.acquire(LOCK_TIMEOUT_MS)) {
         return `cannot write heartbeat ${this.#path}: epoch.lock is held by another process`;
       }
-      if (this.#isSuccessors(await this.read(), beat)) return undefined;
-      await before();
+      if (this.#isFromSuccessor(await this.read(), beat)) return undefined;
+      await beforeWrite();
       await Deno.writeTextFile(temporary, `${beat.epoch} ${beat.unixMs}\n`, { mode: 0o644 });
       await Deno.rename(temporary, this.#path);
-      this.#own = beat;
+      this.#lastWritten = beat;
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
@@ -72,14 +72,14 @@ export class Heartbeat {
    * Returns whether the heartbeat on disk is a recent one from a successor. This happens just after the successor
    * becomes LIVE, before this supervisor has noticed.
    */
-  #isSuccessors(there: Beat | undefined, { epoch, unixMs }: Beat): boolean {
-    if (there === undefined || there.epoch <= epoch || there.unixMs === this.#own?.unixMs) return false;
-    return Math.abs(unixMs - there.unixMs) < SUCCESSOR_MS;
+  #isFromSuccessor(onDisk: HeartbeatRecord | undefined, { epoch, unixMs }: HeartbeatRecord): boolean {
+    if (onDisk === undefined || onDisk.epoch <= epoch || onDisk.unixMs === this.#lastWritten?.unixMs) return false;
+    return Math.abs(unixMs - onDisk.unixMs) < SUCCESSOR_FRESH_MS;
   }
 }
 
 /** Parses the content of the heartbeat file. Returns undefined if it is malformed. */
-export function parseBeat(text: string): Beat | undefined {
+export function parseHeartbeat(text: string): HeartbeatRecord | undefined {
   const match = /^(\d{1,10}) (\d{1,16})\n?$/.exec(text);
   return match === null ? undefined : { epoch: Number(match[1]), unixMs: Number(match[2]) };
 }

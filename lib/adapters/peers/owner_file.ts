@@ -73,7 +73,7 @@ const ownerSchema = z.lazy(() =>
  *
  * @throws {SyntaxError} If the text is not JSON.
  */
-export function parseOwner(text: string): Owner | undefined {
+export function parseOwnerFile(text: string): Owner | undefined {
   const parsed = ownerSchema.safeParse(JSON.parse(text));
   return parsed.success ? parsed.data : undefined;
 }
@@ -91,7 +91,7 @@ export class OwnerFile {
 
   async read(): Promise<Owner | undefined> {
     try {
-      return parseOwner(await readText(this.#path));
+      return parseOwnerFile(await readText(this.#path));
     } catch {
       return undefined;
     }

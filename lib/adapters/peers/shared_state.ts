@@ -4,7 +4,7 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner, PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { Admin, PodState } from "../../runtime/service/ports.ts";
 import { FileLock } from "../files/flock.ts";
-import { Heartbeat } from "./heartbeat.ts";
+import { HeartbeatFile } from "./heartbeat.ts";
 import type { LaunchRecords } from "../processes/launch_records.ts";
 import { OwnerFile } from "./owner_file.ts";
 import type { HotRestartSocket } from "../envoy/hot_restart_sockets.ts";
@@ -15,22 +15,22 @@ import { TaskQueue } from "../../base/task_queue.ts";
  * Timeout for acquiring takeover.lock. The other slot holds it briefly while probing it, which can be slow on a busy
  * machine.
  */
-const ASK_MS = 5_000;
+const TAKEOVER_LOCK_TIMEOUT_MS = 5_000;
 /**
  * Timeout for probing a lock. A free lock is normally granted in under a millisecond. On a busy machine it can take
  * longer (Deno 2.6.10), and the lock is then reported as held.
  */
-const PROBE_MS = 50;
+const PROBE_TIMEOUT_MS = 50;
 /**
  * Longer timeout for probing takeover.lock, because wrongly reporting it as held would terminate the serving Envoy. Not
  * needed on runtimes that have `tryLock`.
  */
-const SURE_MS = 1_000;
+const TAKEOVER_PROBE_TIMEOUT_MS = 1_000;
 /**
  * How long releasing handoff.lock waits for pending state file writes. The limit keeps a hung disk from holding the
  * lock.
  */
-const PUBLISH_MS = 10_000;
+const PUBLISH_TIMEOUT_MS = 10_000;
 
 /** Number of earlier pods listed in owner.json. This covers one or two rollouts; older pods are never restarted. */
 const PREDECESSORS_KEPT = 8;
@@ -52,7 +52,7 @@ export interface SharedPodStateOptions {
 
 /** Coordinates supervisors that share a state directory, through the heartbeat file, owner.json and two lock files. */
 export class SharedPodState implements PodState {
-  readonly #heartbeat: Heartbeat;
+  readonly #heartbeat: HeartbeatFile;
   readonly #owner: OwnerFile;
   readonly #handoff: FileLock;
   /**
@@ -60,8 +60,8 @@ export class SharedPodState implements PodState {
    * kernel releases the lock if the requester dies, which withdraws the request.
    */
   readonly #takeover: FileLock;
-  readonly #isHandoffUnderWay: () => Promise<boolean>;
-  readonly #isToEnd: () => Promise<boolean>;
+  readonly #isHandoffInProgress: () => Promise<boolean>;
+  readonly #isTakeoverRequested: () => Promise<boolean>;
   readonly #wallMs: () => number;
   /** The pods that this supervisor has succeeded, newest first. Set by the first `publish` call. */
   #succeeds: readonly string[] | undefined;
@@ -69,32 +69,32 @@ export class SharedPodState implements PodState {
   #releasing: Promise<unknown> = Promise.resolve();
 
   constructor(private readonly options: SharedPodStateOptions) {
-    this.#heartbeat = new Heartbeat(options.stateDir);
+    this.#heartbeat = new HeartbeatFile(options.stateDir);
     this.#owner = new OwnerFile(options.stateDir);
     this.#handoff = new FileLock(join(options.stateDir, "handoff.lock"));
     this.#takeover = new FileLock(join(options.stateDir, "takeover.lock"));
-    this.#isHandoffUnderWay = probeOf(this.#handoff);
+    this.#isHandoffInProgress = createLockProbe(this.#handoff);
     const { path } = this.#takeover;
-    const isAsking = probeOf(this.#takeover, this.#takeover.canTry ? 0 : SURE_MS, () => Deno.truncate(path));
-    this.#isToEnd = async () => await isWritten(path) && await isAsking();
+    const isTakeoverLocked = createLockProbe(this.#takeover, this.#takeover.canTryLock ? 0 : TAKEOVER_PROBE_TIMEOUT_MS, () => Deno.truncate(path));
+    this.#isTakeoverRequested = async () => await isNonEmptyFile(path) && await isTakeoverLocked();
     this.#wallMs = options.wallMs ?? Date.now;
   }
 
   async look({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
     const { sockets, self, baseId } = this.options;
-    const [beat, named, slots, handoffUnderWay, isToEnd] = await Promise.all([
+    const [beat, recordedOwner, socketIndexes, handoffUnderWay, isToEnd] = await Promise.all([
       this.#heartbeat.read(),
       this.#owner.read(),
-      sockets(baseId).then(parentSlots),
-      probeLock ? this.#isHandoffUnderWay() : undefined,
-      probeTakeover && this.#isToEnd(),
+      sockets(baseId).then(runningSocketIndexes),
+      probeLock ? this.#isHandoffInProgress() : undefined,
+      probeTakeover && this.#isTakeoverRequested(),
     ]);
     const { instance, bootId, pod } = self();
-    const sameBoot = named?.bootId === bootId;
-    const isOther = named !== undefined && named.baseId !== baseId;
-    const owner = isOther ? undefined : named;
-    const otherLives = isOther && sameBoot && parentSlots(await sockets(named.baseId)).length > 0;
-    const asks = admin !== undefined || askOwner === true;
+    const sameBoot = recordedOwner?.bootId === bootId;
+    const isOtherBase = recordedOwner !== undefined && recordedOwner.baseId !== baseId;
+    const owner = isOtherBase ? undefined : recordedOwner;
+    const isOtherBaseRunning = isOtherBase && sameBoot && runningSocketIndexes(await sockets(recordedOwner.baseId)).length > 0;
+    const shouldQueryAdmin = admin !== undefined || askOwner === true;
     // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
       ...(owner === undefined || !sameBoot ? [] : [owner.admin]),
@@ -102,10 +102,10 @@ export class SharedPodState implements PodState {
     ];
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.
-    const launches = await this.options.launches?.look(slots);
-    const identity = asks && slots.length > 0 ? await this.#identity(addresses, slots) : undefined;
+    const launches = await this.options.launches?.inspectLaunches(socketIndexes);
+    const identity = shouldQueryAdmin && socketIndexes.length > 0 ? await this.#queryIdentity(addresses, socketIndexes) : undefined;
     return {
-      heartbeat: beat === undefined || isOther
+      heartbeat: beat === undefined || isOtherBase
         ? { kind: "none" }
         : { kind: "beat", epoch: beat.epoch, ageMs: this.#wallMs() - beat.unixMs },
       ...(owner === undefined ? {} : { owner, sameBoot }),
@@ -113,30 +113,30 @@ export class SharedPodState implements PodState {
       ...(owner !== undefined && sameBoot && owner.pod !== pod && owner.succeeds?.includes(pod) === true
         ? { hasSucceededUs: true }
         : {}),
-      socketIndexes: slots,
+      socketIndexes: socketIndexes,
       handoffUnderWay,
       ...(isToEnd && { isStopRequested: isToEnd }),
       identity,
       launches,
-      otherBase: otherLives ? { baseId: named.baseId, pod: named.pod } : undefined,
+      otherBase: isOtherBaseRunning ? { baseId: recordedOwner.baseId, pod: recordedOwner.pod } : undefined,
     };
   }
 
-  publish(told: Published): Promise<string | undefined> {
+  publish(state: Published): Promise<string | undefined> {
     return this.#publishQueue.run(async () => {
       let owner: string | undefined;
-      const beat = { epoch: told.epoch, unixMs: Math.round(this.#wallMs()) };
+      const beat = { epoch: state.epoch, unixMs: Math.round(this.#wallMs()) };
       const problem = await this.#heartbeat.write(beat, async () => {
         const self = this.options.self();
-        this.#succeeds ??= await this.#predecessors(self.pod);
-        owner = await this.#owner.write({ ...self, ...told, succeeds: this.#succeeds });
+        this.#succeeds ??= await this.#readPredecessorPods(self.pod);
+        owner = await this.#owner.write({ ...self, ...state, succeeds: this.#succeeds });
       });
       return problem ?? owner;
     });
   }
 
   /** Returns the pod named in the current owner.json, followed by the pods that it succeeded. */
-  async #predecessors(pod: string): Promise<readonly string[]> {
+  async #readPredecessorPods(pod: string): Promise<readonly string[]> {
     const before = await this.#owner.read();
     const pods = before === undefined ? [] : [before.pod, ...before.succeeds ?? []];
     return [...new Set(pods)].filter((one) => one !== pod).slice(0, PREDECESSORS_KEPT);
@@ -145,7 +145,7 @@ export class SharedPodState implements PodState {
   async takeHandoffLock(waitMs: number): Promise<{ readonly taken: boolean; readonly problem?: string }> {
     await this.#releasing;
     try {
-      return { taken: await this.#handoff.take(waitMs) };
+      return { taken: await this.#handoff.acquire(waitMs) };
     } catch (error) {
       return { taken: false, problem: `cannot lock ${this.#handoff.path}: ${reason(error)}` };
     }
@@ -157,7 +157,7 @@ export class SharedPodState implements PodState {
    */
   releaseHandoffLock(): void {
     let timer: ReturnType<typeof setTimeout>;
-    const late = new Promise((resolve) => timer = setTimeout(resolve, PUBLISH_MS));
+    const late = new Promise((resolve) => timer = setTimeout(resolve, PUBLISH_TIMEOUT_MS));
     this.#releasing = Promise.race([this.#publishQueue.flush(), late]).then(() => {
       clearTimeout(timer);
       this.#handoff.release();
@@ -167,7 +167,7 @@ export class SharedPodState implements PodState {
   async askForEnd(isAsked: boolean): Promise<void> {
     if (!isAsked) return this.#takeover.release();
     // If the lock cannot be acquired, the other slot never sees the request, and the wait for that slot times out.
-    const isHeld = await this.#takeover.take(ASK_MS).catch(() => false);
+    const isHeld = await this.#takeover.acquire(TAKEOVER_LOCK_TIMEOUT_MS).catch(() => false);
     if (isHeld) await Deno.writeTextFile(this.#takeover.path, "asked\n").catch(() => {});
   }
 
@@ -175,30 +175,30 @@ export class SharedPodState implements PodState {
     { pid, signal, unlessLive }: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
   ): Promise<void> {
     const { sockets, baseId, launches } = this.options;
-    await launches?.signal(pid, signal, unlessLive, await sockets(baseId).then(parentSlots));
+    await launches?.signalOrphan(pid, signal, unlessLive, await sockets(baseId).then(runningSocketIndexes));
   }
 
   /**
    * Queries each admin address for its `/server_info`. Returns the first response whose epoch matches one of the socket
    * indexes, or else the last response.
    */
-  async #identity(addresses: readonly AdminAddress[], slots: readonly number[]): Promise<PeerObservation["identity"]> {
+  async #queryIdentity(addresses: readonly AdminAddress[], socketIndexes: readonly number[]): Promise<PeerObservation["identity"]> {
     let found: PeerObservation["identity"];
-    const asked = new Set<string>();
+    const queried = new Set<string>();
     for (const address of addresses) {
       const name = JSON.stringify(address);
-      if (asked.has(name)) continue;
-      asked.add(name);
-      const answer = await this.options.admin.identity(address);
-      if (answer.kind !== "answered") continue;
-      found = answer.identity;
-      if (slots.includes(found.epoch % 3)) return found;
+      if (queried.has(name)) continue;
+      queried.add(name);
+      const response = await this.options.admin.identity(address);
+      if (response.kind !== "answered") continue;
+      found = response.identity;
+      if (socketIndexes.includes(found.epoch % 3)) return found;
     }
     return found;
   }
 }
 
-async function isWritten(path: string): Promise<boolean> {
+async function isNonEmptyFile(path: string): Promise<boolean> {
   return await Deno.stat(path).then(({ size }) => size > 0, () => false);
 }
 
@@ -206,15 +206,15 @@ async function isWritten(path: string): Promise<boolean> {
  * Returns a function that reports whether another supervisor holds the lock. All probes share one FileLock, because on
  * Deno 2.6.10 each timed-out lock attempt would occupy a thread.
  */
-function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): () => Promise<boolean> {
+function createLockProbe(own: FileLock, waitMs = PROBE_TIMEOUT_MS, whenFree = async () => {}): () => Promise<boolean> {
   const probe = new FileLock(own.path, { shared: true });
   const queue = new TaskQueue();
   return () => {
     // Run one probe at a time, because `release()` cancels every pending acquisition of the same FileLock.
     return queue.run(async () => {
-      if (own.held) return false;
+      if (own.isHeld) return false;
       try {
-        if (!await probe.take(waitMs)) return true;
+        if (!await probe.acquire(waitMs)) return true;
         await whenFree();
         return false;
       } catch {
@@ -230,8 +230,8 @@ function probeOf(own: FileLock, waitMs = PROBE_MS, whenFree = async () => {}): (
  * Returns the socket indexes (epoch modulo 3) of the running Envoys. An Envoy binds four hot restart sockets at startup
  * (1.38.3 to 1.40.0). An index with only the parent socket belongs to a stand-in and is omitted.
  */
-export function parentSlots(sockets: readonly HotRestartSocket[]): number[] {
+export function runningSocketIndexes(sockets: readonly HotRestartSocket[]): number[] {
   const isParent = ({ role, udp }: HotRestartSocket) => role === "parent" && !udp;
-  const alone = (slot: number) => !sockets.some((other) => other.slot === slot && !isParent(other));
-  return [...new Set(sockets.filter((s) => isParent(s) && !alone(s.slot)).map((s) => s.slot))].sort();
+  const isStandIn = (slot: number) => !sockets.some((other) => other.slot === slot && !isParent(other));
+  return [...new Set(sockets.filter((s) => isParent(s) && !isStandIn(s.slot)).map((s) => s.slot))].sort();
 }

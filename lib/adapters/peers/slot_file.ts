@@ -9,13 +9,13 @@ import { readContent } from "../../base/content.ts";
 import { ContentWatch } from "../files/file_watch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-export type Named =
+export type SlotSelection =
   | { readonly kind: "named"; readonly slot: PodSlot }
   /** The pod has no annotation that selects a slot. */
   | { readonly kind: "none" }
   | { readonly kind: "unusable"; readonly problem: string };
 
-async function readSlotFile(path: string): Promise<Named> {
+async function readSlotFile(path: string): Promise<SlotSelection> {
   const read = await readContent(path);
   if (read.kind === "unusable") {
     return read.why === "empty" ? { kind: "none" } : { kind: "unusable", problem: read.problem };
@@ -32,7 +32,7 @@ async function readSlotFile(path: string): Promise<Named> {
  */
 export function watchSlotFile(
   path: string,
-  report: (named: Named) => void,
+  report: (selection: SlotSelection) => void,
 ): { readonly first: Promise<void>; close(): void } {
   let seen: () => void;
   const first = new Promise<void>((resolve) => seen = resolve);

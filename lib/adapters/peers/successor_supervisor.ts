@@ -10,7 +10,7 @@ import { installedPath } from "../../install/succession.ts";
 import { launcherName } from "../../native/launch/launcher.ts";
 import type { Surroundings } from "../../runtime/upgrade/upgrade_obstacle.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
-import { ownArguments } from "../system/own_arguments.ts";
+import { readCommandLineArguments } from "../system/own_arguments.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { reason } from "../../base/errors.ts";
 import { isAlive } from "../processes/launch_records.ts";
@@ -21,37 +21,37 @@ import { signalName } from "../system/signals.ts";
  * Environment variable that identifies the old supervisor as `PID:START_TICKS`. The new supervisor's Envoys inherit it.
  * The start time keeps a later process with the same pid from treating these Envoys as its own.
  */
-const PREDECESSOR = "EPOCHD_SUCCEEDS";
+const PREDECESSOR_VARIABLE = "EPOCHD_SUCCEEDS";
 
 /**
  * Shell script that runs the new supervisor and waits for it. systemd stops a main process gracefully only if it is
  * systemd's own child, and otherwise kills it immediately (seen on 252). Killing this shell reparents the new
  * supervisor to systemd while the old one is still running and can report the new main pid.
  */
-const MIDDLE = '"$@" & wait "$!"';
-const FIND_MS = 60_000;
-const FIND_EVERY_MS = 2;
+const WRAPPER_SCRIPT = '"$@" & wait "$!"';
+const FIND_CHILD_TIMEOUT_MS = 60_000;
+const FIND_CHILD_INTERVAL_MS = 2;
 
 /**
  * Starts `executable` as the new supervisor, with the arguments and environment of this process.
  *
  * @param predecessorPid The supervisor that the new one replaces.
  */
-export async function startSuccessor(
+export async function startSuccessorSupervisor(
   executable: string,
-  inPlaceOf = Deno.pid,
+  predecessorPid = Deno.pid,
 ): Promise<Successor | { readonly problem: string }> {
-  const itself = `${inPlaceOf}:${readProcStatSync(inPlaceOf)?.startTicks ?? 0}`;
-  const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSOR]: itself };
+  const predecessorId = `${predecessorPid}:${readProcStatSync(predecessorPid)?.startTicks ?? 0}`;
+  const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSOR_VARIABLE]: predecessorId };
   // WATCHDOG_PID names the old process. The new supervisor would conclude from it that systemd's watchdog is disabled.
   delete env.WATCHDOG_PID;
   // Use the installed launcher. The new supervisor starts from a staging directory that is removed after the upgrade.
   const launcher = join(dirname(installedPath(executable)), launcherName);
   if (existsSync(launcher)) env.EPOCHD_LAUNCHER = launcher;
-  let middle: Deno.ChildProcess;
+  let wrapper: Deno.ChildProcess;
   try {
-    middle = new Deno.Command("/bin/sh", {
-      args: ["-c", MIDDLE, "sh", executable, ...ownArguments()],
+    wrapper = new Deno.Command("/bin/sh", {
+      args: ["-c", WRAPPER_SCRIPT, "sh", executable, ...readCommandLineArguments()],
       env,
       clearEnv: true,
       // Use the same working directory, so that relative paths in the arguments keep their meaning.
@@ -60,42 +60,42 @@ export async function startSuccessor(
   } catch (error) {
     return { problem: reason(error) };
   }
-  let hasEnded = false;
-  const exit = middle.status.then(({ code }) => {
-    hasEnded = true;
+  let hasExited = false;
+  const exit = wrapper.status.then(({ code }) => {
+    hasExited = true;
     // The shell reports a child that was killed by a signal as 128 plus the signal number.
     return code > 128 ? { code, signal: signalName(code - 128) } : { code };
   });
-  const pid = await childOf(middle.pid, () => hasEnded);
+  const pid = await waitForChildPid(wrapper.pid, () => hasExited);
   if (pid === undefined) {
-    return { problem: hasEnded ? `it exited immediately with code ${(await exit).code}` : "its process was not found" };
+    return { problem: hasExited ? `it exited immediately with code ${(await exit).code}` : "its process was not found" };
   }
   return {
     pid,
     exit,
     signal(name) {
-      if (!hasEnded) kill(pid, name);
+      if (!hasExited) sendSignal(pid, name);
     },
-    endOrphans: () => endWith(`${PREDECESSOR}=${itself}`, pid),
+    endOrphans: () => killProcessesWithVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
     async release() {
-      kill(middle.pid, "SIGKILL");
-      await middle.status;
+      sendSignal(wrapper.pid, "SIGKILL");
+      await wrapper.status;
     },
   };
 }
 
-async function childOf(parent: number, isOver: () => boolean): Promise<number | undefined> {
-  for (const beganMs = performance.now(); performance.now() - beganMs < FIND_MS && !isOver();) {
+async function waitForChildPid(parent: number, shouldStop: () => boolean): Promise<number | undefined> {
+  for (const beganMs = performance.now(); performance.now() - beganMs < FIND_CHILD_TIMEOUT_MS && !shouldStop();) {
     for (const { name } of Deno.readDirSync("/proc")) {
       const found = /^\d+$/.test(name) ? readProcStatSync(Number(name)) : undefined;
       if (found?.parentPid === parent && found.state !== "Z") return found.pid;
     }
-    await new Promise((resolve) => setTimeout(resolve, FIND_EVERY_MS));
+    await new Promise((resolve) => setTimeout(resolve, FIND_CHILD_INTERVAL_MS));
   }
   return undefined;
 }
 
-function kill(pid: number, signal: Deno.Signal): void {
+function sendSignal(pid: number, signal: Deno.Signal): void {
   try {
     Deno.kill(pid, signal);
   } catch {
@@ -107,7 +107,7 @@ function kill(pid: number, signal: Deno.Signal): void {
  * Kills every process that has `variable` in its environment, except the new supervisor. These are the Envoys that it
  * started.
  */
-function endWith(variable: string, successor: number): void {
+function killProcessesWithVariable(variable: string, successor: number): void {
   for (const { name } of Deno.readDirSync("/proc")) {
     if (!/^\d+$/.test(name) || Number(name) === Deno.pid || Number(name) === successor) continue;
     try {
@@ -124,18 +124,18 @@ function endWith(variable: string, successor: number): void {
  * Returns a function that reports whether the supervisor that this process replaces is still running. Returns undefined
  * if this process was not started by an upgrade, or if that supervisor has already exited.
  */
-export function predecessor(): (() => boolean) | undefined {
-  const [, pid, startTicks] = /^([1-9]\d{0,9}):(\d+)$/.exec(Deno.env.get(PREDECESSOR) ?? "") ?? [];
+export function watchPredecessorSupervisor(): (() => boolean) | undefined {
+  const [, pid, startTicks] = /^([1-9]\d{0,9}):(\d+)$/.exec(Deno.env.get(PREDECESSOR_VARIABLE) ?? "") ?? [];
   if (pid === undefined || Number(pid) === Deno.pid) return undefined;
-  const lives = () => isAlive({ pid: Number(pid), startTicks: Number(startTicks) });
-  return lives() ? lives : undefined;
+  const isRunning = () => isAlive({ pid: Number(pid), startTicks: Number(startTicks) });
+  return isRunning() ? isRunning : undefined;
 }
 
 /**
  * Collects the facts that decide whether this process can be upgraded in place, such as its parent and its systemd
  * setup.
  */
-export async function surroundings(inPod: boolean): Promise<Surroundings> {
+export async function inspectUpgradeEnvironment(inPod: boolean): Promise<Surroundings> {
   const parentInit = Deno.ppid === 1 ? (await Deno.readTextFile("/proc/1/comm").catch(() => "")).trim() : undefined;
   const isMain = Deno.env.get("SYSTEMD_EXEC_PID") === String(Deno.pid);
   return {
@@ -143,6 +143,6 @@ export async function surroundings(inPod: boolean): Promise<Surroundings> {
     inPod,
     parentInit,
     isUnheardMain: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
-    isPredecessorRunning: predecessor() !== undefined,
+    isPredecessorRunning: watchPredecessorSupervisor() !== undefined,
   };
 }

@@ -1,14 +1,14 @@
 import { getChildWorkingDirectory } from "../../base/start_directory.ts";
-import { endFirst } from "./first_to_end.ts";
-import { waitedForCpuMs } from "./proc_stat.ts";
+import { raiseOomScore } from "./first_to_end.ts";
+import { readCpuWaitMs } from "./proc_stat.ts";
 
-export interface Run {
+export interface RunOptions {
   /** Time limit for the program. Time that it spends waiting for a CPU does not count. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
-export type Ran =
+export type RunResult =
   | { readonly kind: "ended"; readonly code: number; readonly stdout: string; readonly stderr: string }
   | { readonly kind: "timeout" }
   | { readonly kind: "aborted" }
@@ -21,7 +21,7 @@ const KEPT_BYTES = 65_536;
  * Runs a short-lived program and captures the end of its output. On timeout or abort, the program is killed with
  * SIGKILL. It is always reaped before the promise resolves.
  */
-export async function runBounded(path: string, args: readonly string[], { timeoutMs, signal }: Run): Promise<Ran> {
+export async function runWithTimeout(path: string, args: readonly string[], { timeoutMs, signal }: RunOptions): Promise<RunResult> {
   if (signal.aborted) return { kind: "aborted" };
   let child: Deno.ChildProcess;
   try {
@@ -37,54 +37,54 @@ export async function runBounded(path: string, args: readonly string[], { timeou
   } catch (error) {
     return { kind: "failed", error };
   }
-  endFirst(child.pid);
-  let cut: "timeout" | "aborted" | undefined;
-  const end = (why: "timeout" | "aborted") => {
-    cut ??= why;
+  raiseOomScore(child.pid);
+  let killReason: "timeout" | "aborted" | undefined;
+  const kill = (cause: "timeout" | "aborted") => {
+    killReason ??= cause;
     try {
       child.kill("SIGKILL");
     } catch {
       // The program has already exited.
     }
   };
-  const onAbort = () => end("aborted");
+  const onAbort = () => kill("aborted");
   signal.addEventListener("abort", onAbort, { once: true });
   const beganAtMs = performance.now();
-  const look = () => {
-    const leftMs = beganAtMs + timeoutMs + waitedForCpuMs(child.pid) - performance.now();
-    if (leftMs <= 0) return end("timeout");
-    timer = setTimeout(look, Math.ceil(leftMs));
+  const checkTimeout = () => {
+    const leftMs = beganAtMs + timeoutMs + readCpuWaitMs(child.pid) - performance.now();
+    if (leftMs <= 0) return kill("timeout");
+    timer = setTimeout(checkTimeout, Math.ceil(leftMs));
   };
-  let timer = setTimeout(look, timeoutMs);
-  const [stdout, stderr] = [new Tail(child.stdout), new Tail(child.stderr)];
+  let timer = setTimeout(checkTimeout, timeoutMs);
+  const [stdout, stderr] = [new OutputTail(child.stdout), new OutputTail(child.stderr)];
   try {
     const { code, signal: endedBy } = await child.status;
     // The program exited by itself before the kill. epochd only noticed late, so this is not a timeout.
-    if (cut === "timeout" && endedBy !== "SIGKILL") cut = undefined;
+    if (killReason === "timeout" && endedBy !== "SIGKILL") killReason = undefined;
     // Do not wait for EOF: a grandchild may keep the pipes open forever.
-    await Promise.all([stdout.end(), stderr.end()]);
-    return cut === undefined ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() } : { kind: cut };
+    await Promise.all([stdout.finish(), stderr.finish()]);
+    return killReason === undefined ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() } : { kind: killReason };
   } finally {
     clearTimeout(timer);
     signal.removeEventListener("abort", onAbort);
   }
 }
 
-class Tail {
+class OutputTail {
   #kept = new Uint8Array(0);
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
   readonly #done: Promise<void>;
-  #isWhole = false;
+  #isComplete = false;
 
   constructor(stream: ReadableStream<Uint8Array>) {
     this.#reader = stream.getReader();
-    this.#done = this.#pump().finally(() => this.#isWhole = true);
+    this.#done = this.#readToEnd().finally(() => this.#isComplete = true);
   }
 
-  async end(): Promise<void> {
+  async finish(): Promise<void> {
     // Wait for up to ten event loop iterations instead of a fixed time, so that output is not lost when epochd is
     // starved of CPU.
-    for (let turn = 0; turn < 10 && !this.#isWhole; turn++) {
+    for (let turn = 0; turn < 10 && !this.#isComplete; turn++) {
       let timer: ReturnType<typeof setTimeout> | undefined;
       await Promise.race([this.#done, new Promise<void>((resolve) => timer = setTimeout(resolve, 20))]);
       clearTimeout(timer);
@@ -97,15 +97,15 @@ class Tail {
     return new TextDecoder().decode(this.#kept);
   }
 
-  async #pump(): Promise<void> {
+  async #readToEnd(): Promise<void> {
     try {
       for (;;) {
         const { value } = await this.#reader.read();
         if (value === undefined) return;
-        const whole = new Uint8Array(this.#kept.length + value.length);
-        whole.set(this.#kept);
-        whole.set(value, this.#kept.length);
-        this.#kept = whole.subarray(Math.max(0, whole.length - KEPT_BYTES));
+        const combined = new Uint8Array(this.#kept.length + value.length);
+        combined.set(this.#kept);
+        combined.set(value, this.#kept.length);
+        this.#kept = combined.subarray(Math.max(0, combined.length - KEPT_BYTES));
       }
     } catch {
       // The read was cancelled or the pipe broke. Keep the output received so far.

@@ -10,8 +10,8 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, Processes, SocketKind, Spawned, SpawnRequest } from "../../runtime/service/ports.ts";
-import { ELF_HEADER_BYTES, elfSize, foreignHeader, notElf } from "../binary_store/elf.ts";
-import { endAsOthers, endFirst } from "./first_to_end.ts";
+import { ELF_HEADER_BYTES, minimumElfSize, findElfHeaderProblem, NOT_ELF_MESSAGE } from "../binary_store/elf.ts";
+import { resetOomScore, raiseOomScore } from "./first_to_end.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
@@ -21,9 +21,9 @@ import { errnoOf, reason } from "../../base/errors.ts";
 export interface EnvoyProcessesOptions {
   readonly flagsOf: (plan: Plan) => EpochFlags;
   /** Returns whether the file's stat still matches the binary with this digest. */
-  readonly isStill: (path: string, digest: string) => boolean;
+  readonly hasDigest: (path: string, digest: string) => boolean;
   /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
-  readonly restore?: (bootstrapPath: string) => void;
+  readonly restoreBootstrap?: (bootstrapPath: string) => void;
   /** Returns extra environment variables for Envoy. Called at each spawn. */
   readonly environment?: (epoch: number) => Readonly<Record<string, string>>;
   /** Returns the last message that an exited Envoy wrote to stderr. */
@@ -31,25 +31,25 @@ export interface EnvoyProcessesOptions {
   /** Chooses the hot restart socket paths. If absent, Envoy uses its default abstract socket names. */
   readonly sockets?: SocketNames;
   /** Starts the process. By default, Envoy is a direct child of epochd. */
-  readonly starter?: Starter;
+  readonly starter?: ProcessStarter;
 }
 
 /** Spawns the Envoy processes of one service and keeps their binaries open for rollback. */
 export class EnvoyProcesses implements Processes {
-  readonly #kept: OpenBinaries;
-  readonly #living = new Set<number>();
+  readonly #openBinaries: OpenBinaries;
+  readonly #runningPids = new Set<number>();
 
   constructor(private readonly options: EnvoyProcessesOptions) {
-    this.#kept = new OpenBinaries(options.isStill);
+    this.#openBinaries = new OpenBinaries(options.hasDigest);
   }
 
   spawn(request: SpawnRequest): Spawned {
     const { epoch, plan } = request;
-    const path = this.#executable(request);
-    const foreign = headerProblem(path);
-    if (foreign !== undefined) return { kind: "failed", refusal: foreign };
-    this.options.restore?.(plan.bootstrapPath);
-    const { sockets, starter = ownChildren } = this.options;
+    const path = this.#resolveExecutable(request);
+    const headerRefusal = checkBinaryHeader(path);
+    if (headerRefusal !== undefined) return { kind: "failed", refusal: headerRefusal };
+    this.options.restoreBootstrap?.(plan.bootstrapPath);
+    const { sockets, starter = directChildStarter } = this.options;
     const socketPath = sockets?.getSocketPath(epoch);
     const args = buildEpochArgs(this.options.flagsOf(plan), epoch, plan.bootstrapPath, socketPath);
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
@@ -58,55 +58,55 @@ export class EnvoyProcesses implements Processes {
       const outcome = sockets?.startWithReservedName(epoch, socketPath, start) ?? { started: start() };
       if ("refusal" in outcome) return { kind: "failed", refusal: outcome.refusal };
       const { started } = outcome;
-      endFirst(started.pid);
-      this.#living.add(started.pid);
-      void started.exit.then(() => this.#living.delete(started.pid));
-      const whyEnded = async (exit: Exit) => {
-        const said = await this.options.lastMessage?.(epoch, plan);
+      raiseOomScore(started.pid);
+      this.#runningPids.add(started.pid);
+      void started.exit.then(() => this.#runningPids.delete(started.pid));
+      const explainExit = async (exit: Exit) => {
+        const lastMessage = await this.options.lastMessage?.(epoch, plan);
         // Envoy exits with 1 if it cannot bind a hot restart socket and aborts if it cannot reach one. Its own message
         // does not name the process that holds the socket, so prefer epochd's diagnosis.
-        const isOfSockets = exit.code === 1 || exit.signal === "SIGABRT";
-        return (isOfSockets ? await sockets?.explainExit(epoch, socketPath) : undefined) ?? said;
+        const maybeSocketFailure = exit.code === 1 || exit.signal === "SIGABRT";
+        return (maybeSocketFailure ? await sockets?.explainExit(epoch, socketPath) : undefined) ?? lastMessage;
       };
       return {
         kind: "spawned",
-        process: new ExplainedProcess(started, whyEnded, sockets?.getKindIfNotConfigured(socketPath)),
+        process: new ProcessWithExitReason(started, explainExit, sockets?.getKindIfNotConfigured(socketPath)),
       };
     } catch (error) {
-      return { kind: "failed", refusal: execRefusal(path, error) };
+      return { kind: "failed", refusal: execErrorToRefusal(path, error) };
     }
   }
 
   get living(): Iterable<number> {
-    return this.#living;
+    return this.#runningPids;
   }
 
   serves(pid: number): void {
-    endAsOthers(pid);
+    resetOomScore(pid);
   }
 
   keepBinary(
     { digest, path, pid }: { readonly digest: string; readonly path: string; readonly pid: number },
     keepDigests: readonly string[],
   ): string | undefined {
-    this.#kept.prune(keepDigests);
-    return this.#kept.keep(digest, path, pid);
+    this.#openBinaries.prune(keepDigests);
+    return this.#openBinaries.keep(digest, path, pid);
   }
 
   /**
    * Returns the path to execute for a plan. If the binary has been replaced or deleted, falls back to a descriptor that
    * was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
    */
-  #executable({ plan, sameBinaryAsPid }: SpawnRequest): string {
-    if (this.options.isStill(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
-    const kept = this.#kept.find(plan.binaryDigest);
+  #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string {
+    if (this.options.hasDigest(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
+    const kept = this.#openBinaries.find(plan.binaryDigest);
     if (kept !== undefined) return kept;
     return sameBinaryAsPid === undefined ? plan.binaryPath : `/proc/${sameBinaryAsPid}/exe`;
   }
 }
 
 /** Starts a program as a process. `start` throws the same errors as Deno.Command. */
-export interface Starter {
+export interface ProcessStarter {
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess;
 }
 
@@ -114,7 +114,7 @@ export interface Starter {
  * Starts Envoy as a direct child of epochd. The child gets its own session, because Ctrl-C in the terminal would make
  * Envoy (1.38 to 1.40) exit immediately.
  */
-export const ownChildren: Starter = {
+export const directChildStarter: ProcessStarter = {
   start: (path, args, env) =>
     new EnvoyProcess(
       new Deno.Command(path, { args: [...args], env: { ...env }, ...getDetachedSpawnOptions() }).spawn(),
@@ -124,7 +124,7 @@ export const ownChildren: Starter = {
 class EnvoyProcess implements ChildProcess {
   readonly pid: number;
   readonly exit: Promise<Exit>;
-  #ended = false;
+  #hasExited = false;
 
   constructor({ pid, status }: Deno.ChildProcess) {
     this.pid = pid;
@@ -133,13 +133,13 @@ class EnvoyProcess implements ChildProcess {
       // Deno rejects if the child was killed by a signal that it has no name for, such as a real-time signal.
       () => ({ code: 255 }),
     ).then((exit) => {
-      this.#ended = true;
+      this.#hasExited = true;
       return exit;
     });
   }
 
   signal(signal: ChildSignal): boolean {
-    if (this.#ended) return false;
+    if (this.#hasExited) return false;
     try {
       Deno.kill(this.pid, signal);
       return true;
@@ -150,18 +150,18 @@ class EnvoyProcess implements ChildProcess {
 }
 
 /** Wraps a child process and adds the cause of a failure, if it is known, to its exit status. */
-class ExplainedProcess implements ChildProcess {
+class ProcessWithExitReason implements ChildProcess {
   readonly exit: Promise<Exit>;
   readonly keptSockets?: SocketKind;
 
   constructor(
     private readonly process: ChildProcess,
-    whyEnded: (exit: Exit) => Promise<string | undefined>,
+    explainExit: (exit: Exit) => Promise<string | undefined>,
     kept: SocketKind | undefined,
   ) {
     if (kept !== undefined) this.keptSockets = kept;
     this.exit = process.exit.then(async (exit) => {
-      const why = await whyEnded(exit).catch(() => undefined);
+      const why = await explainExit(exit).catch(() => undefined);
       return why === undefined || exit.code === 0 ? exit : { ...exit, why };
     });
   }
@@ -176,29 +176,29 @@ class ExplainedProcess implements ChildProcess {
 }
 
 /** Returns a refusal if the file is missing, is not an executable for this machine, or is truncated. */
-export function headerProblem(path: string): Refusal | undefined {
+export function checkBinaryHeader(path: string): Refusal | undefined {
   try {
     using file = Deno.openSync(path);
     const header = new Uint8Array(ELF_HEADER_BYTES);
     const read = file.readSync(header) ?? 0;
-    const why = foreignHeader(header.subarray(0, read), Deno.build.arch);
-    if (why !== undefined) {
-      return refusal(why === notElf ? "binary_not_elf" : "binary_wrong_architecture", `cannot run ${path}: ${why}`);
+    const problem = findElfHeaderProblem(header.subarray(0, read), Deno.build.arch);
+    if (problem !== undefined) {
+      return refusal(problem === NOT_ELF_MESSAGE ? "binary_not_elf" : "binary_wrong_architecture", `cannot run ${path}: ${problem}`);
     }
-    const [whole, size] = [elfSize(header.subarray(0, read)), file.statSync().size];
-    if (size >= whole) return undefined;
-    return refusal("binary_not_executable", `cannot run ${path}: is truncated: ${size} of at least ${whole} bytes`);
+    const [minimumSize, size] = [minimumElfSize(header.subarray(0, read)), file.statSync().size];
+    if (size >= minimumSize) return undefined;
+    return refusal("binary_not_executable", `cannot run ${path}: is truncated: ${size} of at least ${minimumSize} bytes`);
   } catch (error) {
     // A binary that is executable but not readable (mode 0111) can still run, so let exec decide.
     if (error instanceof Deno.errors.PermissionDenied) return undefined;
-    return execRefusal(path, error);
+    return execErrorToRefusal(path, error);
   }
 }
 
 /** Converts an error from spawning `path` into a refusal, based on its errno. */
-export function execRefusal(path: string, error: unknown): Refusal {
+export function execErrorToRefusal(path: string, error: unknown): Refusal {
   const errno = errnoOf(error);
-  const why = reason(error);
+  const detail = reason(error);
   if (errno === 2 && path.startsWith("/proc/")) {
     return refusal("spawn_failed", `cannot run ${path}: the process that was running this binary has exited`);
   }
@@ -209,7 +209,7 @@ export function execRefusal(path: string, error: unknown): Refusal {
       : refusal("binary_missing", `cannot run ${path}: no such file`);
   }
   if (errno === 20) return refusal("binary_missing", `cannot run ${path}: a part of the path is not a directory`);
-  if (errno === 13 || errno === 21) return refusal("binary_not_executable", `cannot run ${path}: ${why}`);
-  if (errno === 8) return refusal("binary_wrong_architecture", `cannot run ${path}: ${why}`);
-  return refusal("spawn_failed", `cannot run ${path}: ${why}`);
+  if (errno === 13 || errno === 21) return refusal("binary_not_executable", `cannot run ${path}: ${detail}`);
+  if (errno === 8) return refusal("binary_wrong_architecture", `cannot run ${path}: ${detail}`);
+  return refusal("spawn_failed", `cannot run ${path}: ${detail}`);
 }

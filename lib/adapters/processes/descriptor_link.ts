@@ -19,7 +19,7 @@ export interface Descriptor {
  * @throws {Deno.errors.PermissionDenied} If the link cannot be read. For a process with file capabilities this can
  *   happen even though the directory can be listed.
  */
-export function descriptorLink(path: string): string {
+export function readDescriptorLink(path: string): string {
   try {
     return Deno.readLinkSync(path);
   } catch (error) {
@@ -29,15 +29,15 @@ export function descriptorLink(path: string): string {
 }
 
 /** Returns whether the descriptor still points to its recorded target. */
-export function isUnchanged({ path, target }: Descriptor): boolean {
-  return descriptorLink(path) === target;
+export function isDescriptorUnchanged({ path, target }: Descriptor): boolean {
+  return readDescriptorLink(path) === target;
 }
 
 /** Returns the first descriptor in `fdDir` that points to `target`. */
-export function descriptorTo(fdDir: string, target: string): Descriptor | undefined {
+export function findDescriptor(fdDir: string, target: string): Descriptor | undefined {
   for (const { name } of Deno.readDirSync(fdDir)) {
     const path = `${fdDir}/${name}`;
-    if (descriptorLink(path) === target) return { path, target };
+    if (readDescriptorLink(path) === target) return { path, target };
   }
   return undefined;
 }

@@ -6,24 +6,24 @@
  */
 
 /** The maximum oom_score_adj (see proc(5)). Adding it ranks a process above all processes that have epochd's value. */
-const ABOVE_ALL = 1_000;
+const MAX_OOM_SCORE_ADJ = 1_000;
 
 /**
  * Makes the OOM killer pick `pid` before epochd and the serving Envoy. Used for preflight checks and for epochs that
  * are not LIVE yet.
  */
-export function endFirst(pid: number): void {
-  const own = ownValue();
-  if (own !== undefined) write(pid, Math.min(own + ABOVE_ALL, ABOVE_ALL));
+export function raiseOomScore(pid: number): void {
+  const own = readOwnOomScoreAdj();
+  if (own !== undefined) writeOomScoreAdj(pid, Math.min(own + MAX_OOM_SCORE_ADJ, MAX_OOM_SCORE_ADJ));
 }
 
 /** Resets the oom_score_adj of `pid` to epochd's own value, once that Envoy is serving. This needs no privileges. */
-export function endAsOthers(pid: number): void {
-  const own = ownValue();
-  if (own !== undefined) write(pid, own);
+export function resetOomScore(pid: number): void {
+  const own = readOwnOomScoreAdj();
+  if (own !== undefined) writeOomScoreAdj(pid, own);
 }
 
-function ownValue(): number | undefined {
+function readOwnOomScoreAdj(): number | undefined {
   try {
     return Number(Deno.readTextFileSync("/proc/self/oom_score_adj"));
   } catch {
@@ -31,7 +31,7 @@ function ownValue(): number | undefined {
   }
 }
 
-function write(pid: number, value: number): void {
+function writeOomScoreAdj(pid: number, value: number): void {
   try {
     Deno.writeTextFileSync(`/proc/${pid}/oom_score_adj`, String(value), { create: false });
   } catch {

@@ -12,21 +12,21 @@ import type { Launches } from "../../core/model/peer_observation.ts";
 import { readProcStatSync } from "./proc_stat.ts";
 
 /** Envoy names its hot restart sockets by epoch modulo 3, and there is one launch record for each index. */
-const SLOTS = [0, 1, 2];
+const SOCKET_INDEXES = [0, 1, 2];
 
 /** Identifies a process by its pid and start time (clock ticks since boot). The pid alone could have been reused. */
-export interface ProcessName {
+export interface ProcessIdentity {
   readonly pid: number;
   readonly startTicks: number;
 }
 
-export interface LaunchRecord extends ProcessName {
+export interface LaunchRecord extends ProcessIdentity {
   /** Launch time in nanoseconds since boot. Used to order the records. */
   readonly atNs: bigint;
-  readonly supervisor: ProcessName;
+  readonly supervisor: ProcessIdentity;
   readonly epoch: number;
   /** The boot id and PID namespace in which the pids are valid. */
-  readonly place: string;
+  readonly pidScope: string;
 }
 
 /**
@@ -36,7 +36,7 @@ export interface LaunchRecord extends ProcessName {
 export function parseLaunchRecord(text: string): LaunchRecord | undefined {
   const match = /^(\d{1,10}) (\d{1,18}) (\d{1,19}) (\d{1,10}) (\d{1,18}) (\d{1,10}) (\S{1,200})\n$/.exec(text);
   if (match === null) return undefined;
-  const [pid, startTicks, , supervisor, itsStart, epoch] = match.slice(1, 7).map(Number) as [
+  const [pid, startTicks, , supervisor, supervisorStartTicks, epoch] = match.slice(1, 7).map(Number) as [
     number,
     number,
     number,
@@ -48,9 +48,9 @@ export function parseLaunchRecord(text: string): LaunchRecord | undefined {
     pid,
     startTicks,
     atNs: BigInt(match[3]!),
-    supervisor: { pid: supervisor, startTicks: itsStart },
+    supervisor: { pid: supervisor, startTicks: supervisorStartTicks },
     epoch,
-    place: match[7]!,
+    pidScope: match[7]!,
   };
 }
 
@@ -58,7 +58,7 @@ export function parseLaunchRecord(text: string): LaunchRecord | undefined {
  * Returns `<boot id>/<PID namespace>`, the scope in which this process's pids are valid, or undefined if either part is
  * unknown.
  */
-export function placeOf(bootId: string | undefined, procDir = "/proc"): string | undefined {
+export function readPidScope(bootId: string | undefined, procDir = "/proc"): string | undefined {
   try {
     const namespace = Deno.readLinkSync(`${procDir}/self/ns/pid`).replaceAll(/\D/g, "");
     return bootId === undefined ? undefined : `${bootId}/${namespace}`;
@@ -69,9 +69,9 @@ export function placeOf(bootId: string | undefined, procDir = "/proc"): string |
 
 export interface LaunchRecordsOptions {
   readonly stateDir: string;
-  readonly place: string;
+  readonly pidScope: string;
   /** Returns whether the INITIALIZING flag is set in Envoy's shared memory segment. */
-  readonly initializing: () => Promise<boolean>;
+  readonly isInitializing: () => Promise<boolean>;
   readonly procDir?: string;
 }
 
@@ -83,24 +83,24 @@ export class LaunchRecords {
     this.#procDir = options.procDir ?? "/proc";
   }
 
-  pathOf(epoch: number): string {
+  recordPath(epoch: number): string {
     return join(this.options.stateDir, `launched-${epoch % 3}`);
   }
 
-  wordsOf(epoch: number): string {
-    return `${epoch} ${this.options.place}`;
+  recordSuffix(epoch: number): string {
+    return `${epoch} ${this.options.pidScope}`;
   }
 
   /** Returns the records from this boot and PID namespace, newest first. Their processes may have exited. */
-  read(): readonly LaunchRecord[] {
-    return SLOTS.map((slot) => this.readOne(slot)).filter((record) => record !== undefined)
+  readAll(): readonly LaunchRecord[] {
+    return SOCKET_INDEXES.map((index) => this.readOne(index)).filter((record) => record !== undefined)
       .sort((a, b) => a.atNs < b.atNs ? 1 : -1);
   }
 
   readOne(epoch: number): LaunchRecord | undefined {
     try {
-      const record = parseLaunchRecord(readTextNow(this.pathOf(epoch)));
-      return record?.place === this.options.place ? record : undefined;
+      const record = parseLaunchRecord(readTextNow(this.recordPath(epoch)));
+      return record?.pidScope === this.options.pidScope ? record : undefined;
     } catch {
       return undefined;
     }
@@ -111,19 +111,19 @@ export class LaunchRecords {
    *
    * @param socketIndexes The indexes for which a hot restart parent socket exists.
    */
-  async look(slots: readonly number[]): Promise<Launches> {
-    const records = this.read();
-    const living = records.filter((record) => isAlive(record, this.#procDir));
+  async inspectLaunches(socketIndexes: readonly number[]): Promise<Launches> {
+    const records = this.readAll();
+    const running = records.filter((record) => isAlive(record, this.#procDir));
     const isOrphan = ({ supervisor }: LaunchRecord) => !isAlive(supervisor, this.#procDir);
-    const isOwned = living.some((record) => !isOrphan(record)) ||
-      slots.some((slot) => !living.some(({ epoch }) => epoch % 3 === slot));
-    const orphans = isOwned ? [] : living.map(({ epoch, pid }) => ({ epoch, pid }));
+    const isOwned = running.some((record) => !isOrphan(record)) ||
+      socketIndexes.some((index) => !running.some(({ epoch }) => epoch % 3 === index));
+    const orphans = isOwned ? [] : running.map(({ epoch, pid }) => ({ epoch, pid }));
     const [newest] = records;
     // Only the newest launch can still be initializing: earlier ones were LIVE or dead when it started.
-    if (newest === undefined || newest !== living[0]) return { orphans };
+    if (newest === undefined || newest !== running[0]) return { orphans };
     // Check the workers before the flag. Envoy sets the flag before it starts workers, so a clear flag then means that
     // it has finished.
-    const isFinished = hasWorkers(newest.pid, this.#procDir) && !await this.options.initializing();
+    const isFinished = hasWorkers(newest.pid, this.#procDir) && !await this.options.isInitializing();
     if (isFinished) return { orphans };
     const { epoch, pid } = newest;
     return { unfinished: { epoch, pid, ageMs: this.#ageMs(newest), isOrphan: isOrphan(newest) }, orphans };
@@ -133,11 +133,11 @@ export class LaunchRecords {
    * Signals a launched Envoy, but only if its supervisor is dead. With `unlessLive`, the Envoy must also still be
    * initializing.
    */
-  async signal(pid: number, signal: ChildSignal, unlessLive: boolean, slots: readonly number[]): Promise<void> {
-    const record = this.read().find((one) => one.pid === pid);
+  async signalOrphan(pid: number, signalOrphan: ChildSignal, unlessLive: boolean, socketIndexes: readonly number[]): Promise<void> {
+    const record = this.readAll().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
-    if (unlessLive && (await this.look(slots)).unfinished?.pid !== pid) return;
-    signalProcess(record, signal, this.#procDir);
+    if (unlessLive && (await this.inspectLaunches(socketIndexes)).unfinished?.pid !== pid) return;
+    signalProcess(record, signalOrphan, this.#procDir);
   }
 
   #ageMs({ atNs }: LaunchRecord): number {
@@ -151,7 +151,7 @@ export class LaunchRecords {
 }
 
 /** Returns whether the process with this pid and start time is still running. A zombie does not count. */
-export function isAlive({ pid, startTicks }: ProcessName, procDir = "/proc"): boolean {
+export function isAlive({ pid, startTicks }: ProcessIdentity, procDir = "/proc"): boolean {
   const stat = readProcStatSync(pid, procDir);
   return stat?.startTicks === startTicks && !/[ZXx]/.test(stat.state);
 }
@@ -182,7 +182,7 @@ function isWorker(commPath: string): boolean {
  * Sends a signal to a process. Returns false if the process has exited; a new process with the same pid is never
  * signalled.
  */
-export function signalProcess(process: ProcessName, signal: ChildSignal, procDir = "/proc"): boolean {
+export function signalProcess(process: ProcessIdentity, signal: ChildSignal, procDir = "/proc"): boolean {
   if (!isAlive(process, procDir)) return false;
   try {
     Deno.kill(process.pid, signal);

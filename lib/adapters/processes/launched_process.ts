@@ -10,37 +10,37 @@ import type { Exit } from "../../core/model/epoch.ts";
 import type { ChildProcess } from "../../runtime/service/ports.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { followSupervisorEnv } from "../../native/preload/preload.ts";
-import { ownChildren, type Starter } from "./child_process.ts";
-import { osError } from "../system/libc.ts";
+import { directChildStarter, type ProcessStarter } from "./child_process.ts";
+import { createOsError } from "../system/libc.ts";
 import { signalName } from "../system/signals.ts";
-import { isAlive, type LaunchRecords, type ProcessName, signalProcess } from "./launch_records.ts";
+import { isAlive, type LaunchRecords, type ProcessIdentity, signalProcess } from "./launch_records.ts";
 
 /**
  * Exit codes of epochd-launch from this value up are its own errors. Lower ones are the errno of the failed exec
  * (lib/native/launch/launch.c).
  */
-const FIRST_OWN_CODE = 200;
+const FIRST_LAUNCHER_EXIT_CODE = 200;
 const NO_RECORD = 202;
 const DISK_FULL = 203;
 /** Delay before restarting an `epochd-launch watch` process that died or could not start. */
-const AGAIN_MS = 250;
+const WATCHER_RETRY_MS = 250;
 
 /** Thrown when epochd-launch cannot write its launch record. No Envoy has been started. */
 export class RecordNotWritten extends Error {}
 
 /** Starts Envoy through epochd-launch. */
-export class Launcher implements Starter {
+export class Launcher implements ProcessStarter {
   constructor(readonly path: string, private readonly records: LaunchRecords) {}
 
   /** Starts Envoy and blocks for a few milliseconds, until its exec has succeeded or failed. */
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess {
-    const record = this.records.pathOf(epoch);
+    const record = this.records.recordPath(epoch);
     const { code, signal } = new Deno.Command(this.path, {
-      args: ["start", record, this.records.wordsOf(epoch), "--", path, ...args],
+      args: ["start", record, this.records.recordSuffix(epoch), "--", path, ...args],
       env: { ...env },
       ...getDetachedSpawnOptions(),
     }).outputSync();
-    if (signal === null && code > 0 && code < FIRST_OWN_CODE) throw osError(code);
+    if (signal === null && code > 0 && code < FIRST_LAUNCHER_EXIT_CODE) throw createOsError(code);
     if (code === NO_RECORD) throw new RecordNotWritten(`${record} cannot be written`);
     if (code === DISK_FULL) throw new RecordNotWritten(`${record} cannot be written: no space left on device`);
     if (code !== 0) throw new Error(`${this.path} exited with ${signal ?? code}`);
@@ -56,7 +56,7 @@ export class Launcher implements Starter {
  * Starts Envoy as a child of this process when the launcher cannot write its record, so that a crashed Envoy is
  * restarted on a full disk too. Such an Envoy exits with this supervisor: the next one could not find it without a record.
  */
-export function withChildFallback(launcher: Starter, onFallback: (epoch: number, problem: string) => void): Starter {
+export function withChildFallback(launcher: ProcessStarter, onFallback: (epoch: number, problem: string) => void): ProcessStarter {
   return {
     start(path, args, env, epoch) {
       try {
@@ -64,7 +64,7 @@ export function withChildFallback(launcher: Starter, onFallback: (epoch: number,
       } catch (error) {
         if (!(error instanceof RecordNotWritten)) throw error;
         onFallback(epoch, error.message);
-        return ownChildren.start(path, args, { ...env, ...followSupervisorEnv() }, epoch);
+        return directChildStarter.start(path, args, { ...env, ...followSupervisorEnv() }, epoch);
       }
     },
   };
@@ -73,11 +73,11 @@ export function withChildFallback(launcher: Starter, onFallback: (epoch: number,
 /** An Envoy that is not a child of epochd. A helper process, `epochd-launch watch`, reports its exit. */
 export class LaunchedProcess implements ChildProcess {
   readonly exit: Promise<Exit>;
-  #ended = false;
+  #hasExited = false;
 
-  constructor(private readonly process: ProcessName, private readonly launcher: string) {
-    this.exit = this.#watched().then((exit) => {
-      this.#ended = true;
+  constructor(private readonly process: ProcessIdentity, private readonly launcher: string) {
+    this.exit = this.#waitForExit().then((exit) => {
+      this.#hasExited = true;
       return exit;
     });
   }
@@ -87,21 +87,21 @@ export class LaunchedProcess implements ChildProcess {
   }
 
   signal(signal: ChildSignal): boolean {
-    return !this.#ended && signalProcess(this.process, signal);
+    return !this.#hasExited && signalProcess(this.process, signal);
   }
 
   /** Waits for Envoy to exit. If the watcher process dies without reporting an exit, it is restarted. */
-  async #watched(): Promise<Exit> {
+  async #waitForExit(): Promise<Exit> {
     for (;;) {
-      const word = await this.#watch();
-      const exit = parseExit(word);
+      const output = await this.#runWatcher();
+      const exit = parseWatcherOutput(output);
       if (exit !== undefined) return exit;
       if (!isAlive(this.process)) return { code: "unknown" };
-      await new Promise((resolve) => setTimeout(resolve, AGAIN_MS));
+      await new Promise((resolve) => setTimeout(resolve, WATCHER_RETRY_MS));
     }
   }
 
-  async #watch(): Promise<string> {
+  async #runWatcher(): Promise<string> {
     try {
       const watcher = new Deno.Command(this.launcher, {
         args: ["watch", String(this.process.pid), String(this.process.startTicks)],
@@ -123,9 +123,9 @@ export class LaunchedProcess implements ChildProcess {
 }
 
 /** Parses the output of `epochd-launch watch`. Returns undefined if it is incomplete. */
-export function parseExit(word: string): Exit | undefined {
-  if (word === "unknown\n" || word === "gone\n") return { code: "unknown" };
-  const match = /^exit (\d{1,10})\n$/.exec(word);
+export function parseWatcherOutput(output: string): Exit | undefined {
+  if (output === "unknown\n" || output === "gone\n") return { code: "unknown" };
+  const match = /^exit (\d{1,10})\n$/.exec(output);
   if (match === null) return undefined;
   // The number is a wait(2) status.
   const status = Number(match[1]);

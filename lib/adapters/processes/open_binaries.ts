@@ -9,8 +9,8 @@
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { reason } from "../../base/errors.ts";
 
-interface Kept {
-  readonly open: number;
+interface OpenBinary {
+  readonly fd: number;
   /** The /proc/PID/fd path. The kernel's descriptor number may differ from the one that the runtime returns. */
   readonly path: string;
   readonly stat: string;
@@ -18,11 +18,11 @@ interface Kept {
 
 /** A set of open Envoy binaries, keyed by digest. */
 export class OpenBinaries {
-  readonly #kept = new Map<string, Kept>();
+  readonly #kept = new Map<string, OpenBinary>();
 
   /** @param hasDigest Returns whether the file at a path is still the binary with this digest. */
   constructor(
-    private readonly isStill: (path: string, digest: string) => boolean,
+    private readonly hasDigest: (path: string, digest: string) => boolean,
     private readonly procDir = "/proc",
   ) {}
 
@@ -32,17 +32,17 @@ export class OpenBinaries {
    */
   keep(digest: string, path: string, pid: number): string | undefined {
     if (this.find(digest) !== undefined) return undefined;
-    const from = this.isStill(path, digest) ? path : `${this.procDir}/${pid}/exe`;
-    const problem = (why: string) => `cannot keep the executable ${path} open for a rollback: ${why}`;
+    const from = this.hasDigest(path, digest) ? path : `${this.procDir}/${pid}/exe`;
+    const problem = (detail: string) => `cannot keep the executable ${path} open for a rollback: ${detail}`;
     try {
-      const open = openSync(from, "r");
-      const stat = statOf(fstatSync(open));
-      const shown = this.#descriptorPath(open, stat);
-      if (shown === undefined) {
-        closeSync(open);
+      const fd = openSync(from, "r");
+      const stat = toContentKey(fstatSync(fd));
+      const fdPath = this.#findDescriptorPath(fd, stat);
+      if (fdPath === undefined) {
+        closeSync(fd);
         return problem(`its descriptor is not in ${this.procDir}/self/fd`);
       }
-      this.#kept.set(digest, { open, path: shown, stat });
+      this.#kept.set(digest, { fd, path: fdPath, stat });
       return undefined;
     } catch (error) {
       return problem(reason(error));
@@ -54,14 +54,14 @@ export class OpenBinaries {
     const kept = this.#kept.get(digest);
     if (kept === undefined) return undefined;
     try {
-      return statOf(Deno.statSync(kept.path)) === kept.stat ? kept.path : undefined;
+      return toContentKey(Deno.statSync(kept.path)) === kept.stat ? kept.path : undefined;
     } catch {
       return undefined;
     }
   }
 
   prune(keepDigests: readonly string[]): void {
-    for (const [digest, { open }] of this.#kept) {
+    for (const [digest, { fd: open }] of this.#kept) {
       if (keepDigests.includes(digest)) continue;
       this.#kept.delete(digest);
       closeSync(open);
@@ -72,12 +72,12 @@ export class OpenBinaries {
    * Finds the /proc path of an open descriptor. The path uses epochd's pid, because /proc/self would refer to the child
    * at exec time.
    */
-  #descriptorPath(open: number, stat: string): string | undefined {
+  #findDescriptorPath(fd: number, stat: string): string | undefined {
     const directory = `${this.procDir}/${Deno.pid}/fd`;
     const others = [...Deno.readDirSync(directory)].map(({ name }) => name).reverse();
-    for (const name of [String(open), ...others]) {
+    for (const name of [String(fd), ...others]) {
       try {
-        if (statOf(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
+        if (toContentKey(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
       } catch {
         // The descriptor has been closed or does not support stat.
       }
@@ -87,6 +87,6 @@ export class OpenBinaries {
 }
 
 /** Returns a key that changes when the file's content does. It omits ctime, which a rename or unlink also changes. */
-function statOf(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
+function toContentKey(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
   return [info.dev, info.ino, info.size, info.mtime?.getTime()].join("-");
 }

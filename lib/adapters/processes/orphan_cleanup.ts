@@ -6,19 +6,19 @@
  * @module
  */
 
-import { isAlive, type ProcessName, signalProcess } from "./launch_records.ts";
+import { isAlive, type ProcessIdentity, signalProcess } from "./launch_records.ts";
 import { readProcStatSync } from "./proc_stat.ts";
 
-const OWNER = "EPOCHD_SUPERVISOR";
+const SUPERVISOR_VARIABLE = "EPOCHD_SUPERVISOR";
 const KILL_AFTER_MS = 5_000;
 /** How long to wait for orphans to exit after SIGKILL, which can be slow on a busy machine. */
-const GONE_AFTER_MS = 30_000;
+const KILL_TIMEOUT_MS = 30_000;
 const POLL_MS = 25;
 
 export interface OrphanCleanupOptions {
   readonly baseId: number;
   /** The boot id and PID namespace in which pids are valid, from `readPidScope`. */
-  readonly place: string;
+  readonly pidScope: string;
   readonly procDir?: string;
 }
 
@@ -35,21 +35,21 @@ export class OrphanCleanup {
    * is present from the moment of the exec.
    */
   environment(): Readonly<Record<string, string>> {
-    const self = this.#named(Deno.pid);
+    const self = this.#identifyProcess(Deno.pid);
     if (self === undefined) return {};
-    const { baseId, place } = this.options;
-    return { [OWNER]: `${baseId} ${place} ${self.pid} ${self.startTicks}` };
+    const { baseId, pidScope: place } = this.options;
+    return { [SUPERVISOR_VARIABLE]: `${baseId} ${place} ${self.pid} ${self.startTicks}` };
   }
 
   /** Returns the Envoys with this base id whose supervisor is dead. */
-  find(): readonly ProcessName[] {
-    const { baseId, place } = this.options;
-    const found: ProcessName[] = [];
+  findOrphans(): readonly ProcessIdentity[] {
+    const { baseId, pidScope: place } = this.options;
+    const found: ProcessIdentity[] = [];
     for (const { name } of Deno.readDirSync(this.#procDir)) {
       if (!/^\d+$/.test(name) || Number(name) === Deno.pid) continue;
-      const owner = this.#ownerOf(Number(name), `${OWNER}=${baseId} ${place} `);
+      const owner = this.#readSupervisorTag(Number(name), `${SUPERVISOR_VARIABLE}=${baseId} ${place} `);
       if (owner === undefined || isAlive(owner, this.#procDir)) continue;
-      const process = this.#named(Number(name));
+      const process = this.#identifyProcess(Number(name));
       if (process !== undefined && isAlive(process, this.#procDir)) found.push(process);
     }
     return found;
@@ -59,24 +59,24 @@ export class OrphanCleanup {
    * Sends SIGTERM to all orphaned Envoys, and SIGKILL to those still running after 5 s. Waits for them to exit and
    * returns their pids.
    */
-  async end(): Promise<readonly number[]> {
-    const orphans = this.find();
+  async terminateOrphans(): Promise<readonly number[]> {
+    const orphans = this.findOrphans();
     for (const orphan of orphans) signalProcess(orphan, "SIGTERM", this.#procDir);
-    const isGone = async (withinMs: number) => {
+    const waitUntilExited = async (withinMs: number) => {
       for (const beganMs = performance.now(); performance.now() - beganMs < withinMs;) {
         if (!orphans.some((orphan) => isAlive(orphan, this.#procDir))) return true;
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       }
       return false;
     };
-    if (orphans.length > 0 && !await isGone(KILL_AFTER_MS)) {
+    if (orphans.length > 0 && !await waitUntilExited(KILL_AFTER_MS)) {
       for (const orphan of orphans) signalProcess(orphan, "SIGKILL", this.#procDir);
-      await isGone(GONE_AFTER_MS);
+      await waitUntilExited(KILL_TIMEOUT_MS);
     }
     return orphans.map(({ pid }) => pid);
   }
 
-  #ownerOf(pid: number, prefix: string): ProcessName | undefined {
+  #readSupervisorTag(pid: number, prefix: string): ProcessIdentity | undefined {
     try {
       const text = Deno.readTextFileSync(`${this.#procDir}/${pid}/environ`);
       const owner = text.split("\0").find((variable) => variable.startsWith(prefix));
@@ -88,7 +88,7 @@ export class OrphanCleanup {
     }
   }
 
-  #named(pid: number): ProcessName | undefined {
+  #identifyProcess(pid: number): ProcessIdentity | undefined {
     const stat = readProcStatSync(pid, this.#procDir);
     return stat === undefined ? undefined : { pid, startTicks: stat.startTicks };
   }

@@ -53,7 +53,7 @@ export function readProcStatSync(pid: number, procDir = "/proc"): ProcState | un
 const TICKS_PER_SECOND = 100;
 
 /** Returns the time since the process started, or undefined if /proc/uptime cannot be read. */
-export async function ageMs({ startTicks }: ProcState, procDir = "/proc"): Promise<number | undefined> {
+export async function readProcessAgeMs({ startTicks }: ProcState, procDir = "/proc"): Promise<number | undefined> {
   try {
     const upSeconds = Number((await Deno.readTextFile(`${procDir}/uptime`)).split(" ")[0]);
     const age = (upSeconds - startTicks / TICKS_PER_SECOND) * 1_000;
@@ -67,7 +67,7 @@ export async function ageMs({ startTicks }: ProcState, procDir = "/proc"): Promi
  * Returns how long the main thread of a process has been runnable but waiting for a CPU, including cgroup throttling.
  * This measures the load on the machine, not the program. Returns 0 if /proc/PID/schedstat is unavailable.
  */
-export function waitedForCpuMs(pid: number, procDir = "/proc"): number {
+export function readCpuWaitMs(pid: number, procDir = "/proc"): number {
   try {
     return Number(Deno.readTextFileSync(`${procDir}/${pid}/schedstat`).split(" ")[1]) / 1e6 || 0;
   } catch {
@@ -79,7 +79,7 @@ export function waitedForCpuMs(pid: number, procDir = "/proc"): number {
  * Describes a /proc state letter in which a process cannot serve traffic, such as "stopped". Returns undefined for
  * other states.
  */
-export function deadState(state: string): string | undefined {
+export function describeHaltedState(state: string): string | undefined {
   const states: Readonly<Record<string, string>> = { T: "stopped", t: "traced", Z: "a zombie", X: "dead", x: "dead" };
   return states[state];
 }

@@ -6,7 +6,7 @@
  */
 
 /** System call numbers of write(2) and writev(2). */
-const WRITES: Readonly<Record<typeof Deno.build.arch, readonly string[]>> = {
+const WRITE_SYSCALLS: Readonly<Record<typeof Deno.build.arch, readonly string[]>> = {
   x86_64: ["1", "20"],
   aarch64: ["64", "66"],
 };
@@ -15,35 +15,35 @@ const WRITES: Readonly<Record<typeof Deno.build.arch, readonly string[]>> = {
  * Maximum fraction of epochd's time spent scanning threads. Envoys also become unresponsive when CPU is scarce, and 40
  * services that scanned every second then kept the machine overloaded.
  */
-const MOST_PART = 0.05;
-let nextAtMs = 0;
+const MAX_TIME_FRACTION = 0.05;
+let nextScanAtMs = 0;
 
 /**
  * Returns a message if a thread of one of these processes is blocked writing to stdout or stderr. Scans are
  * rate-limited; a call that comes too soon returns `previousResult`.
  */
-export function stalledOutput(pids: Iterable<number>, before?: string, procDir = "/proc"): string | undefined {
+export function detectStalledOutput(pids: Iterable<number>, previousResult?: string, procDir = "/proc"): string | undefined {
   const beganAtMs = performance.now();
-  if (beganAtMs < nextAtMs) return before;
+  if (beganAtMs < nextScanAtMs) return previousResult;
   try {
     for (const pid of new Set(pids)) {
-      const name = waitsToWrite(pid, procDir);
+      const name = findBlockedStream(pid, procDir);
       if (name !== undefined) return `process ${pid} is blocked writing to its ${name}, which nothing is reading`;
     }
     return undefined;
   } finally {
     const endedAtMs = performance.now();
-    nextAtMs = endedAtMs + (endedAtMs - beganAtMs) / MOST_PART;
+    nextScanAtMs = endedAtMs + (endedAtMs - beganAtMs) / MAX_TIME_FRACTION;
   }
 }
 
-function waitsToWrite(pid: number, procDir: string): "stdout" | "stderr" | undefined {
+function findBlockedStream(pid: number, procDir: string): "stdout" | "stderr" | undefined {
   try {
     for (const { name } of Deno.readDirSync(`${procDir}/${pid}/task`)) {
       // For a blocked thread, this file contains the system call number and its arguments. Otherwise it contains
       // "running".
-      const [call = "", descriptor] = read(`${procDir}/${pid}/task/${name}/syscall`).split(" ");
-      if (!WRITES[Deno.build.arch].includes(call)) continue;
+      const [call = "", descriptor] = readOrEmpty(`${procDir}/${pid}/task/${name}/syscall`).split(" ");
+      if (!WRITE_SYSCALLS[Deno.build.arch].includes(call)) continue;
       if (descriptor === "0x2") return "stderr";
       if (descriptor === "0x1") return "stdout";
     }
@@ -53,7 +53,7 @@ function waitsToWrite(pid: number, procDir: string): "stdout" | "stderr" | undef
   return undefined;
 }
 
-function read(path: string): string {
+function readOrEmpty(path: string): string {
   try {
     return Deno.readTextFileSync(path);
   } catch {

@@ -1,14 +1,14 @@
 import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import {
   type InetRow,
-  listeningUnixRows,
-  readTable,
-  tcpListeners,
-  unconnectedRows,
+  parseListeningUnixRows,
+  readProcTable,
+  readTcpListeners,
+  parseUnconnectedUdpRows,
   type UnixRow,
 } from "./socket_tables.ts";
 
-export type Place =
+export type BindAddress =
   | { readonly kind: "inet"; readonly protocol: "tcp" | "udp"; readonly host: string; readonly port: number }
   | { readonly kind: "unix"; readonly path: string };
 
@@ -30,30 +30,30 @@ export class BoundSockets {
 
   constructor(private readonly procDir = "/proc") {}
 
-  async at(place: Place): Promise<readonly BoundSocket[]> {
-    if (place.kind === "unix") {
-      this.#unix ??= readTable(`${this.procDir}/net/unix`).then(listeningUnixRows, () => []);
-      return (await this.#unix).filter(({ path }) => path === place.path)
+  async findConflicts(address: BindAddress): Promise<readonly BoundSocket[]> {
+    if (address.kind === "unix") {
+      this.#unix ??= readProcTable(`${this.procDir}/net/unix`).then(parseListeningUnixRows, () => []);
+      return (await this.#unix).filter(({ path }) => path === address.path)
         .map(({ inode }) => ({ inode: Number(inode), isExact: true }));
     }
-    const wanted = parseIpv4(place.host) ?? parseIpv6(place.host);
+    const wanted = parseIpv4(address.host) ?? parseIpv6(address.host);
     if (wanted === undefined) return [];
-    const tables = await Promise.all([this.#rows(place.protocol), this.#rows(`${place.protocol}6`)]);
-    return tables.flatMap((rows) => rows.get(place.port) ?? []).flatMap(({ host, inode, uid }) => {
-      const bytes = kernelBytes(host);
+    const tables = await Promise.all([this.#readRowsByPort(address.protocol), this.#readRowsByPort(`${address.protocol}6`)]);
+    return tables.flatMap((rows) => rows.get(address.port) ?? []).flatMap(({ host, inode, uid }) => {
+      const bytes = parseKernelAddress(host);
       const isExact = bytes.join() === wanted.join();
       const covers = isExact || isWildcard(bytes) || isWildcard(wanted);
       return covers ? [{ inode: Number(inode), uid, isExact }] : [];
     });
   }
 
-  #rows(table: "tcp" | "tcp6" | "udp" | "udp6"): Promise<ReadonlyMap<number, readonly InetRow[]>> {
+  #readRowsByPort(table: "tcp" | "tcp6" | "udp" | "udp6"): Promise<ReadonlyMap<number, readonly InetRow[]>> {
     const known = this.#inet.get(table);
     if (known !== undefined) return known;
     const netDir = `${this.procDir}/net`;
     const read = table === "tcp" || table === "tcp6"
-      ? tcpListeners(netDir, table)
-      : readTable(`${netDir}/${table}`).then(unconnectedRows);
+      ? readTcpListeners(netDir, table)
+      : readProcTable(`${netDir}/${table}`).then(parseUnconnectedUdpRows);
     const rows = read.then((all = []) => Map.groupBy(all, ({ port }) => port), () => new Map());
     this.#inet.set(table, rows);
     return rows;
@@ -64,7 +64,7 @@ export class BoundSockets {
  * Converts an IP address from /proc/net to bytes. The kernel prints 32-bit words in host byte order, which is
  * little-endian on x86-64 and arm64.
  */
-function kernelBytes(hex: string): Uint8Array {
+function parseKernelAddress(hex: string): Uint8Array {
   const bytes = Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
   for (let at = 0; at + 4 <= bytes.length; at += 4) bytes.subarray(at, at + 4).reverse();
   return bytes;

@@ -7,15 +7,15 @@
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import {
   type InetRow,
-  listeningUnixRows,
-  readTable,
-  tcpListeners,
-  unconnectedRows,
+  parseListeningUnixRows,
+  readProcTable,
+  readTcpListeners,
+  parseUnconnectedUdpRows,
   type UnixRow,
 } from "./socket_tables.ts";
-import { type Descriptor, descriptorLink } from "../processes/descriptor_link.ts";
+import { type Descriptor, readDescriptorLink } from "../processes/descriptor_link.ts";
 
-export interface Listening {
+export interface ListenerPresence {
   /** Whether the process listens on its admin address. */
   readonly admin: boolean;
   /** Whether the process listens on any other address. */
@@ -32,22 +32,22 @@ interface Tables {
  * Recently read socket tables by network namespace, shared by all services. A read takes several milliseconds, and a
  * hundred services may each need the tables every second while their Envoys are starved of CPU.
  */
-const lately = new Map<string, { readonly atMs: number; readonly tables: Promise<Tables> }>();
-const LATELY_MS = 1_000;
+const tableCache = new Map<string, { readonly atMs: number; readonly tables: Promise<Tables> }>();
+const TABLE_CACHE_MS = 1_000;
 
 /** One descriptor for each kind of listening socket (admin, traffic) that a process holds. */
-export type ListeningBy = Partial<Readonly<Record<keyof Listening, Descriptor>>>;
+export type ListenerDescriptors = Partial<Readonly<Record<keyof ListenerPresence, Descriptor>>>;
 
 /**
  * Returns whether an Envoy has an admin listener and a traffic listener. Returns undefined if /proc is unavailable or
  * the process belongs to another user.
  */
-export async function readListening(
+export async function readListenerPresence(
   pid: number,
   admin: AdminAddress,
   procDir = "/proc",
-): Promise<Listening | undefined> {
-  const by = await findListening(pid, admin, procDir);
+): Promise<ListenerPresence | undefined> {
+  const by = await findListenerDescriptors(pid, admin, procDir);
   return by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
 }
 
@@ -55,22 +55,22 @@ export async function readListening(
  * Like {@link readListenerPresence}, but returns a descriptor for each kind of listener, which can be rechecked
  * cheaply.
  */
-export async function findListening(
+export async function findListenerDescriptors(
   pid: number,
   admin: AdminAddress,
   procDir = "/proc",
-): Promise<ListeningBy | undefined> {
+): Promise<ListenerDescriptors | undefined> {
   try {
-    const namespace = descriptorLink(`${procDir}/${pid}/ns/net`);
-    const known = lately.get(namespace);
-    if (known !== undefined && performance.now() - known.atMs < LATELY_MS) {
-      const seen = held(`${procDir}/${pid}/fd`, kindsOf(await known.tables, admin));
+    const namespace = readDescriptorLink(`${procDir}/${pid}/ns/net`);
+    const known = tableCache.get(namespace);
+    if (known !== undefined && performance.now() - known.atMs < TABLE_CACHE_MS) {
+      const seen = findHeldListeners(`${procDir}/${pid}/fd`, classifyListeners(await known.tables, admin));
       // Trust the cached tables only if both listeners are found: a missing one may have been opened since.
       if (seen.admin && seen.traffic) return seen;
     }
     const tables = readTables(`${procDir}/${pid}/net`);
-    if (namespace !== "") lately.set(namespace, { atMs: performance.now(), tables });
-    return held(`${procDir}/${pid}/fd`, kindsOf(await tables, admin));
+    if (namespace !== "") tableCache.set(namespace, { atMs: performance.now(), tables });
+    return findHeldListeners(`${procDir}/${pid}/fd`, classifyListeners(await tables, admin));
   } catch {
     return undefined;
   }
@@ -81,14 +81,14 @@ export async function findListening(
  */
 async function readTables(net: string): Promise<Tables> {
   return {
-    tcp: [...await tcpListeners(net, "tcp") ?? [], ...await tcpListeners(net, "tcp6") ?? []],
-    udp: [await readTable(`${net}/udp`), await readTable(`${net}/udp6`)].flatMap(unconnectedRows),
-    unix: listeningUnixRows(await readTable(`${net}/unix`)),
+    tcp: [...await readTcpListeners(net, "tcp") ?? [], ...await readTcpListeners(net, "tcp6") ?? []],
+    udp: [await readProcTable(`${net}/udp`), await readProcTable(`${net}/udp6`)].flatMap(parseUnconnectedUdpRows),
+    unix: parseListeningUnixRows(await readProcTable(`${net}/unix`)),
   };
 }
 
-function kindsOf({ tcp, udp, unix }: Tables, admin: AdminAddress): ReadonlyMap<string, keyof Listening> {
-  const sockets = new Map<string, keyof Listening>();
+function classifyListeners({ tcp, udp, unix }: Tables, admin: AdminAddress): ReadonlyMap<string, keyof ListenerPresence> {
+  const sockets = new Map<string, keyof ListenerPresence>();
   for (const { inode, port } of tcp) {
     sockets.set(inode, admin.kind === "tcp" && port === admin.port ? "admin" : "traffic");
   }
@@ -99,12 +99,12 @@ function kindsOf({ tcp, udp, unix }: Tables, admin: AdminAddress): ReadonlyMap<s
   return sockets;
 }
 
-function held(fdDir: string, sockets: ReadonlyMap<string, keyof Listening>): ListeningBy {
-  const seen: { -readonly [Kind in keyof ListeningBy]: ListeningBy[Kind] } = {};
+function findHeldListeners(fdDir: string, sockets: ReadonlyMap<string, keyof ListenerPresence>): ListenerDescriptors {
+  const seen: { -readonly [Kind in keyof ListenerDescriptors]: ListenerDescriptors[Kind] } = {};
   const kinds = new Set(sockets.values());
   for (const { name } of Deno.readDirSync(fdDir)) {
     const path = `${fdDir}/${name}`;
-    const target = descriptorLink(path);
+    const target = readDescriptorLink(path);
     const inode = /^socket:\[(\d+)\]$/.exec(target)?.[1];
     const kind = inode === undefined ? undefined : sockets.get(inode);
     if (kind !== undefined) seen[kind] ??= { path, target };
@@ -118,21 +118,21 @@ function held(fdDir: string, sockets: ReadonlyMap<string, keyof Listening>): Lis
  * Counts the downstream connections that an Envoy still holds, in any TCP state. Admin connections are excluded,
  * because a metrics scraper keeps one open. Returns undefined if /proc cannot be read.
  */
-export async function countAccepted(pid: number, admin: AdminAddress, procDir = "/proc"): Promise<number | undefined> {
+export async function countAcceptedConnections(pid: number, admin: AdminAddress, procDir = "/proc"): Promise<number | undefined> {
   try {
-    const own = socketsOf(`${procDir}/${pid}/fd`);
-    const read = (name: string) => readTable(`${procDir}/${pid}/net/${name}`);
+    const own = listSocketInodes(`${procDir}/${pid}/fd`);
+    const read = (name: string) => readProcTable(`${procDir}/${pid}/net/${name}`);
     const [tcp, tcp6, unix] = await Promise.all([read("tcp"), read("tcp6"), read("unix")]);
     // These two tables always have at least a header line, so empty text means that they could not be read.
     if (tcp === "" || unix === "") return undefined;
-    const isClientPort = await readClientPorts(`${procDir}/sys/net/ipv4/ip_local_port_range`);
-    const rows = [...inetRows(tcp), ...inetRows(tcp6)];
+    const isEphemeralPort = await readEphemeralPortRange(`${procDir}/sys/net/ipv4/ip_local_port_range`);
+    const rows = [...parseTcpRows(tcp), ...parseTcpRows(tcp6)];
     const listening = new Set(rows.flatMap(({ state, port }) => state === LISTEN ? [port] : []));
-    const isAdmins = (port: number) => admin.kind === "tcp" && port === admin.port;
+    const isAdminPort = (port: number) => admin.kind === "tcp" && port === admin.port;
     const accepted = rows.filter(({ state, port, inode }) =>
-      own.has(inode) && state !== LISTEN && !isAdmins(port) && (listening.has(port) || !isClientPort(port))
+      own.has(inode) && state !== LISTEN && !isAdminPort(port) && (listening.has(port) || !isEphemeralPort(port))
     );
-    const streams = acceptedStreams(unix).filter(({ inode, path }) => {
+    const streams = parseAcceptedUnixRows(unix).filter(({ inode, path }) => {
       return own.has(inode) && !(admin.kind === "unix" && path === admin.path);
     });
     return accepted.length + streams.length;
@@ -152,18 +152,18 @@ const LISTEN = "0A";
  * Matches a /proc/net/tcp row in TIME_WAIT. No process holds such a socket, and under high connection churn they are
  * nearly all of the rows.
  */
-const UNHELD = /^ *\d+: \S+ \S+ 06 /;
+const TIME_WAIT_ROW = /^ *\d+: \S+ \S+ 06 /;
 
-function socketsOf(fdDir: string): ReadonlySet<string> {
+function listSocketInodes(fdDir: string): ReadonlySet<string> {
   const inodes = [...Deno.readDirSync(fdDir)].flatMap(({ name }) =>
-    /^socket:\[(\d+)\]$/.exec(descriptorLink(`${fdDir}/${name}`))?.[1] ?? []
+    /^socket:\[(\d+)\]$/.exec(readDescriptorLink(`${fdDir}/${name}`))?.[1] ?? []
   );
   return new Set(inodes);
 }
 
-function inetRows(table: string): readonly Row[] {
+function parseTcpRows(table: string): readonly Row[] {
   return table.split("\n").slice(1).flatMap((line) => {
-    if (UNHELD.test(line)) return [];
+    if (TIME_WAIT_ROW.test(line)) return [];
     const [, local, , state, , , , , , inode] = line.trim().split(/\s+/);
     if (local === undefined || state === undefined || inode === undefined) return [];
     return [{ state, inode, port: Number.parseInt(local.slice(local.lastIndexOf(":") + 1), 16) }];
@@ -174,7 +174,7 @@ function inetRows(table: string): readonly Row[] {
  * Returns the accepted connections in /proc/net/unix. An accepted socket shows its listener's path, while a client
  * socket has none.
  */
-function acceptedStreams(table: string): readonly { readonly inode: string; readonly path: string }[] {
+function parseAcceptedUnixRows(table: string): readonly { readonly inode: string; readonly path: string }[] {
   return table.split("\n").flatMap((line) => {
     const [, inode, path] = /^\S+: \S+ \S+ 00000000 0001 \S+ +(\d+) (.+)$/.exec(line) ?? [];
     return inode === undefined || path === undefined ? [] : [{ inode, path }];
@@ -185,7 +185,7 @@ function acceptedStreams(table: string): readonly { readonly inode: string; read
  * Returns a predicate for the kernel's ephemeral port range, which is used to recognize upstream connections by their
  * local port. If the range cannot be read, no port matches and every connection counts as downstream.
  */
-async function readClientPorts(path: string): Promise<(port: number) => boolean> {
-  const [from = Infinity, to = 0] = (await readTable(path)).split(/\s+/).filter((word) => word !== "").map(Number);
+async function readEphemeralPortRange(path: string): Promise<(port: number) => boolean> {
+  const [from = Infinity, to = 0] = (await readProcTable(path)).split(/\s+/).filter((word) => word !== "").map(Number);
   return (port) => port >= from && port <= to;
 }

@@ -26,30 +26,30 @@ const LISTEN = "0A";
 const UNCONNECTED = "07";
 
 /** Returns the listening sockets in the text of /proc/net/tcp or /proc/net/tcp6. */
-export function listeningRows(table: string): InetRow[] {
-  return inetRows(table, LISTEN);
+export function parseListeningTcpRows(table: string): InetRow[] {
+  return parseInetRows(table, LISTEN);
 }
 
 /**
  * Returns the unconnected sockets in the text of /proc/net/udp or /proc/net/udp6. These are listeners such as QUIC; a
  * DNS resolver's sockets are connected.
  */
-export function unconnectedRows(table: string): InetRow[] {
-  return inetRows(table, UNCONNECTED);
+export function parseUnconnectedUdpRows(table: string): InetRow[] {
+  return parseInetRows(table, UNCONNECTED);
 }
 
 /**
  * Returns the listening stream sockets (flag 0x10000) in the text of /proc/net/unix. This excludes hot restart sockets,
  * which are datagram sockets. NUL bytes in abstract names appear as `@`.
  */
-export function listeningUnixRows(table: string): UnixRow[] {
+export function parseListeningUnixRows(table: string): UnixRow[] {
   return table.split("\n").flatMap((line) => {
     const [, inode, path = ""] = /^\S+: \S+ \S+ 00010000 0001 \S+ +(\d+)(?: (.*))?$/.exec(line) ?? [];
     return inode === undefined ? [] : [{ inode, path }];
   });
 }
 
-function inetRows(table: string, state: string): InetRow[] {
+function parseInetRows(table: string, state: string): InetRow[] {
   return table.split("\n").slice(1).flatMap((row) => {
     const fields = row.trim().split(/\s+/);
     const [, local = "", , seen] = fields;
@@ -66,7 +66,7 @@ function inetRows(table: string, state: string): InetRow[] {
 }
 
 /** Reads a file in /proc. Returns "" if it does not exist, as with the IPv6 tables on a kernel without IPv6. */
-export async function readTable(path: string): Promise<string> {
+export async function readProcTable(path: string): Promise<string> {
   try {
     return await Deno.readTextFile(path);
   } catch (error) {
@@ -79,13 +79,13 @@ export async function readTable(path: string): Promise<string> {
  * Returns the listening TCP sockets in `<netDir>/<table>`, optionally only those on `port`. Returns undefined if the
  * table does not exist.
  */
-export async function tcpListeners(
+export async function readTcpListeners(
   netDir: string,
   table: "tcp" | "tcp6",
   port?: number,
 ): Promise<InetRow[] | undefined> {
   const text = await readListeningTable(`${netDir}/${table}`, port);
-  return text === "" ? undefined : listeningRows(text).filter((row) => port === undefined || row.port === port);
+  return text === "" ? undefined : parseListeningTcpRows(text).filter((row) => port === undefined || row.port === port);
 }
 
 /**
@@ -99,18 +99,18 @@ export async function readListeningTable(path: string, port?: number): Promise<s
   try {
     using file = await Deno.open(path);
     const decoder = new TextDecoder();
-    let bytes = new Uint8Array(FIRST_BYTES);
+    let bytes = new Uint8Array(FIRST_READ_BYTES);
     let [text, rest] = ["", ""];
     for (let count = await file.read(bytes); count !== null; count = await file.read(bytes)) {
       const more = rest + decoder.decode(bytes.subarray(0, count), { stream: true });
       const end = more.lastIndexOf("\n") + 1;
       rest = more.slice(end);
       const rows = more.slice(0, end);
-      text += port === undefined ? rows : rowsOf(port, rows, text === "");
+      text += port === undefined ? rows : filterRowsByPort(port, rows, text === "");
       const state = rows.slice(rows.lastIndexOf("\n", end - 2) + 1).trim().split(/\s+/)[3];
       // `st` is the title of the state column in the header line.
       if (end > 0 && state !== LISTEN && state !== "st") break;
-      if (bytes.length < MOST_BYTES) bytes = new Uint8Array(2 * bytes.length);
+      if (bytes.length < MAX_READ_BYTES) bytes = new Uint8Array(2 * bytes.length);
     }
     return text;
   } catch (error) {
@@ -123,16 +123,16 @@ export async function readListeningTable(path: string, port?: number): Promise<s
  * The first read is small: with few listeners, the kernel would fill a larger buffer with connections that are not
  * needed.
  */
-const FIRST_BYTES = 16_384;
-const MOST_BYTES = 262_144;
+const FIRST_READ_BYTES = 16_384;
+const MAX_READ_BYTES = 262_144;
 
 /**
  * Returns the header line, if `hasHeader`, and the rows that may be bound to `port`. This is a fast text search that
  * can include false matches.
  */
-function rowsOf(port: number, rows: string, hasHead: boolean): string {
+function filterRowsByPort(port: number, rows: string, hasHeader: boolean): string {
   const local = `:${port.toString(16).toUpperCase().padStart(4, "0")} 0`;
-  let found = hasHead ? rows.slice(0, rows.indexOf("\n") + 1) : "";
+  let found = hasHeader ? rows.slice(0, rows.indexOf("\n") + 1) : "";
   for (let at = rows.indexOf(local); at >= 0;) {
     const end = rows.indexOf("\n", at) + 1;
     found += rows.slice(rows.lastIndexOf("\n", at) + 1, end);
@@ -146,21 +146,21 @@ function rowsOf(port: number, rows: string, hasHead: boolean): string {
  * an exact address to a wildcard, and IPv4 to dual-stack IPv6. `localhost` covers both loopback addresses, and any
  * other host name matches all listeners.
  */
-export function reached<Row extends { readonly host: string }>(host: string, rows: readonly Row[]): readonly Row[] {
-  if (host.toLowerCase() === "localhost") return [...reached("127.0.0.1", rows), ...reached("::1", rows)];
-  const words = ipWords(host);
+export function selectListenersForHost<Row extends { readonly host: string }>(host: string, rows: readonly Row[]): readonly Row[] {
+  if (host.toLowerCase() === "localhost") return [...selectListenersForHost("127.0.0.1", rows), ...selectListenersForHost("::1", rows)];
+  const words = toKernelAddressWords(host);
   if (words === undefined) return rows;
   const [address, any] = [words.join(""), "0".repeat(8 * words.length)];
-  const inOrder = words.length === 1 ? [address, `${MAPPED}${address}`, any, ANY_IPV6] : [address, any];
+  const inOrder = words.length === 1 ? [address, `${IPV4_MAPPED_PREFIX}${address}`, any, ANY_IPV6] : [address, any];
   const chosen = inOrder.find((one) => rows.some((row) => row.host === one));
   return rows.filter((row) => row.host === chosen);
 }
 
-const MAPPED = "0000000000000000FFFF0000";
+const IPV4_MAPPED_PREFIX = "0000000000000000FFFF0000";
 const ANY_IPV6 = "0".repeat(32);
 
 /** Formats an IP address as the 32-bit hex words that /proc/net uses. Returns undefined for a host name. */
-function ipWords(host: string): readonly string[] | undefined {
+function toKernelAddressWords(host: string): readonly string[] | undefined {
   const hex = (bytes: readonly number[]) =>
     bytes.toReversed().map((byte) => byte.toString(16).padStart(2, "0")).join("").toUpperCase();
   if (/^\d+\.\d+\.\d+\.\d+$/.test(host)) return [hex(host.split(".").map(Number))];

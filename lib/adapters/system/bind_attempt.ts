@@ -9,7 +9,7 @@ import { messageOf } from "../../base/errors.ts";
 import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import { errno, type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
 
-export interface BindWish {
+export interface BindRequest {
   readonly protocol: "tcp" | "udp";
   /** A numeric IPv4 or IPv6 address. */
   readonly host: string;
@@ -17,14 +17,14 @@ export interface BindWish {
   /** Whether to set SO_REUSEPORT, which lets sockets of the same user share an address. */
   readonly reusePort: boolean;
   /** Whether an IPv6 wildcard address also accepts IPv4 (IPV6_V6ONLY is off). */
-  readonly takesIpv4: boolean;
+  readonly acceptsIpv4: boolean;
 }
 
 /**
  * The result of a test bind. `refused` carries the errno, such as EADDRINUSE (98), EADDRNOTAVAIL (99) or EACCES (13).
  * `unknown` means that the test could not be run.
  */
-export type BindAnswer =
+export type BindResult =
   | { readonly kind: "free" }
   | { readonly kind: "refused"; readonly errno: number }
   | { readonly kind: "unknown"; readonly why: string };
@@ -43,9 +43,9 @@ const IPV6_V6ONLY = 26;
  * receives no connections. A bound UDP socket does receive packets, so SO_REUSEPORT is never set for UDP: it would
  * steal packets from another process.
  */
-export function attemptBind(wish: BindWish): BindAnswer {
-  const address = socketAddress(wish.host, wish.port);
-  if (address === undefined) return { kind: "unknown", why: `${wish.host} is not a numeric IP address` };
+export function attemptBind(request: BindRequest): BindResult {
+  const address = encodeInetAddress(request.host, request.port);
+  if (address === undefined) return { kind: "unknown", why: `${request.host} is not a numeric IP address` };
   let calls: Libc;
   try {
     calls = libc();
@@ -53,16 +53,16 @@ export function attemptBind(wish: BindWish): BindAnswer {
     return { kind: "unknown", why: `cannot call libc: ${messageOf(error)}` };
   }
   const { socket, setsockopt, bind, close } = calls;
-  const isTcp = wish.protocol === "tcp";
+  const isTcp = request.protocol === "tcp";
   const family = address.length === 28 ? AF_INET6 : AF_INET;
   const fd = socket(family, (isTcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC, 0);
   if (fd < 0) return { kind: "unknown", why: "cannot create a socket" };
   try {
     const on = new Int32Array([1]);
     if (isTcp) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, on, 4);
-    if (isTcp && wish.reusePort) setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, on, 4);
+    if (isTcp && request.reusePort) setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, on, 4);
     if (family === AF_INET6) {
-      setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, new Int32Array([wish.takesIpv4 ? 0 : 1]), 4);
+      setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, new Int32Array([request.acceptsIpv4 ? 0 : 1]), 4);
     }
     return bind(fd, address, address.length) === 0 ? { kind: "free" } : { kind: "refused", errno: errno() };
   } finally {
@@ -74,7 +74,7 @@ export function attemptBind(wish: BindWish): BindAnswer {
  * Encodes a `sockaddr_in` (16 bytes) or `sockaddr_in6` (28 bytes). Returns undefined if `host` is not a numeric IP
  * address.
  */
-export function socketAddress(host: string, port: number): Uint8Array<ArrayBuffer> | undefined {
+export function encodeInetAddress(host: string, port: number): Uint8Array<ArrayBuffer> | undefined {
   const four = parseIpv4(host);
   const bytes = four ?? parseIpv6(host);
   if (bytes === undefined) return undefined;

@@ -5,7 +5,7 @@
  */
 
 /** Returns the smallest of the affinity count and the quotas, but at least 1. Quotas are in CPUs and are rounded up. */
-export function usableCpus(affinity: number, quotas: readonly number[]): number {
+export function applyCpuQuotas(affinity: number, quotas: readonly number[]): number {
   return Math.max(1, Math.min(affinity, ...quotas.map((quota) => Math.ceil(quota))));
 }
 
@@ -31,15 +31,15 @@ export function parseAffinity(status: string): number | undefined {
  */
 export function parseCpuMax(text: string): number | undefined {
   const match = /^(\d+) (\d+)\s*$/.exec(text);
-  return match === null ? undefined : ratio(Number(match[1]), Number(match[2]));
+  return match === null ? undefined : quotaToCpus(Number(match[1]), Number(match[2]));
 }
 
 /**
  * Converts the cgroup v1 files cpu.cfs_quota_us and cpu.cfs_period_us into a number of CPUs. Returns undefined if there
  * is no limit (a quota of -1).
  */
-export function parseCfs(quota: string, period: string): number | undefined {
-  return ratio(Number(quota.trim()), Number(period.trim()));
+export function parseCfsQuota(quota: string, period: string): number | undefined {
+  return quotaToCpus(Number(quota.trim()), Number(period.trim()));
 }
 
 /** Extracts the process's CPU cgroup from /proc/self/cgroup: `0::/path` for v2, `4:cpu,cpuacct:/path` for v1. */
@@ -58,8 +58,8 @@ export function parseCgroupPaths(text: string): { readonly v2?: string; readonly
  * Extracts from /proc/self/mountinfo where the v2 and the v1 CPU cgroup hierarchies are mounted, and which cgroup is
  * the root of each mount.
  */
-export function parseCgroupMounts(text: string): { readonly v2?: Mount; readonly v1?: Mount } {
-  let found: { v2?: Mount; v1?: Mount } = {};
+export function parseCgroupMounts(text: string): { readonly v2?: CgroupMount; readonly v1?: CgroupMount } {
+  let found: { v2?: CgroupMount; v1?: CgroupMount } = {};
   for (const line of text.split("\n")) {
     const [left, right] = line.split(" - ");
     const [, , , root, point] = left?.split(" ") ?? [];
@@ -71,7 +71,7 @@ export function parseCgroupMounts(text: string): { readonly v2?: Mount; readonly
   return found;
 }
 
-export interface Mount {
+export interface CgroupMount {
   readonly root: string;
   readonly point: string;
 }
@@ -79,7 +79,7 @@ export interface Mount {
 /**
  * Lists the directories from the process's own cgroup up to the mount point. The lowest quota in any of them applies.
  */
-export function ancestry(mount: Mount, path: string): string[] {
+export function listCgroupAncestors(mount: CgroupMount, path: string): string[] {
   // In a container, the mount's root is the container's own cgroup, and `mount.root` is its path on the host. `path` is
   // then either relative to that cgroup or the full host path.
   const below = mount.root !== "/" && (path === mount.root || path.startsWith(`${mount.root}/`))
@@ -110,16 +110,16 @@ export function countUsableCpus(root = ""): number {
   const mounts = parseCgroupMounts(read("/proc/self/mountinfo"));
   const quotas: (number | undefined)[] = [];
   if (paths.v2 !== undefined && mounts.v2 !== undefined) {
-    for (const dir of ancestry(mounts.v2, paths.v2)) quotas.push(parseCpuMax(read(`${dir}/cpu.max`)));
+    for (const dir of listCgroupAncestors(mounts.v2, paths.v2)) quotas.push(parseCpuMax(read(`${dir}/cpu.max`)));
   }
   if (paths.v1 !== undefined && mounts.v1 !== undefined) {
-    for (const dir of ancestry(mounts.v1, paths.v1)) {
-      quotas.push(parseCfs(read(`${dir}/cpu.cfs_quota_us`), read(`${dir}/cpu.cfs_period_us`)));
+    for (const dir of listCgroupAncestors(mounts.v1, paths.v1)) {
+      quotas.push(parseCfsQuota(read(`${dir}/cpu.cfs_quota_us`), read(`${dir}/cpu.cfs_period_us`)));
     }
   }
-  return usableCpus(affinity, quotas.filter((quota) => quota !== undefined));
+  return applyCpuQuotas(affinity, quotas.filter((quota) => quota !== undefined));
 }
 
-function ratio(quota: number, period: number): number | undefined {
+function quotaToCpus(quota: number, period: number): number | undefined {
   return quota > 0 && period > 0 ? quota / period : undefined;
 }

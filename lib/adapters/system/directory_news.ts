@@ -10,21 +10,21 @@ import { join } from "node:path";
 import { errno, libc } from "./libc.ts";
 
 /** How a file changed: another file was renamed over it, or it was created or modified in place. */
-export type Change = "moved" | "written";
+export type FileChange = "moved" | "written";
 
 /**
  * Receives an inotify event. `path` is undefined if the event queue overflowed, in which case anything may have
  * changed.
  */
-export type Hear = (path: string | undefined, change?: Change) => void;
+export type ChangeListener = (path: string | undefined, change?: FileChange) => void;
 
 /**
  * Timeout of the poll(2) call that waits for inotify events. After it, the loop checks whether the instance has been
  * closed.
  */
-const WAIT_MS = 10_000;
+const POLL_TIMEOUT_MS = 10_000;
 const POLLIN = 1;
-const READS_AT_ONCE = 4;
+const MAX_READS_PER_WAKEUP = 4;
 
 // Constants from inotify.h.
 const IN_NONBLOCK = 0o4000;
@@ -34,17 +34,17 @@ const IN_IGNORED = 0x8000;
 /**
  * The events to watch: MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE, DELETE, DELETE_SELF and MOVE_SELF.
  */
-const CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x800;
+const WATCHED_EVENTS = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x800;
 const IN_MOVED_TO = 0x80;
 /**
  * The events that count as a write: MODIFY and CREATE. CLOSE_WRITE is excluded, because it can arrive after the written
  * file has been renamed.
  */
-const WRITTEN = 0x2 | 0x100;
+const WRITE_EVENTS = 0x2 | 0x100;
 /** Size of `struct inotify_event` without the file name. */
 const HEADER_BYTES = 16;
 
-const PROBLEMS: Readonly<Record<number, string>> = {
+const ERROR_MESSAGES: Readonly<Record<number, string>> = {
   2: "no such directory",
   13: "permission denied",
   23: "too many open files in system",
@@ -54,7 +54,7 @@ const PROBLEMS: Readonly<Record<number, string>> = {
 
 interface Listener {
   readonly directory: string;
-  readonly hear: Hear;
+  readonly onChange: ChangeListener;
 }
 
 /** The whole process shares one inotify instance, because each user is limited to 128 of them. */
@@ -65,20 +65,20 @@ let shared: Inotify | undefined;
  *
  * @throws {Error} If any directory cannot be watched. None is watched in that case.
  */
-export function hearOf(directories: readonly string[], hear: Hear): { close(): void } {
+export function watchDirectories(directories: readonly string[], onChange: ChangeListener): { close(): void } {
   shared ??= new Inotify();
   const inotify = shared;
-  const heard: (readonly [number, Listener])[] = [];
+  const watches: (readonly [number, Listener])[] = [];
   const close = () => {
-    for (const [watch, listener] of heard.splice(0)) inotify.remove(watch, listener);
+    for (const [watch, listener] of watches.splice(0)) inotify.remove(watch, listener);
     if (!inotify.isIdle || shared !== inotify) return;
     shared = undefined;
     inotify.close();
   };
   try {
     for (const directory of directories) {
-      const listener = { directory, hear };
-      heard.push([inotify.add(listener), listener]);
+      const listener = { directory, hear: onChange };
+      watches.push([inotify.add(listener), listener]);
     }
   } catch (error) {
     close();
@@ -88,7 +88,7 @@ export function hearOf(directories: readonly string[], hear: Hear): { close(): v
 }
 
 /** Synchronously delivers the inotify events that the kernel has already queued. */
-export function hearNow(): void {
+export function flushInotifyEvents(): void {
   shared?.read();
 }
 
@@ -103,7 +103,7 @@ class Inotify {
 
   constructor() {
     this.#fd = this.#libc.inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
-    if (this.#fd < 0) throw problem();
+    if (this.#fd < 0) throw createInotifyError();
   }
 
   get isIdle(): boolean {
@@ -112,11 +112,11 @@ class Inotify {
 
   add(listener: Listener): number {
     const path = new TextEncoder().encode(`${listener.directory}\0`);
-    const watch = this.#libc.inotify_add_watch(this.#fd, path, CHANGES);
-    if (watch < 0) throw problem();
+    const watch = this.#libc.inotify_add_watch(this.#fd, path, WATCHED_EVENTS);
+    if (watch < 0) throw createInotifyError();
     const listeners = this.#listeners.get(watch) ?? new Set();
     this.#listeners.set(watch, listeners.add(listener));
-    if (!this.#isListening) void this.#listen();
+    if (!this.#isListening) void this.#runPollLoop();
     return watch;
   }
 
@@ -139,12 +139,12 @@ class Inotify {
     if (!this.#isListening) this.#libc.close(this.#fd);
   }
 
-  async #listen(): Promise<void> {
+  async #runPollLoop(): Promise<void> {
     this.#isListening = true;
     // A `struct pollfd`. It must stay allocated while poll(2) uses it on another thread.
     const wanted = new Int32Array([this.#fd, POLLIN]);
     while (!this.#isClosed) {
-      await this.#libc.poll(wanted, 1, WAIT_MS);
+      await this.#libc.poll(wanted, 1, POLL_TIMEOUT_MS);
       if (!this.#isClosed) this.read();
     }
     this.#libc.close(this.#fd);
@@ -152,18 +152,18 @@ class Inotify {
 
   read(): void {
     const { read } = this.#libc;
-    const heard: (() => void)[] = [];
+    const callbacks: (() => void)[] = [];
     // Limit the number of reads, so that a user who writes to /tmp continuously cannot monopolize the event loop.
-    for (let reads = 0; reads < READS_AT_ONCE; reads++) {
+    for (let reads = 0; reads < MAX_READS_PER_WAKEUP; reads++) {
       const bytes = read(this.#fd, this.#buffer, this.#buffer.length);
       if (bytes <= 0) break;
-      heard.push(...this.#parse(bytes));
+      callbacks.push(...this.#parseEvents(bytes));
     }
     // Run the callbacks after all reads, because a callback may close the inotify descriptor.
-    for (const tell of heard) tell();
+    for (const callback of callbacks) callback();
   }
 
-  *#parse(bytes: number): Generator<() => void> {
+  *#parseEvents(bytes: number): Generator<() => void> {
     const view = new DataView(this.#buffer.buffer);
     for (let at = 0; at + HEADER_BYTES <= bytes;) {
       const [watch, mask, length] = [
@@ -174,20 +174,20 @@ class Inotify {
       const name = new TextDecoder().decode(this.#buffer.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length));
       at += HEADER_BYTES + length;
       if ((mask & IN_Q_OVERFLOW) !== 0) {
-        for (const { hear } of [...this.#listeners.values()].flatMap((all) => [...all])) yield () => hear(undefined);
+        for (const { onChange: hear } of [...this.#listeners.values()].flatMap((all) => [...all])) yield () => hear(undefined);
         continue;
       }
       const listeners = this.#listeners.get(watch) ?? [];
       if ((mask & IN_IGNORED) !== 0) this.#listeners.delete(watch);
-      const change = (mask & IN_MOVED_TO) !== 0 ? "moved" : (mask & WRITTEN) !== 0 ? "written" : undefined;
-      for (const { directory, hear } of listeners) {
+      const change = (mask & IN_MOVED_TO) !== 0 ? "moved" : (mask & WRITE_EVENTS) !== 0 ? "written" : undefined;
+      for (const { directory, onChange: hear } of listeners) {
         yield () => hear(join(directory, name.replace(/\0+$/, "")), change);
       }
     }
   }
 }
 
-function problem(): Error {
+function createInotifyError(): Error {
   const code = errno();
-  return new Error(PROBLEMS[code] ?? `inotify: error ${code}`);
+  return new Error(ERROR_MESSAGES[code] ?? `inotify: error ${code}`);
 }

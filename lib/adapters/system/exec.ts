@@ -1,10 +1,10 @@
-import { cText, cTexts, errno, libc } from "./libc.ts";
+import { toCString, toCStringArray, errno, libc } from "./libc.ts";
 
 /**
  * Replaces this process with another program through execv(3), keeping the pid, environment and open files. Returns the
  * errno if the exec fails, and does not return otherwise.
  */
 export function exec(path: string, args: readonly string[]): number {
-  libc().execv(cText(path), cTexts([path, ...args]));
+  libc().execv(toCString(path), toCStringArray([path, ...args]));
   return errno();
 }

@@ -1,14 +1,14 @@
-import { cText, libc } from "./libc.ts";
+import { toCString, libc } from "./libc.ts";
 
 const SET_USER_ID = 0o4000;
 const CAPABILITIES = "security.capability";
 
 /** Returns whether an executable is setuid or has file capabilities, or "unknown" if that cannot be determined. */
-export function addsRights(path: string): boolean | "unknown" {
+export function grantsPrivileges(path: string): boolean | "unknown" {
   try {
     if (((Deno.statSync(path).mode ?? 0) & SET_USER_ID) !== 0) return true;
     // With a null buffer, getxattr returns only the length of the attribute.
-    return libc().getxattr(cText(path), cText(CAPABILITIES), null, 0n) > 0;
+    return libc().getxattr(toCString(path), toCString(CAPABILITIES), null, 0n) > 0;
   } catch {
     return "unknown";
   }

@@ -24,7 +24,7 @@ const SIG_DFL = null;
  * automatically, and their exit codes are lost ("No child processes"). Other ignored signals are left alone: epochd
  * installs handlers for those it needs, and nohup ignores SIGHUP on purpose.
  */
-export function cleanSignals(inherited = readInherited()): string | undefined {
+export function resetInheritedSignals(inherited = readSignalMasks()): string | undefined {
   if (inherited === undefined) return undefined;
   const ignoresChildren = ((inherited.ignored >> BigInt(SIGCHLD - 1)) & 1n) === 1n;
   if (!ignoresChildren && inherited.blocked === 0n) return undefined;
@@ -41,7 +41,7 @@ export function cleanSignals(inherited = readInherited()): string | undefined {
 }
 
 /** Extracts the ignored and blocked signal masks from /proc/self/status. Returns undefined if either is missing. */
-export function parseInherited(status: string): InheritedSignals | undefined {
+export function parseSignalMasks(status: string): InheritedSignals | undefined {
   const bits = (name: string) => new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1];
   const [ignored, blocked] = [bits("SigIgn"), bits("SigBlk")];
   return ignored === undefined || blocked === undefined
@@ -49,9 +49,9 @@ export function parseInherited(status: string): InheritedSignals | undefined {
     : { ignored: BigInt(`0x${ignored}`), blocked: BigInt(`0x${blocked}`) };
 }
 
-function readInherited(): InheritedSignals | undefined {
+function readSignalMasks(): InheritedSignals | undefined {
   try {
-    return parseInherited(Deno.readTextFileSync("/proc/self/status"));
+    return parseSignalMasks(Deno.readTextFileSync("/proc/self/status"));
   } catch {
     return undefined;
   }

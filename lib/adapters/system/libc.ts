@@ -39,12 +39,12 @@ export function errno(): number {
 }
 
 /** Creates an error for an errno, in the format that Deno.Command uses: `No such file or directory (os error 2)`. */
-export function osError(errno: number): Error {
-  return new Error(`${errnoText(errno)} (os error ${errno})`);
+export function createOsError(errno: number): Error {
+  return new Error(`${describeErrno(errno)} (os error ${errno})`);
 }
 
 /** Returns the strerror(3) text for the errors that an exec can fail with. */
-function errnoText(errno: number): string {
+function describeErrno(errno: number): string {
   const texts: Readonly<Record<number, string>> = {
     2: "No such file or directory",
     7: "Argument list too long",
@@ -65,7 +65,7 @@ function errnoText(errno: number): string {
 const encoder = new TextEncoder();
 
 /** Encodes a string as NUL-terminated UTF-8. */
-export function cText(text: string): Uint8Array<ArrayBuffer> {
+export function toCString(text: string): Uint8Array<ArrayBuffer> {
   return encoder.encode(`${text}\0`);
 }
 
@@ -73,13 +73,13 @@ export function cText(text: string): Uint8Array<ArrayBuffer> {
  * Encodes a NULL-terminated array of C strings, such as argv. The strings follow the pointers in the same buffer, so
  * they cannot be garbage-collected separately.
  */
-export function cTexts(list: readonly string[]): Uint8Array<ArrayBuffer> {
-  const texts = list.map(cText);
+export function toCStringArray(list: readonly string[]): Uint8Array<ArrayBuffer> {
+  const texts = list.map(toCString);
   const headBytes = 8 * (texts.length + 1);
-  const whole = new ArrayBuffer(texts.reduce((sum, { length }) => sum + length, headBytes));
-  const bytes = new Uint8Array(whole);
+  const buffer = new ArrayBuffer(texts.reduce((sum, { length }) => sum + length, headBytes));
+  const bytes = new Uint8Array(buffer);
   const base = BigInt(Deno.UnsafePointer.value(Deno.UnsafePointer.of(bytes)));
-  const pointers = new BigUint64Array(whole, 0, texts.length);
+  const pointers = new BigUint64Array(buffer, 0, texts.length);
   let at = headBytes;
   for (const [i, text] of texts.entries()) {
     pointers[i] = base + BigInt(at);

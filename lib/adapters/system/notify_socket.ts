@@ -9,7 +9,7 @@ import { messageOf } from "../../base/errors.ts";
 import { errno, type Libc, libc } from "./libc.ts";
 
 /** Maximum length of a unix socket path: `sun_path` has 108 bytes, including the terminating NUL. */
-const LONGEST_BYTES = 107;
+const MAX_PATH_BYTES = 107;
 const AF_UNIX = 1;
 /** SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, the same on x86-64 and arm64. */
 const DATAGRAM = 2 | 0o2000000 | 0o4000;
@@ -33,7 +33,7 @@ export interface NotifySocket {
  * @param address The value of NOTIFY_SOCKET: a path, or an abstract name that starts with `@`.
  */
 export function openNotifySocket(address: string): NotifySocket | { readonly problem: string } {
-  const to = socketAddress(address);
+  const to = encodeNotifyAddress(address);
   if (typeof to === "string") return { problem: to };
   let calls: Libc;
   try {
@@ -61,14 +61,14 @@ export function openNotifySocket(address: string): NotifySocket | { readonly pro
 }
 
 /** Encodes a NOTIFY_SOCKET address as a `struct sockaddr_un`. Returns an error message if the address is invalid. */
-export function socketAddress(address: string): Uint8Array<ArrayBuffer> | string {
+export function encodeNotifyAddress(address: string): Uint8Array<ArrayBuffer> | string {
   const bytes = encoder.encode(address);
   const isAbstract = address.startsWith("@");
   const shown = JSON.stringify(address.slice(0, 120));
   if (!isAbstract && !address.startsWith("/")) return `${shown}: expected a path or an abstract name (@...)`;
   if (bytes.length < 2) return `${shown}: expected a name after ${address}`;
   if (bytes.includes(0)) return `${shown}: contains a zero byte`;
-  if (bytes.length > LONGEST_BYTES) return `${shown}: too long by ${bytes.length - LONGEST_BYTES} bytes`;
+  if (bytes.length > MAX_PATH_BYTES) return `${shown}: too long by ${bytes.length - MAX_PATH_BYTES} bytes`;
   const struct = new Uint8Array(2 + bytes.length + (isAbstract ? 0 : 1));
   new DataView(struct.buffer).setUint16(0, AF_UNIX, true);
   struct.set(bytes, 2);

@@ -15,7 +15,7 @@ const AF_UNIX = 1;
 /** Buffer size for a `struct sockaddr_un` with the longest possible path. */
 const ADDRESS_BYTES = 112;
 
-export interface Peer {
+export interface ClientCredentials {
   readonly pid: number;
   readonly uid: number;
   readonly gid: number;
@@ -24,7 +24,7 @@ export interface Peer {
 }
 
 /** Looks up the client credentials of the connections that one unix socket listener accepts. */
-export class AcceptedPeers {
+export class ClientCredentialsReader {
   readonly #path: string;
   readonly #libc: Libc | undefined;
   /** The sockets that this process had open at the previous scan, as `socket:[inode]`. */
@@ -39,7 +39,7 @@ export class AcceptedPeers {
     this.#path = path;
     try {
       this.#libc = libc();
-      this.#fresh();
+      this.#scanNewSockets();
     } catch { /* libc is unavailable, so client credentials are never reported. */ }
   }
 
@@ -47,22 +47,22 @@ export class AcceptedPeers {
    * Returns the credentials of the client that was just accepted. Call it after each accept and before the next.
    * Returns undefined unless exactly one new connection is found.
    */
-  newest(): Peer | undefined {
+  readLastAccepted(): ClientCredentials | undefined {
     if (this.#libc === undefined) return undefined;
     try {
-      const fresh = this.#fresh().filter((fd) => this.#isAccepted(fd));
-      return fresh.length === 1 ? this.#peerOf(fresh[0]!) : undefined;
+      const fresh = this.#scanNewSockets().filter((fd) => this.#isAccepted(fd));
+      return fresh.length === 1 ? this.#readCredentials(fresh[0]!) : undefined;
     } catch {
       return undefined;
     }
   }
 
   /** Returns the descriptors of the sockets opened since the previous scan. */
-  #fresh(): readonly number[] {
+  #scanNewSockets(): readonly number[] {
     const now = new Set<string>();
     const fresh: number[] = [];
     for (const { name } of Deno.readDirSync("/proc/self/fd")) {
-      const target = linkOf(name);
+      const target = readOwnDescriptorLink(name);
       if (target === undefined || !target.startsWith("socket:") || now.has(target)) continue;
       now.add(target);
       if (!this.#known.has(target)) fresh.push(Number(name));
@@ -77,14 +77,14 @@ export class AcceptedPeers {
     const length = new Uint32Array([ADDRESS_BYTES]);
     if (getsockname(fd, address, length) !== 0 || address[0] !== AF_UNIX) return false;
     const path = new TextDecoder().decode(address.subarray(2, length[0])).replace(/\0.*$/s, "");
-    return path === this.#path && this.#option(fd, SO_ACCEPTCONN, 4)?.getInt32(0, true) === 0;
+    return path === this.#path && this.#getSocketOption(fd, SO_ACCEPTCONN, 4)?.getInt32(0, true) === 0;
   }
 
-  #peerOf(fd: number): Peer | undefined {
-    const found = this.#option(fd, SO_PEERCRED, 12);
+  #readCredentials(fd: number): ClientCredentials | undefined {
+    const found = this.#getSocketOption(fd, SO_PEERCRED, 12);
     if (found === undefined) return undefined;
     const pid = found.getInt32(0, true);
-    const command = commandOf(pid);
+    const command = readCommandName(pid);
     return {
       pid,
       uid: found.getUint32(4, true),
@@ -93,14 +93,14 @@ export class AcceptedPeers {
     };
   }
 
-  #option(fd: number, name: number, bytes: number): DataView | undefined {
+  #getSocketOption(fd: number, name: number, bytes: number): DataView | undefined {
     const value = new Uint8Array(bytes);
-    const asked = this.#libc!.getsockopt(fd, SOL_SOCKET, name, value, new Uint32Array([bytes]));
-    return asked === 0 ? new DataView(value.buffer) : undefined;
+    const status = this.#libc!.getsockopt(fd, SOL_SOCKET, name, value, new Uint32Array([bytes]));
+    return status === 0 ? new DataView(value.buffer) : undefined;
   }
 }
 
-function linkOf(fd: string): string | undefined {
+function readOwnDescriptorLink(fd: string): string | undefined {
   try {
     return Deno.readLinkSync(`/proc/self/fd/${fd}`);
   } catch {
@@ -109,7 +109,7 @@ function linkOf(fd: string): string | undefined {
   }
 }
 
-function commandOf(pid: number): string | undefined {
+function readCommandName(pid: number): string | undefined {
   try {
     return pid > 0 ? Deno.readTextFileSync(`/proc/${pid}/comm`).trim() : undefined;
   } catch {

@@ -1,16 +1,16 @@
 import { constants } from "node:os";
 
-export type HeardSignal = "SIGHUP" | "SIGTERM" | "SIGINT" | "SIGUSR1";
+export type HandledSignal = "SIGHUP" | "SIGTERM" | "SIGINT" | "SIGUSR1";
 
 /**
  * Installs a handler for each given signal. Returns a function that removes the handlers and restores the default
  * actions.
  */
-export function onSignals(heard: Readonly<Partial<Record<HeardSignal, () => void>>>): () => void {
-  const listening = Object.entries(heard) as [HeardSignal, () => void][];
-  for (const [signal, act] of listening) Deno.addSignalListener(signal, act);
+export function installSignalHandlers(handlers: Readonly<Partial<Record<HandledSignal, () => void>>>): () => void {
+  const listening = Object.entries(handlers) as [HandledSignal, () => void][];
+  for (const [signal, handler] of listening) Deno.addSignalListener(signal, handler);
   return () => {
-    for (const [signal, act] of listening.splice(0)) Deno.removeSignalListener(signal, act);
+    for (const [signal, handler] of listening.splice(0)) Deno.removeSignalListener(signal, handler);
   };
 }
 

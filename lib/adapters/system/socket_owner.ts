@@ -7,7 +7,7 @@
 
 import { dirname } from "node:path";
 import { reason } from "../../base/errors.ts";
-import { distrust, thisTrust } from "../files/trusted_path.ts";
+import { findUntrustedComponent, currentTrustContext } from "../files/trusted_path.ts";
 import { errno, libc } from "./libc.ts";
 
 export type SocketOwner =
@@ -31,13 +31,13 @@ const KEPT_VARIABLES = ["PATH", "TERM", "NO_COLOR", "KUBERNETES_SERVICE_HOST"];
 export function findSocketOwner(socket: string): SocketOwner {
   try {
     const realDirectory = dirname(Deno.realPathSync(socket));
-    const whyNotOnly = (uid: number | null) => {
-      const trust = { ...thisTrust(), uid };
-      return distrust(dirname(socket), trust) ?? distrust(realDirectory, trust);
+    const checkExclusiveControl = (uid: number | null) => {
+      const trust = { ...currentTrustContext(), uid };
+      return findUntrustedComponent(dirname(socket), trust) ?? findUntrustedComponent(realDirectory, trust);
     };
-    if (whyNotOnly(Deno.uid()) === undefined) return { kind: "trusted" };
+    if (checkExclusiveControl(Deno.uid()) === undefined) return { kind: "trusted" };
     const uid = Deno.statSync(realDirectory).uid!;
-    const why = whyNotOnly(uid);
+    const why = checkExclusiveControl(uid);
     return why === undefined ? { kind: "other", uid } : { kind: "unknown", why };
   } catch (error) {
     return { kind: "unknown", why: `${socket}: ${reason(error)}` };

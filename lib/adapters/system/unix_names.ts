@@ -9,13 +9,13 @@ import { EACCES, ECONNREFUSED, ENOENT, ENOTDIR, errno, libc, SOCK_CLOEXEC, SOCK_
 
 const AF_UNIX = 1;
 /** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
-const MOST_NAME_BYTES = 107;
+const MAX_NAME_BYTES = 107;
 
 /**
  * Returns the socket files that a running process is bound to. The kernel matches by inode, so this also works if that
  * process sees the file under another path.
  */
-export function boundFiles(paths: readonly string[]): readonly string[] {
+export function filterBoundSocketFiles(paths: readonly string[]): readonly string[] {
   return paths.filter((path) => isSocket(path) && isBound(path));
 }
 
@@ -33,7 +33,7 @@ function isSocket(path: string): boolean {
  */
 function isBound(path: string): boolean {
   const { socket, connect, close } = libc();
-  const address = addressOf(path);
+  const address = encodeUnixAddress(path);
   const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (fd < 0) throw new Error(`cannot check whether ${path} is in use: cannot create a socket`);
   try {
@@ -48,7 +48,7 @@ function isBound(path: string): boolean {
  * Binds the abstract socket `name` and calls `start`. A child spawned by `start` inherits the socket, so the name stays
  * reserved until that child exits. If the name cannot be bound, returns the errno without calling `start`.
  */
-export function startWithName<T>(
+export function spawnWithReservedSocketName<T>(
   name: string,
   start: () => T,
 ): { readonly started: T } | { readonly errno: number } {
@@ -57,7 +57,7 @@ export function startWithName<T>(
   const fd = socket(AF_UNIX, SOCK_DGRAM, 0);
   if (fd < 0) return { errno: -1 };
   try {
-    const address = addressOf(`\0${name}`);
+    const address = encodeUnixAddress(`\0${name}`);
     return bind(fd, address, address.length) === 0 ? { started: start() } : { errno: errno() };
   } finally {
     close(fd);
@@ -68,10 +68,10 @@ export function startWithName<T>(
  * Encodes a full-length `struct sockaddr_un`, as Envoy does. The zero padding is part of an abstract name, while a path
  * ends at the first zero.
  */
-function addressOf(name: string): Uint8Array<ArrayBuffer> {
+function encodeUnixAddress(name: string): Uint8Array<ArrayBuffer> {
   const bytes = new TextEncoder().encode(name);
-  if (bytes.length > MOST_NAME_BYTES) throw new Error(`${name} has more than ${MOST_NAME_BYTES} bytes`);
-  const address = new Uint8Array(2 + MOST_NAME_BYTES + 1);
+  if (bytes.length > MAX_NAME_BYTES) throw new Error(`${name} has more than ${MAX_NAME_BYTES} bytes`);
+  const address = new Uint8Array(2 + MAX_NAME_BYTES + 1);
   address[0] = AF_UNIX;
   address.set(bytes, 2);
   return address;

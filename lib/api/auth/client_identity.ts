@@ -1,6 +1,6 @@
 // Owns: who asks the API: the channel, and the key or certificate. Must not: find that out.
 
-import type { Peer } from "../../adapters/system/peer_credentials.ts";
+import type { ClientCredentials } from "../../adapters/system/peer_credentials.ts";
 import type { Role } from "../../settings/client_role.ts";
 
 export interface Identity {
@@ -18,7 +18,7 @@ export interface Identity {
 export const socketClient: Identity = { who: "unix socket", subject: "unix socket", role: "admin" };
 
 /** The same, with its process where that is known. */
-export function socketClientOf(peer: Peer | undefined): Identity {
+export function socketClientOf(peer: ClientCredentials | undefined): Identity {
   if (peer === undefined) return socketClient;
   const { uid, gid, pid, command } = peer;
   // A process names itself as it likes.

@@ -7,7 +7,7 @@ import {
   type SocketLocation,
   supervisorSocketPath,
 } from "../../config/api_socket.ts";
-import { distrustAbove, thisTrust } from "../../adapters/files/trusted_path.ts";
+import { findUntrustedParent, currentTrustContext } from "../../adapters/files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 
 /**
@@ -15,12 +15,12 @@ import { reason } from "../../base/errors.ts";
  * answer commands in epochd's place.
  */
 export function prepareDirectory(place: SocketLocation): string | undefined {
-  const above = distrustAbove(place.directory, thisTrust());
+  const above = findUntrustedParent(place.directory, currentTrustContext());
   if (above !== undefined) return above;
   try {
     Deno.mkdirSync(place.directory, { recursive: true, mode: 0o700 });
     // Again: another user may have created a missing part first.
-    const replaced = distrustAbove(place.directory, thisTrust());
+    const replaced = findUntrustedParent(place.directory, currentTrustContext());
     if (replaced !== undefined) return replaced;
     const { uid, mode, isDirectory } = Deno.statSync(place.directory);
     if (!isDirectory) return `${place.directory} is not a directory`;

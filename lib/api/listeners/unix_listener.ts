@@ -1,6 +1,6 @@
 // Owns: the API's listener on its unix socket. Must not: know what is answered.
 
-import { AcceptedPeers, type Peer } from "../../adapters/system/peer_credentials.ts";
+import { ClientCredentialsReader, type ClientCredentials } from "../../adapters/system/peer_credentials.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";
@@ -15,14 +15,14 @@ const NAME_ATTEMPTS = 10;
 export async function listenOnSocket(
   path: string,
   tell: (fact: SupervisorFact) => void,
-  take: (connection: Connection, peer: Peer | undefined) => void,
+  take: (connection: Connection, peer: ClientCredentials | undefined) => void,
   turn?: Promise<void>,
 ): Promise<Listening | { readonly problem: string }> {
   const bound = await bind(path, tell, turn);
   if ("problem" in bound) return bound;
   const { listener, socket, link } = bound;
-  const peers = new AcceptedPeers(listener.addr.transport === "unix" ? listener.addr.path : "");
-  const accepting = acceptAll(listener, (connection) => take(connection, peers.newest()));
+  const peers = new ClientCredentialsReader(listener.addr.transport === "unix" ? listener.addr.path : "");
+  const accepting = acceptAll(listener, (connection) => take(connection, peers.readLastAccepted()));
   return {
     close() {
       link.close();

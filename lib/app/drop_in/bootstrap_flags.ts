@@ -57,7 +57,7 @@ async function writeInlineBootstrap(stateDir: string, text: string, onExit: OnEx
   const lock = new FileLock(path);
   onExit(() => Deno.remove(path).finally(() => lock.release()));
   await Deno.writeTextFile(path, text, { createNew: true, mode: 0o600 });
-  await lock.take(LOCKED_WITHIN_MS);
+  await lock.acquire(LOCKED_WITHIN_MS);
   return path;
 }
 
@@ -70,7 +70,7 @@ async function removeAbandonedBootstraps(stateDir: string): Promise<void> {
     const lock = new FileLock(join(stateDir, name));
     const writtenAtMs = (await Deno.lstat(lock.path).catch(() => undefined))?.mtime?.getTime() ?? Infinity;
     if (Date.now() - writtenAtMs < LOCKED_WITHIN_MS) continue;
-    if (await lock.take(0).catch(() => false)) await Deno.remove(lock.path).catch(() => {});
+    if (await lock.acquire(0).catch(() => false)) await Deno.remove(lock.path).catch(() => {});
     lock.release();
   }
 }

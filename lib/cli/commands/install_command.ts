@@ -5,8 +5,8 @@
  */
 
 import type { Command } from "commander";
-import { parseOwner, prepareHostDir } from "../../install/host_dir.ts";
-import { install, ownDirectory } from "../../install/install.ts";
+import { parseUidGid, prepareHostDir } from "../../install/host_dir.ts";
+import { install, findExecutableDirectory } from "../../install/install.ts";
 import { oneLine, plural } from "../../observe/words.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";
@@ -55,7 +55,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
   if (to === "" || hostDir.includes("")) {
     return reportUsageError("install: the directory name is empty, expected a path");
   }
-  const owner = parseOwner(options.owner ?? "");
+  const owner = parseUidGid(options.owner ?? "");
   if (hostDir.length > 0 && owner === undefined) {
     return reportUsageError(
       `--owner ${options.owner ?? "is missing"}: expected numbers such as 65532:65532, for --host-dir`,
@@ -79,7 +79,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
     report.host_dirs = [...(report.host_dirs as unknown[] ?? []), { path, changed: prepared.changed }];
   }
   if (to !== undefined) {
-    const source = await ownDirectory();
+    const source = await findExecutableDirectory();
     if (source === undefined) {
       return fail("install: this epochd runs from source, expected the executable that `make compile` builds");
     }

@@ -7,15 +7,15 @@
 
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { checkEpochd } from "../../adapters/peers/epochd_file.ts";
+import { checkEpochdExecutable } from "../../adapters/peers/epochd_file.ts";
 import {
-  discard,
+  discardStagedExecutable,
   installedPath,
   isSameFile,
   previousPath,
-  putInPlace,
+  installStagedExecutable,
   runningExecutable,
-  stage,
+  stageExecutable,
 } from "../../install/succession.ts";
 import { oneLine } from "../../observe/words.ts";
 import { version as ownVersion } from "../../base/version.ts";
@@ -66,7 +66,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     const problem = { type: `urn:epochd:problem:${name}`, title: name.replaceAll("_", " "), status: 409, detail };
     return reportFailure({ kind: "problem", problem: { ...problem, refusal: name } }, terminal, json);
   };
-  const checked = await checkEpochd(file);
+  const checked = await checkEpochdExecutable(file);
   if (checked.kind === "refused") return refuse(checked.refusal.name, checked.refusal.detail);
   const client = connectWithReason(flags);
   const status = await client.status();
@@ -100,7 +100,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   progress?.step(`${file} is epochd ${checked.version}, ${version} runs with pid ${pid}`, "copying");
   let staging: StagedInstall | undefined;
   if (!skipsInstall) {
-    const staged = await stage(file, installed);
+    const staged = await stageExecutable(file, installed);
     if (typeof staged === "string") {
       progress?.end();
       return refuse("install_failed", `${staged}; use --no-install to upgrade without replacing the installed file`);
@@ -112,7 +112,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   if (answer.kind !== "ok") {
     progress?.end();
     // If there was no response, the staged binary may be running, so keep it.
-    if (answer.kind === "problem" && staging !== undefined) await discard(staging.staged);
+    if (answer.kind === "problem" && staging !== undefined) await discardStagedExecutable(staging.staged);
     return reportFailure(answer, terminal, json);
   }
   const newPid = answer.value.pid ?? 0;
@@ -120,7 +120,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   const ended = await followUpgrade({ socket: getApiSocket(flags), oldPid: pid, newPid, progress });
   if (ended.kind === "failed") {
     progress?.end();
-    if (staging !== undefined && !ended.isAlive) await discard(staging.staged);
+    if (staging !== undefined && !ended.isAlive) await discardStagedExecutable(staging.staged);
     return refuse("upgrade_failed", ended.detail);
   }
   return await installAndReport(
@@ -149,7 +149,7 @@ async function installAndReport(
     readonly terminal: Terminal;
   },
 ): Promise<number> {
-  const problem = staging === undefined ? undefined : await putInPlace(staging.staged, staging.installed);
+  const problem = staging === undefined ? undefined : await installStagedExecutable(staging.staged, staging.installed);
   if (staging !== undefined && problem === undefined) {
     progress?.step(
       `installed as ${staging.installed}, previous version saved as ${previousPath(staging.installed)}`,

@@ -9,14 +9,14 @@ import { dirname, join } from "node:path";
 export const launcherName = "epochd-launch";
 
 /** Container init programs that exit when their only child does, which kills every process in the container. */
-const ENDING_INITS = ["tini", "docker-init", "podman-init", "catatonit", "dumb-init"];
+const CONTAINER_INITS = ["tini", "docker-init", "podman-init", "catatonit", "dumb-init"];
 
 /** Returns the path of epochd-launch: EPOCHD_LAUNCHER if it is set, or else the file next to the epochd executable. */
 export function launcherPath(): string {
   return Deno.env.get("EPOCHD_LAUNCHER") ?? join(dirname(Deno.execPath()), launcherName);
 }
 
-export interface Place {
+export interface LaunchEnvironment {
   readonly pid: number;
   readonly parentPid: number;
   readonly inPod: boolean;
@@ -25,7 +25,7 @@ export interface Place {
 }
 
 /** Collects the facts about this process that decide whether Envoy can outlive it. */
-export function thisPlace(): Place {
+export function readLaunchEnvironment(): LaunchEnvironment {
   return {
     pid: Deno.pid,
     parentPid: Deno.ppid,
@@ -38,24 +38,24 @@ export function thisPlace(): Place {
 /**
  * Returns an error message if `on_supervisor_death: serve` cannot work in this environment, and undefined if it can.
  */
-export function servingProblem(place: Place): string | undefined {
-  const problem = (why: string) => `--on-supervisor-death serve: ${why}`;
-  const end = 'use "end" instead, or run epochd directly on a host, under its init or systemd';
-  if (place.pid === 1) return problem(`epochd is PID 1, so Envoy is killed when epochd exits: ${end}`);
-  if (place.inPod) {
-    return problem(`epochd runs in a Kubernetes pod, so Envoy is killed when the container exits: ${end}`);
+export function checkEnvoyCanOutliveEpochd(environment: LaunchEnvironment): string | undefined {
+  const problem = (detail: string) => `--on-supervisor-death serve: ${detail}`;
+  const advice = 'use "end" instead, or run epochd directly on a host, under its init or systemd';
+  if (environment.pid === 1) return problem(`epochd is PID 1, so Envoy is killed when epochd exits: ${advice}`);
+  if (environment.inPod) {
+    return problem(`epochd runs in a Kubernetes pod, so Envoy is killed when the container exits: ${advice}`);
   }
-  if (place.parentPid === 1 && ENDING_INITS.includes(place.initName ?? "")) {
-    return problem(`PID 1 is ${place.initName}, which exits with epochd, so Envoy is killed too: ${end}`);
+  if (environment.parentPid === 1 && CONTAINER_INITS.includes(environment.initName ?? "")) {
+    return problem(`PID 1 is ${environment.initName}, which exits with epochd, so Envoy is killed too: ${advice}`);
   }
   try {
-    const { isFile, mode } = Deno.statSync(place.launcher);
+    const { isFile, mode } = Deno.statSync(environment.launcher);
     if (isFile && ((mode ?? 0) & 0o111) !== 0) return undefined;
   } catch {
     // A launcher that cannot be accessed is reported below.
   }
   return problem(
-    `${place.launcher} is not an executable file: expected ${launcherName} next to epochd, where \`epochd install\` puts it`,
+    `${environment.launcher} is not an executable file: expected ${launcherName} next to epochd, where \`epochd install\` puts it`,
   );
 }
 

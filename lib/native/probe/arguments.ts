@@ -25,22 +25,22 @@ export function parseArguments(args: readonly string[]): Arguments {
     if (argument === "--version") return { kind: "version" };
     const equals = argument.indexOf("=");
     const flag = equals < 0 ? argument : argument.slice(0, equals);
-    if (flag !== "--ready-marker" && flag !== "--max-age") return misuse(`unknown argument ${argument}`);
-    if (values.has(flag)) return misuse(`${flag} is given twice`);
+    if (flag !== "--ready-marker" && flag !== "--max-age") return usageError(`unknown argument ${argument}`);
+    if (values.has(flag)) return usageError(`${flag} is given twice`);
     const value = equals < 0 ? args[++at] : argument.slice(equals + 1);
-    if (value === undefined || value === "") return misuse(`${flag} has no value`);
+    if (value === undefined || value === "") return usageError(`${flag} has no value`);
     values.set(flag, value);
   }
   const path = values.get("--ready-marker");
-  if (path === undefined) return misuse(pathMissing);
+  if (path === undefined) return usageError(pathMissing);
   const maxAge = values.get("--max-age") ?? defaultMaxAge;
   const maxAgeMs = parseDurationMs(maxAge);
   if (maxAgeMs === undefined || maxAgeMs === 0) {
-    return misuse(`--max-age ${maxAge}${maxAgeExpected}`);
+    return usageError(`--max-age ${maxAge}${maxAgeExpected}`);
   }
   return { kind: "probe", path, maxAgeMs };
 }
 
-function misuse(problem: string): Arguments {
+function usageError(problem: string): Arguments {
   return { kind: "misuse", problem };
 }

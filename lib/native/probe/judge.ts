@@ -1,6 +1,6 @@
-import { errorWords, futureMs } from "./words.ts";
+import { statErrorMessages, maxFutureMs } from "./words.ts";
 
-export interface Question {
+export interface MarkerCheck {
   readonly path: string;
   readonly maxAgeMs: number;
   /** The current time in Unix milliseconds. */
@@ -11,28 +11,28 @@ export interface Question {
  * Checks the ready marker's modification time, exactly as probe.c does. Returns a one-line reason if the service is not
  * ready, or undefined if it is.
  */
-export function judge({ path, maxAgeMs, nowMs }: Question): string | undefined {
+export function checkReadyMarker({ path, maxAgeMs, nowMs }: MarkerCheck): string | undefined {
   let info: Deno.FileInfo;
   try {
     info = Deno.statSync(path);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return `${path} does not exist`;
-    return `${path} cannot be accessed: ${wordsOf(error)}`;
+    return `${path} cannot be accessed: ${describeStatError(error)}`;
   }
   if (!info.isFile) return `${path} is not a regular file`;
   // An mtime outside the range of Date is NaN, which would pass both age checks below.
   const writtenMs = info.mtime?.getTime() ?? NaN;
   if (Number.isNaN(writtenMs)) return `${path} has no usable modification time`;
   const ageMs = nowMs - writtenMs;
-  if (ageMs < -futureMs) return `${path} was modified ${-ageMs} ms in the future`;
+  if (ageMs < -maxFutureMs) return `${path} was modified ${-ageMs} ms in the future`;
   if (ageMs > maxAgeMs) {
     return `${path} is too old by ${ageMs - maxAgeMs} ms: written ${ageMs} ms ago, expected ${maxAgeMs} ms at most`;
   }
   return undefined;
 }
 
-function wordsOf(error: unknown): string {
-  const { code, message } = error as { readonly code?: keyof typeof errorWords; readonly message?: string };
+function describeStatError(error: unknown): string {
+  const { code, message } = error as { readonly code?: keyof typeof statErrorMessages; readonly message?: string };
   const number = /\(os error (\d+)\)/.exec(message ?? "")?.[1];
-  return code !== undefined && code in errorWords ? errorWords[code] : `error ${number ?? String(error)}`;
+  return code !== undefined && code in statErrorMessages ? statErrorMessages[code] : `error ${number ?? String(error)}`;
 }

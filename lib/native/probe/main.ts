@@ -6,33 +6,33 @@
 
 import { runtime, version } from "../../base/version.ts";
 import { parseArguments } from "./arguments.ts";
-import { judge } from "./judge.ts";
+import { checkReadyMarker } from "./judge.ts";
 import { help } from "./words.ts";
 
-export interface ProbeAnswer {
+export interface ProbeResult {
   readonly exitCode: 0 | 1 | 2;
   readonly stdout: string;
   readonly stderr: string;
   /** If set, the process must keep running until it receives SIGTERM or SIGINT (`--hold`). */
-  readonly holds?: true;
+  readonly waitsForSignal?: true;
 }
 
 /** Runs the probe and returns its output and exit code: 0 if ready, 1 if not ready, 2 for a usage error. */
-export function probe(args: readonly string[], nowMs: number): ProbeAnswer {
+export function runProbe(args: readonly string[], nowMs: number): ProbeResult {
   const parsed = parseArguments(args);
   switch (parsed.kind) {
     case "help":
       return { exitCode: 0, stdout: help, stderr: "" };
     case "hold":
-      return { exitCode: 0, stdout: "", stderr: "", holds: true };
+      return { exitCode: 0, stdout: "", stderr: "", waitsForSignal: true };
     case "version":
       return { exitCode: 0, stdout: `epochd-probe ${version} (${runtime})\n`, stderr: "" };
     case "misuse":
-      return { exitCode: 2, stdout: "", stderr: `error: ${oneLine(parsed.problem)}\n` };
+      return { exitCode: 2, stdout: "", stderr: `error: ${toSingleLine(parsed.problem)}\n` };
     case "probe": {
-      const why = judge({ path: parsed.path, maxAgeMs: parsed.maxAgeMs, nowMs });
-      if (why === undefined) return { exitCode: 0, stdout: "", stderr: "" };
-      return { exitCode: 1, stdout: `not ready: ${oneLine(why)}\n`, stderr: "" };
+      const problem = checkReadyMarker({ path: parsed.path, maxAgeMs: parsed.maxAgeMs, nowMs });
+      if (problem === undefined) return { exitCode: 0, stdout: "", stderr: "" };
+      return { exitCode: 1, stdout: `not ready: ${toSingleLine(problem)}\n`, stderr: "" };
     }
   }
 }
@@ -41,6 +41,6 @@ export function probe(args: readonly string[], nowMs: number): ProbeAnswer {
  * Replaces control characters with spaces. A path may contain any character, and kubelet shows the output in a
  * Kubernetes event.
  */
-function oneLine(text: string): string {
+function toSingleLine(text: string): string {
   return text.replaceAll(/\p{Cc}+/gu, " ");
 }

@@ -27,10 +27,10 @@ export const pathMissing = "--ready-marker is missing: expected the same path as
 /**
  * How far in the future the marker's mtime may be. A small backward clock adjustment should not make the pod unready.
  */
-export const futureMs = 2_000;
+export const maxFutureMs = 2_000;
 
 /** Messages for common stat errors, by errno name. Other errors are reported by number. */
-export const errorWords = {
+export const statErrorMessages = {
   EACCES: "permission denied",
   ENOTDIR: "a part of the path is not a directory",
   ENAMETOOLONG: "the name is too long",

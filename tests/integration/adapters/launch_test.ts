@@ -8,17 +8,17 @@ import assert from "node:assert/strict";
 import { LaunchedProcess, Launcher } from "../../../lib/adapters/processes/launched_process.ts";
 import { isAlive, LaunchRecords, signalProcess } from "../../../lib/adapters/processes/launch_records.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
-import { servingProblem } from "../../../lib/native/launch/launcher.ts";
-import { cachedLauncher } from "../../../tools/native/launcher.ts";
+import { checkEnvoyCanOutliveEpochd } from "../../../lib/native/launch/launcher.ts";
+import { ensureLauncherBuilt } from "../../../tools/native/launcher.ts";
 import { environmentOf, processesWithArgument, readProcessInfo } from "../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
-const launcher = await cachedLauncher();
+const launcher = await ensureLauncherBuilt();
 
 function openLaunchRecords(dir: TempDir, more: { place?: string; initializing?: boolean } = {}): LaunchRecords {
   const { place = "boot/1", initializing = false } = more;
-  return new LaunchRecords({ stateDir: dir.path, place, initializing: () => Promise.resolve(initializing) });
+  return new LaunchRecords({ stateDir: dir.path, pidScope: place, isInitializing: () => Promise.resolve(initializing) });
 }
 
 function launchCommand(dir: TempDir, ...command: [string, ...string[]]) {
@@ -46,7 +46,7 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
   assert.notEqual(facts?.parentPid, Deno.pid);
   assert.equal(environmentOf(child.pid).WORD, "said");
   const record = openLaunchRecords(dir).readOne(4)!;
-  assert.deepEqual([record.pid, record.epoch, record.place, record.supervisor.pid], [child.pid, 4, "boot/1", Deno.pid]);
+  assert.deepEqual([record.pid, record.epoch, record.pidScope, record.supervisor.pid], [child.pid, 4, "boot/1", Deno.pid]);
   assert.ok(isAlive(record) && isAlive(record.supervisor));
   await waitUntilWatched(child.pid);
   assert.ok(child.signal("SIGTERM"));
@@ -106,7 +106,7 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
   const trySpawn = (path: string, launch: Launcher | undefined) => {
     const spawned = new EnvoyProcesses({
       flagsOf: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
-      isStill: () => true,
+      hasDigest: () => true,
       starter: launch,
     }).spawn({
       epoch: 1,
@@ -127,15 +127,15 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
   for (const path of [dir.at("none"), plain, interpreter, dir.path, `${plain}/below`]) {
     assert.deepEqual(trySpawn(path, new Launcher(launcher, openLaunchRecords(dir))), trySpawn(path, undefined), path);
   }
-  assert.deepEqual(openLaunchRecords(dir).read(), []);
+  assert.deepEqual(openLaunchRecords(dir).readAll(), []);
 });
 
 Deno.test("nothing is launched if the launch record cannot be written", async () => {
   await using dir = tempDir();
   const nowhere = new LaunchRecords({
     stateDir: dir.at("none"),
-    place: "b/1",
-    initializing: () => Promise.resolve(false),
+    pidScope: "b/1",
+    isInitializing: () => Promise.resolve(false),
   });
   const touched = dir.at("touched");
   assert.throws(
@@ -155,7 +155,7 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
   const findUnfinishedEpoch = async (initializing: boolean) =>
-    (await openLaunchRecords(dir, { initializing }).look([0, 1])).unfinished?.epoch;
+    (await openLaunchRecords(dir, { initializing }).inspectLaunches([0, 1])).unfinished?.epoch;
   // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");
@@ -167,10 +167,10 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   await within("the exit of epoch 1", young.exit);
   assert.equal(await findUnfinishedEpoch(true), undefined);
   // The test process is their supervisor and is still running, so they are not orphans.
-  assert.deepEqual((await openLaunchRecords(dir).look([0])).orphans, []);
-  await openLaunchRecords(dir).signal(old.pid, "SIGKILL", false, [0]);
+  assert.deepEqual((await openLaunchRecords(dir).inspectLaunches([0])).orphans, []);
+  await openLaunchRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [0]);
   assert.ok(readProcessInfo(old.pid) !== undefined);
-  assert.equal((await openLaunchRecords(dir, { place: "boot/2" }).look([0])).unfinished, undefined);
+  assert.equal((await openLaunchRecords(dir, { place: "boot/2" }).inspectLaunches([0])).unfinished, undefined);
   old.signal("SIGKILL");
   await within("the exit of epoch 0", old.exit);
 });
@@ -179,7 +179,7 @@ Deno.test("corrupt launch records are ignored", async () => {
   await using dir = tempDir();
   for (const text of ["", "what\n", "1 2 3\n", `${Deno.pid} 0 1 1 1 0 boot/1`, "-1 5 5 5 5 0 boot/1\n"]) {
     dir.write("launched-0", text);
-    assert.deepEqual(openLaunchRecords(dir).read(), [], text);
+    assert.deepEqual(openLaunchRecords(dir).readAll(), [], text);
   }
 });
 
@@ -217,11 +217,11 @@ Deno.test("epochd-launch exits with 200 on invalid arguments", async () => {
 
 Deno.test("--on-supervisor-death serve is refused in a container and without the launcher binary", () => {
   const plain = { pid: 7, parentPid: 1, inPod: false, initName: "systemd", launcher };
-  assert.equal(servingProblem(plain), undefined);
-  assert.match(servingProblem({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1, /);
-  assert.match(servingProblem({ ...plain, inPod: true })!, /Kubernetes pod/);
-  assert.match(servingProblem({ ...plain, initName: "tini" })!, /PID 1 is tini/);
-  assert.equal(servingProblem({ ...plain, parentPid: 6, initName: "tini" }), undefined);
-  assert.match(servingProblem({ ...plain, launcher: "/none" })!, /\/none is not an executable file/);
-  assert.match(servingProblem({ ...plain, launcher: "/etc/passwd" })!, /not an executable file/);
+  assert.equal(checkEnvoyCanOutliveEpochd(plain), undefined);
+  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1, /);
+  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, inPod: true })!, /Kubernetes pod/);
+  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, initName: "tini" })!, /PID 1 is tini/);
+  assert.equal(checkEnvoyCanOutliveEpochd({ ...plain, parentPid: 6, initName: "tini" }), undefined);
+  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, launcher: "/none" })!, /\/none is not an executable file/);
+  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, launcher: "/etc/passwd" })!, /not an executable file/);
 });

@@ -113,7 +113,7 @@ Deno.test("BinaryDigests: different Envoy versions have different digests, and a
   const digests = new BinaryDigests();
   try {
     const hashBinary = async (path: string) => {
-      const look = await digests.look(path);
+      const look = await digests.inspect(path);
       return look.kind === "usable" ? look.digest : look.problem;
     };
     const known = new Set<string>();

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { cachedLauncher } from "../../../tools/native/launcher.ts";
+import { ensureLauncherBuilt } from "../../../tools/native/launcher.ts";
 import { freeBaseId } from "../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { epochdCommand, runEpochd } from "../../support/epochd.ts";
@@ -81,7 +81,7 @@ export async function createHostFixture(
   base: Partial<BootstrapOptions> = {},
   baseId = freeBaseId(),
 ): Promise<HostFixture> {
-  const launcher = await cachedLauncher();
+  const launcher = await ensureLauncherBuilt();
   const node = createNodeFixture(base, baseId);
   const bootstrapPath = node.writeBootstrap("service");
   const supervisors: SupervisorProcess[] = [];

@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import { readListening } from "../../../lib/adapters/sockets/listening_sockets.ts";
+import { readListenerPresence } from "../../../lib/adapters/sockets/listening_sockets.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { deadlock } from "../../support/system/deadlock.ts";
 import { until } from "../../support/until.ts";
@@ -31,7 +31,7 @@ async function startRoll(
   const next = node.startPod("p1", options);
   await Promise.all([next.waitForLive(1), old.waitForEvent("successor_attached")]);
   await until("the old Envoy has closed its listeners", async () => {
-    return (await readListening(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic === false;
+    return (await readListenerPresence(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic === false;
   });
   return { old, next, pid, traffic: node.startTraffic() };
 }

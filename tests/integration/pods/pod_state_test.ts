@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { HotRestartSocket } from "../../../lib/adapters/envoy/hot_restart_sockets.ts";
-import { parseBeat } from "../../../lib/adapters/peers/heartbeat.ts";
+import { parseHeartbeat } from "../../../lib/adapters/peers/heartbeat.ts";
 import { SharedPodState } from "../../../lib/adapters/peers/shared_state.ts";
 import type { AdminAddress } from "../../../lib/core/model/epoch.ts";
 import type { IdentityResult } from "../../../lib/core/model/event.ts";
@@ -98,7 +98,7 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
     dir.write("owner.json", text);
     assert.equal((await state.look({ probeLock: false })).owner, undefined);
   }
-  assert.deepEqual(parseBeat("4 17"), { epoch: 4, unixMs: 17 });
+  assert.deepEqual(parseHeartbeat("4 17"), { epoch: 4, unixMs: 17 });
 });
 
 Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only an epoch that has sockets", async () => {

@@ -5,12 +5,12 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import { parseHotRestartSockets } from "../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { parseMarker } from "../../../lib/adapters/files/ready_marker.ts";
-import { parseBeat } from "../../../lib/adapters/peers/heartbeat.ts";
-import { parseOwner } from "../../../lib/adapters/peers/owner_file.ts";
-import { parseExit } from "../../../lib/adapters/processes/launched_process.ts";
+import { parseHeartbeat } from "../../../lib/adapters/peers/heartbeat.ts";
+import { parseOwnerFile } from "../../../lib/adapters/peers/owner_file.ts";
+import { parseWatcherOutput } from "../../../lib/adapters/processes/launched_process.ts";
 import { parseLaunchRecord } from "../../../lib/adapters/processes/launch_records.ts";
 import { parseProcStat } from "../../../lib/adapters/processes/proc_stat.ts";
-import { listeningRows, listeningUnixRows, unconnectedRows } from "../../../lib/adapters/sockets/socket_tables.ts";
+import { parseListeningTcpRows, parseListeningUnixRows, parseUnconnectedUdpRows } from "../../../lib/adapters/sockets/socket_tables.ts";
 import { parseTrial } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
 import { isNoExec } from "../../../lib/native/preload/preload.ts";
@@ -95,8 +95,8 @@ property(
     runs: 500,
   },
   (text) => {
-    for (const row of listeningRows(text)) assert.ok(text.includes(row.inode));
-    assert.ok(listeningRows(text).length + unconnectedRows(text).length <= text.split("\n").length);
+    for (const row of parseListeningTcpRows(text)) assert.ok(text.includes(row.inode));
+    assert.ok(parseListeningTcpRows(text).length + parseUnconnectedUdpRows(text).length <= text.split("\n").length);
   },
 );
 
@@ -121,7 +121,7 @@ property(
       assert.ok(socket.slot >= 0 && socket.slot <= 2);
       assert.match(text, new RegExp(`${socket.role}_${baseId * 10 + socket.slot}(?!\\d)`));
     }
-    listeningUnixRows(text);
+    parseListeningUnixRows(text);
   },
 );
 
@@ -132,7 +132,7 @@ property(
     runs: 200,
   },
   ([epoch, unixMs, pid]) => {
-    assert.deepEqual(parseBeat(`${epoch} ${unixMs}\n`), { epoch, unixMs });
+    assert.deepEqual(parseHeartbeat(`${epoch} ${unixMs}\n`), { epoch, unixMs });
     assert.deepEqual(parseMarker(`${unixMs} ${epoch} ${pid}\n`), { unixMs, epoch, pid });
     assert.deepEqual(parseLaunchRecord(`${pid} 5 ${unixMs} 7 8 ${epoch} boot/1\n`), {
       pid,
@@ -156,12 +156,12 @@ const records = fc.constantFrom(
 property("heartbeat, marker, launch record and a watcher's word + damaged, whole numbers or none", damaged(records), {
   runs: 1_000,
 }, (text) => {
-  for (const read of [parseBeat(text), parseMarker(text)]) {
+  for (const read of [parseHeartbeat(text), parseMarker(text)]) {
     for (const value of Object.values(read ?? {})) assert.ok(Number.isSafeInteger(value) && value >= 0, `${value}`);
   }
   const record = parseLaunchRecord(text);
-  if (record !== undefined) assert.ok(Number.isInteger(record.pid) && record.pid >= 0 && record.place.length > 0);
-  const exit = parseExit(text);
+  if (record !== undefined) assert.ok(Number.isInteger(record.pid) && record.pid >= 0 && record.pidScope.length > 0);
+  const exit = parseWatcherOutput(text);
   if (exit !== undefined && exit.code !== "unknown") assert.ok(exit.code >= 0 && exit.code <= 255);
 });
 
@@ -189,8 +189,8 @@ property(
     runs: 500,
   },
   (text) => {
-    assert.deepEqual(parseOwner(JSON.stringify(owner)), owner);
-    const read = orNone(() => parseOwner(text));
+    assert.deepEqual(parseOwnerFile(JSON.stringify(owner)), owner);
+    const read = orNone(() => parseOwnerFile(text));
     if (read === undefined) return;
     assert.ok(
       Number.isInteger(read.epoch) && read.epoch >= 0 && Number.isInteger(read.concurrency) && read.concurrency > 0,

@@ -1,15 +1,15 @@
 // Owns: how a directory of the node is handed over. Must not: need root where the own user will do.
 import assert from "node:assert/strict";
-import { parseOwner, prepareHostDir } from "../../../lib/install/host_dir.ts";
+import { parseUidGid, prepareHostDir } from "../../../lib/install/host_dir.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 const self = { uid: Deno.uid()!, gid: Deno.gid()! };
 const root = Deno.uid() === 0;
 
 Deno.test("an owner is two numbers", () => {
-  assert.deepEqual(parseOwner("65532:101"), { uid: 65532, gid: 101 });
+  assert.deepEqual(parseUidGid("65532:101"), { uid: 65532, gid: 101 });
   for (const text of ["", "1", "a:b", "1:2:3", "-1:1", "4294967295:1", "99999999999:1", "1: 2"]) {
-    assert.equal(parseOwner(text), undefined, text);
+    assert.equal(parseUidGid(text), undefined, text);
   }
 });
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { judge } from "../../../lib/native/probe/judge.ts";
-import { probe } from "../../../lib/native/probe/main.ts";
+import { checkReadyMarker } from "../../../lib/native/probe/judge.ts";
+import { runProbe } from "../../../lib/native/probe/main.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { probeCases } from "./cases.ts";
 
@@ -9,7 +9,7 @@ Deno.test("probe answers every case of its table with the exit code and at most 
   for (const { name, args, exitCode, line } of table.cases.filter((probeCase) => probeCase.process === undefined)) {
     await test.step(name, () => {
       table.refresh();
-      const answer = probe(args, Date.now());
+      const answer = runProbe(args, Date.now());
       assert.equal(answer.exitCode, exitCode, `${answer.stdout}${answer.stderr}`);
       const [said, silent] = exitCode === 2 ? [answer.stderr, answer.stdout] : [answer.stdout, answer.stderr];
       assert.equal(silent, "");
@@ -25,8 +25,8 @@ Deno.test("probe takes a marker of exactly the greatest age, and none a millisec
   const path = dir.write("marker", "");
   const writtenMs = 1_700_000_000_000;
   Deno.utimeSync(path, new Date(writtenMs), new Date(writtenMs));
-  assert.equal(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_000 }), undefined);
-  assert.match(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_001 }) ?? "", /too old by 1 ms/);
-  assert.equal(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_000 }), undefined);
-  assert.match(judge({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_001 }) ?? "", /2001 ms in the future/);
+  assert.equal(checkReadyMarker({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_000 }), undefined);
+  assert.match(checkReadyMarker({ path, maxAgeMs: 10_000, nowMs: writtenMs + 10_001 }) ?? "", /too old by 1 ms/);
+  assert.equal(checkReadyMarker({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_000 }), undefined);
+  assert.match(checkReadyMarker({ path, maxAgeMs: 10_000, nowMs: writtenMs - 2_001 }) ?? "", /2001 ms in the future/);
 });

@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { elfSize, foreignHeader } from "../../../../lib/adapters/binary_store/elf.ts";
+import { minimumElfSize, findElfHeaderProblem } from "../../../../lib/adapters/binary_store/elf.ts";
 
 function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): Uint8Array {
   const bytes = new Uint8Array(64);
@@ -13,41 +13,41 @@ function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): 
 }
 
 Deno.test("foreignHeader: takes this machine's ELF and a script", () => {
-  strictEqual(foreignHeader(header(62), "x86_64"), undefined);
-  strictEqual(foreignHeader(header(183), "aarch64"), undefined);
-  strictEqual(foreignHeader(new TextEncoder().encode("#!/bin/sh\n"), "x86_64"), undefined);
+  strictEqual(findElfHeaderProblem(header(62), "x86_64"), undefined);
+  strictEqual(findElfHeaderProblem(header(183), "aarch64"), undefined);
+  strictEqual(findElfHeaderProblem(new TextEncoder().encode("#!/bin/sh\n"), "x86_64"), undefined);
 });
 
 Deno.test("foreignHeader: names both architectures", () => {
-  strictEqual(foreignHeader(header(183), "x86_64"), "built for aarch64, this machine is x86_64");
-  strictEqual(foreignHeader(header(243), "x86_64"), "built for ELF machine 243, this machine is x86_64");
+  strictEqual(findElfHeaderProblem(header(183), "x86_64"), "built for aarch64, this machine is x86_64");
+  strictEqual(findElfHeaderProblem(header(243), "x86_64"), "built for ELF machine 243, this machine is x86_64");
 });
 
 Deno.test("foreignHeader: refuses text and what is too short", () => {
-  strictEqual(foreignHeader(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"), "not an ELF executable");
-  strictEqual(foreignHeader(header(62).subarray(0, 10), "x86_64"), "not an ELF executable");
-  strictEqual(foreignHeader(new Uint8Array(0), "x86_64"), "not an ELF executable");
+  strictEqual(findElfHeaderProblem(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"), "not an ELF executable");
+  strictEqual(findElfHeaderProblem(header(62).subarray(0, 10), "x86_64"), "not an ELF executable");
+  strictEqual(findElfHeaderProblem(new Uint8Array(0), "x86_64"), "not an ELF executable");
 });
 
 Deno.test("foreignHeader: reads a view into a larger buffer", () => {
   const outer = new Uint8Array(100);
   outer.set(header(183), 7);
-  strictEqual(foreignHeader(outer.subarray(7, 71), "x86_64"), "built for aarch64, this machine is x86_64");
+  strictEqual(findElfHeaderProblem(outer.subarray(7, 71), "x86_64"), "built for aarch64, this machine is x86_64");
 });
 
 Deno.test("elfSize: ends with the section headers, of this very Deno too", () => {
-  strictEqual(elfSize(header(62)), 4096 + 640);
+  strictEqual(minimumElfSize(header(62)), 4096 + 640);
   using file = Deno.openSync(Deno.execPath());
   const bytes = new Uint8Array(64);
   file.readSync(bytes);
-  const size = elfSize(bytes);
+  const size = minimumElfSize(bytes);
   strictEqual(size > 1_000_000 && size <= file.statSync().size, true, `${size}`);
 });
 
 Deno.test("elfSize: says nothing about scripts and short files", () => {
   strictEqual(
-    elfSize(new TextEncoder().encode("#!/bin/sh\nexec sleep 1000000000000000000000000000000000000000000000")),
+    minimumElfSize(new TextEncoder().encode("#!/bin/sh\nexec sleep 1000000000000000000000000000000000000000000000")),
     0,
   );
-  strictEqual(elfSize(header(62).subarray(0, 30)), 0);
+  strictEqual(minimumElfSize(header(62).subarray(0, 30)), 0);
 });

@@ -1,7 +1,7 @@
 // Owns: slots in a scratch directory, and what tests put into them. Must not: judge.
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { BinarySlots, type SlotRules } from "../../../../lib/adapters/binary_store/slots.ts";
+import { FileBinaryStore, type BinaryStoreSettings } from "../../../../lib/adapters/binary_store/slots.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 
@@ -17,8 +17,8 @@ export function upload(content: Uint8Array, more: Partial<Upload> = {}): Upload 
   };
 }
 
-export function slotsIn(directory: TempDir, more: Partial<SlotRules> = {}): BinarySlots {
-  return new BinarySlots(directory.at("slots"), () => ({
+export function slotsIn(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): FileBinaryStore {
+  return new FileBinaryStore(directory.at("slots"), () => ({
     publicKeys: [],
     maxBytes: 1000,
     installed: "/usr/bin/envoy",
@@ -26,7 +26,7 @@ export function slotsIn(directory: TempDir, more: Partial<SlotRules> = {}): Bina
   }));
 }
 
-export async function put(slots: BinarySlots, text: string, more: Partial<Upload> = {}): Promise<string> {
+export async function put(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
   const received = await slots.receive(upload(bytes(text), more));
   if (received.kind === "refused") throw new Error(received.refusal.detail);
   strictEqual(await slots.adopt(received, "1.0"), undefined);
@@ -38,7 +38,7 @@ export function names(directory: TempDir): readonly string[] {
     .sort();
 }
 
-export async function prepared(directory: TempDir, more: Partial<SlotRules> = {}): Promise<BinarySlots> {
+export async function prepared(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
   const slots = slotsIn(directory, more);
   deepStrictEqual(await slots.prepare(), { mended: [] });
   return slots;

@@ -1,6 +1,6 @@
 // Owns: what slots keep, name and remove. Must not: test whom they trust (slots_trust_test.ts) or an interrupted switch.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { BinarySlots } from "../../../../lib/adapters/binary_store/slots.ts";
+import { FileBinaryStore } from "../../../../lib/adapters/binary_store/slots.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -9,7 +9,7 @@ import { bytes, names, prepared, put, sha256, upload } from "./slots_scene.ts";
 Deno.test("slots: what was received lies under its digest, with its modes, and runs once `current` names it", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
-  deepStrictEqual(await slots.executable(), { kind: "found", path: "/usr/bin/envoy" });
+  deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
   const digest = await put(slots, "one");
   strictEqual(digest, sha256(bytes("one")));
   const path = directory.at(`slots/envoy/${digest}/envoy`);
@@ -17,7 +17,7 @@ Deno.test("slots: what was received lies under its digest, with its modes, and r
   strictEqual(Deno.statSync(path).mode! & 0o7777, 0o755);
   strictEqual(Deno.statSync(directory.at(`slots/envoy/${digest}`)).mode! & 0o7777, 0o755);
   await slots.switchTo(digest);
-  deepStrictEqual(await slots.executable(), { kind: "found", path });
+  deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path });
   deepStrictEqual(names(directory), [digest, "current", "trial.json"].sort());
   await slots.accept();
   deepStrictEqual(names(directory), [digest, "current"].sort());
@@ -62,7 +62,7 @@ Deno.test("slots: a wrong size, digest, signature, one too large or a broken str
   const unsigned = await prepared(directory);
   const signed = await prepared(directory, { publicKeys: [mine.publicKey] });
   const content = bytes("content");
-  const cases: readonly (readonly [string, BinarySlots, Upload])[] = [
+  const cases: readonly (readonly [string, FileBinaryStore, Upload])[] = [
     ["size_differs", unsigned, upload(content, { sizeBytes: 6 })],
     ["size_differs", unsigned, upload(content, { sizeBytes: 8 })],
     ["size_differs", unsigned, upload(bytes(""))],

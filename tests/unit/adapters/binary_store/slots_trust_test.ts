@@ -1,6 +1,6 @@
 // Owns: which directories, owners, links and signatures slots accept.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { SlotFiles } from "../../../../lib/adapters/binary_store/slot_files.ts";
+import { StoreLayout } from "../../../../lib/adapters/binary_store/slot_files.ts";
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -12,7 +12,7 @@ Deno.test("slots: with a public key nothing unsigned, and nothing whose signatur
   const slots = await prepared(directory, { publicKeys: [mine.publicKey] });
   const good = await put(slots, "good", { signature: mine.sign(bytes("good")) });
   await slots.switchTo(good);
-  strictEqual((await slots.executable()).kind, "found");
+  strictEqual((await slots.resolveExecutable()).kind, "found");
   const signature = directory.at(`slots/envoy/${good}/envoy.minisig`);
   const text = Deno.readTextFileSync(signature);
   Deno.removeSync(signature);
@@ -49,7 +49,7 @@ Deno.test("slots: a link that leads elsewhere is refused, not followed", async (
   Deno.writeTextFileSync(directory.at("evil/envoy"), "evil", { mode: 0o755 });
   for (const target of ["../../evil", directory.at("evil"), "..", `${"a".repeat(63)}`, `${"A".repeat(64)}`]) {
     Deno.symlinkSync(target, current);
-    const found = await slots.executable();
+    const found = await slots.resolveExecutable();
     strictEqual(found.kind === "refused" ? found.refusal.name : found.path, "slot_unsafe", target);
     Deno.removeSync(current);
   }
@@ -111,17 +111,17 @@ Deno.test("slots: a volume that every user may write to is trusted as a parent i
     async fn() {
       Deno.chmodSync(disk!.path, 0o777);
       const path = `${disk!.path}/slots`;
-      const [pod, node] = [true, false].map((inPod) => new SlotFiles(path, Deno.uid(), inPod));
+      const [pod, node] = [true, false].map((inPod) => new StoreLayout(path, Deno.uid(), inPod));
       Deno.mkdirSync(`${path}/envoy`, { recursive: true });
-      strictEqual(await pod!.problem(), undefined);
-      strictEqual((await node!.problem())?.name, "slots_unsafe");
+      strictEqual(await pod!.checkRoot(), undefined);
+      strictEqual((await node!.checkRoot())?.name, "slots_unsafe");
       Deno.chmodSync(path, 0o777);
-      strictEqual((await pod!.problem())?.name, "slots_unsafe");
+      strictEqual((await pod!.checkRoot())?.name, "slots_unsafe");
     },
   });
   Deno.mkdirSync(directory.at("open/slots/envoy"), { recursive: true });
   Deno.chmodSync(directory.at("open"), 0o777);
-  strictEqual((await new SlotFiles(directory.at("open/slots"), Deno.uid(), true).problem())?.name, "slots_unsafe");
+  strictEqual((await new StoreLayout(directory.at("open/slots"), Deno.uid(), true).checkRoot())?.name, "slots_unsafe");
 });
 
 Deno.test("slots: where only others may write, what is there runs, and nothing is mended or switched", async () => {
@@ -134,6 +134,6 @@ Deno.test("slots: where only others may write, what is there runs, and nothing i
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
   const later = slotsIn(directory);
   deepStrictEqual(await later.prepare(), { mended: [] });
-  strictEqual((await later.executable()).kind, "found");
+  strictEqual((await later.resolveExecutable()).kind, "found");
   ok((await later.take())?.startsWith("cannot open "));
 });

@@ -17,7 +17,7 @@ function binary(dir: TempDir, name: string, text: string): string {
 }
 
 async function digestOf(digests: BinaryDigests, path: string): Promise<string> {
-  const look = await digests.look(path);
+  const look = await digests.inspect(path);
   if (look.kind === "unusable") throw new Error(look.problem);
   return look.digest;
 }
@@ -38,17 +38,17 @@ Deno.test("BinaryDigests: the first binary is never hashed while it stays as it 
     const first = await digestOf(digests, path);
     match(first, /^stat:[0-9a-f]{16}$/);
     strictEqual(await digestOf(digests, path), first);
-    strictEqual(digests.isStill(path, first), true);
-    strictEqual(digests.hashed, 0);
+    strictEqual(digests.hasDigest(path, first), true);
+    strictEqual(digests.hashedCount, 0);
   }));
 
 Deno.test("BinaryDigests: the sha256 of what was named by its stat is known once there was time", () =>
   using(async (digests, dir) => {
     const first = await digestOf(digests, binary(dir, "envoy", "#!one"));
-    strictEqual(digests.sha256Of(first), first);
-    await digests.settle();
-    strictEqual(digests.sha256Of(first), createHash("sha256").update("#!one").digest("hex"));
-    strictEqual(digests.sha256Of("another"), "another");
+    strictEqual(digests.resolveSha256(first), first);
+    await digests.hashPending();
+    strictEqual(digests.resolveSha256(first), createHash("sha256").update("#!one").digest("hex"));
+    strictEqual(digests.resolveSha256("another"), "another");
   }));
 
 Deno.test("BinaryDigests: touch, copy and reinstall of the same bytes keep the digest", () =>
@@ -56,14 +56,14 @@ Deno.test("BinaryDigests: touch, copy and reinstall of the same bytes keep the d
     const path = binary(dir, "envoy", "#!one");
     const first = await digestOf(digests, path);
     Deno.utimeSync(path, 1000, 1000);
-    strictEqual(digests.isStill(path, first), false);
+    strictEqual(digests.hasDigest(path, first), false);
     strictEqual(await digestOf(digests, path), first);
-    strictEqual(digests.isStill(path, first), true);
+    strictEqual(digests.hasDigest(path, first), true);
     Deno.renameSync(binary(dir, "new", "#!one"), path);
     strictEqual(await digestOf(digests, path), first);
-    const hashed = digests.hashed;
+    const hashed = digests.hashedCount;
     strictEqual(await digestOf(digests, path), first);
-    strictEqual(digests.hashed, hashed, "an unchanged file was hashed again");
+    strictEqual(digests.hashedCount, hashed, "an unchanged file was hashed again");
   }));
 
 Deno.test("BinaryDigests: other bytes of the same length are another binary, and the first's return is noticed", () =>
@@ -93,8 +93,8 @@ Deno.test("BinaryDigests: bytes written over in place are another binary", () =>
     const path = binary(dir, "envoy", "#!one");
     Deno.utimeSync(path, 1000, 1000);
     const first = await digestOf(digests, path);
-    await digests.settle();
-    strictEqual(digests.isStill(path, first), true);
+    await digests.hashPending();
+    strictEqual(digests.hasDigest(path, first), true);
     binary(dir, "envoy", "#!two");
     notStrictEqual(await digestOf(digests, path), first);
   }));
@@ -105,7 +105,7 @@ Deno.test("BinaryDigests: a file written this moment is told by its bytes, not b
     Deno.utimeSync(path, new Date(loadedAtMs), new Date(loadedAtMs));
     const first = await digestOf(digests, path);
     match(first, /^[0-9a-f]{64}$/);
-    strictEqual(digests.isStill(path, first), false);
+    strictEqual(digests.hasDigest(path, first), false);
   }, whenLoaded));
 
 Deno.test("BinaryDigests: looks at the same time hash a content once", () =>
@@ -115,13 +115,13 @@ Deno.test("BinaryDigests: looks at the same time hash a content once", () =>
     const other = binary(dir, "other", "#!two");
     const [one, two] = await Promise.all([digestOf(digests, other), digestOf(digests, other)]);
     strictEqual(one, two);
-    strictEqual(digests.hashed, 2, "the first binary and the other, once each");
+    strictEqual(digests.hashedCount, 2, "the first binary and the other, once each");
   }));
 
 Deno.test("BinaryDigests: says what is wrong with a path", () =>
   using(async (digests, dir) => {
     const why = async (path: string) => {
-      const look = await digests.look(path);
+      const look = await digests.inspect(path);
       return look.kind === "unusable"
         ? `${look.why}: ${look.problem.slice(look.problem.indexOf("binary: ") + 8)}`
         : "usable";

@@ -2,7 +2,7 @@ import assert, { deepStrictEqual, match, strictEqual } from "node:assert/strict"
 import { sha256 } from "../../../../lib/base/content.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { ContentWatch, type ContentWatchOptions } from "../../../../lib/adapters/files/file_watch.ts";
-import { hearOf } from "../../../../lib/adapters/system/directory_news.ts";
+import { watchDirectories } from "../../../../lib/adapters/system/directory_news.ts";
 import type { Content } from "../../../../lib/core/model/event.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
@@ -119,15 +119,15 @@ Deno.test("ContentWatch: the swap of a ConfigMap, again and again", async () => 
 Deno.test("ContentWatch: a directory that goes just before its watch begins is no reason to poll", async () => {
   await using dir = tempDir();
   Deno.symlinkSync(dir.write("old/envoy.yaml", "one"), dir.at("envoy.yaml"));
-  const swapsFirst: typeof hearOf = (directories, hear) => {
+  const swapsFirst: typeof watchDirectories = (directories, hear) => {
     if (directories.includes(dir.at("old"))) {
       Deno.symlinkSync(dir.write("new/envoy.yaml", "two"), dir.at("next"));
       Deno.renameSync(dir.at("next"), dir.at("envoy.yaml"));
       Deno.removeSync(dir.at("old"), { recursive: true });
     }
-    return hearOf(directories, hear);
+    return watchDirectories(directories, hear);
   };
-  using watched = new Watched(dir.at("envoy.yaml"), { hearOf: swapsFirst });
+  using watched = new Watched(dir.at("envoy.yaml"), { watchDirectories: swapsFirst });
   await watched.saw("two");
   await until("the mode was told", () => watched.modes.length > 0);
   deepStrictEqual(watched.modes.map((mode) => mode.split(":")[0]), ["events"]);
@@ -192,11 +192,11 @@ Deno.test("ContentWatch: the directory is removed, comes back, is replaced", asy
 Deno.test("ContentWatch: without inotify it polls, says why, and gets the watch back", async () => {
   await using dir = tempDir();
   let failing = true;
-  const failsAtFirst: typeof hearOf = (directories, hear) => {
+  const failsAtFirst: typeof watchDirectories = (directories, hear) => {
     if (failing) throw new Error("Too many open files (os error 24)");
-    return hearOf(directories, hear);
+    return watchDirectories(directories, hear);
   };
-  using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, hearOf: failsAtFirst });
+  using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, watchDirectories: failsAtFirst });
   await watched.saw("one");
   deepStrictEqual(watched.modes, [`polling: cannot watch ${dir.path}: too many open files`]);
   dir.write("envoy.yaml", "two");
@@ -210,7 +210,7 @@ Deno.test("ContentWatch: without inotify it polls, says why, and gets the watch 
 
 Deno.test("ContentWatch: a watch that sees nothing is made up for by the poll", async () => {
   await using dir = tempDir();
-  using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, hearOf: () => ({ close() {} }) });
+  using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, watchDirectories: () => ({ close() {} }) });
   await watched.saw("one");
   dir.write("envoy.yaml", "two!");
   await watched.saw("two!");
@@ -262,7 +262,7 @@ Deno.test("ContentWatch: a binary is reported when it rests, and only for other 
     }
     file.close();
     await until("the second was reported", () => watched.reports.length === 2);
-    const look = await binaries.look(path);
+    const look = await binaries.inspect(path);
     deepStrictEqual(watched.reports[1], look);
     Deno.utimeSync(path, 1000, 1000);
     Deno.removeSync(path);

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { fingerprint } from "../../../../lib/adapters/files/fingerprint.ts";
+import { fingerprintExecutable } from "../../../../lib/adapters/files/fingerprint.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 Deno.test("fingerprint + equal for equal content in another file; other for another size, head or end; none for what can't be read", async () => {
@@ -10,7 +10,7 @@ Deno.test("fingerprint + equal for equal content in another file; other for anot
     copy.set(bytes.subarray(0, size));
     change(copy);
     Deno.writeFileSync(dir.at(name), copy);
-    return fingerprint(dir.at(name));
+    return fingerprintExecutable(dir.at(name));
   };
   const first = await write("a");
   assert.match(first ?? "", /^[0-9a-f]{64}$/);
@@ -19,5 +19,5 @@ Deno.test("fingerprint + equal for equal content in another file; other for anot
   assert.notEqual(await write("end", (copy) => void (copy[299_990] = 255)), first);
   assert.notEqual(await write("short", undefined, 299_999), first);
   assert.match(await write("tiny", undefined, 3) ?? "", /^[0-9a-f]{64}$/);
-  assert.equal(await fingerprint(dir.at("absent")), undefined);
+  assert.equal(await fingerprintExecutable(dir.at("absent")), undefined);
 });

@@ -71,8 +71,8 @@ Deno.test("NamedFilesWatch + tells what Envoy would not notice, and nothing else
   const watch = new NamedFilesWatch({
     bootstrapPath: dir.write("envoy.yaml", bootstrap(dir)),
     pollMs: 500,
-    watching: (paths) => watching = paths,
-    changed: (path) => changed.push(path.slice(dir.path.length + 1)),
+    onWatchListChange: (paths) => watching = paths,
+    onFileChange: (path) => changed.push(path.slice(dir.path.length + 1)),
   });
   try {
     await until("the files are watched", () => watching.length === 6);

@@ -10,7 +10,7 @@ const BAD = { digest: sha256("bad"), refusal: refusal("verdict_bad", "all reques
 Deno.test("a refused bootstrap that is configured + the good one starts instead, twice, and again once it was LIVE", async () => {
   await using directory = tempDir();
   const bootstrap = directory.write("envoy.yaml", "bad");
-  const begin = () => new RefusedFile(directory.path).begin(bootstrap);
+  const begin = () => new RefusedFile(directory.path).loadAtStartup(bootstrap);
   assert.deepEqual(await begin(), { refused: [] });
   await new RefusedFile(directory.path).keep([BAD], "good.yaml");
   const instead = { refused: [BAD], instead: { first: "good.yaml", configured: BAD } };

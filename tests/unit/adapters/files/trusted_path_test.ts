@@ -1,6 +1,6 @@
 import { match, strictEqual } from "node:assert/strict";
 import { prepareStateDir } from "../../../../lib/adapters/files/state_dir.ts";
-import { distrust, distrustAbove, foreignLink } from "../../../../lib/adapters/files/trusted_path.ts";
+import { findUntrustedComponent, findUntrustedParent, findUntrustedLogPath } from "../../../../lib/adapters/files/trusted_path.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const trust = { uid: Deno.uid(), inPod: false };
@@ -17,13 +17,13 @@ function directory(path: string, mode: number, uid?: number): string {
 
 Deno.test("distrust: a directory in /tmp of this user's own is sound, one that others write to on the way is not", async () => {
   await using dir = tempDir();
-  strictEqual(distrust(dir.path, trust), undefined);
+  strictEqual(findUntrustedComponent(dir.path, trust), undefined);
   directory(dir.at("open"), 0o777);
   directory(dir.at("open/own"), 0o700);
-  match(distrust(dir.at("open/own"), trust) ?? "", /\/open has mode 0777, others may write to it/);
+  match(findUntrustedComponent(dir.at("open/own"), trust) ?? "", /\/open has mode 0777, others may write to it/);
   Deno.chmodSync(dir.at("open"), 0o1777);
-  strictEqual(distrust(dir.at("open/own"), trust), undefined);
-  match(distrust(dir.at("open"), trust) ?? "", /has mode 1777/);
+  strictEqual(findUntrustedComponent(dir.at("open/own"), trust), undefined);
+  match(findUntrustedComponent(dir.at("open"), trust) ?? "", /has mode 1777/);
 });
 
 Deno.test("distrust: a link is followed to where it leads, and what is missing can't be replaced", async () => {
@@ -31,10 +31,10 @@ Deno.test("distrust: a link is followed to where it leads, and what is missing c
   directory(dir.at("open"), 0o777);
   directory(dir.at("open/own"), 0o700);
   Deno.symlinkSync(dir.at("open/own"), dir.at("link"));
-  match(distrust(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
-  match(distrust(dir.at("link"), trust, "refused") ?? "", /is a symbolic link/);
-  match(distrustAbove(dir.at("link/state"), trust) ?? "", /\/open has mode 0777/);
-  strictEqual(distrust(dir.at("absent/state"), trust), undefined);
+  match(findUntrustedComponent(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
+  match(findUntrustedComponent(dir.at("link"), trust, "refused") ?? "", /is a symbolic link/);
+  match(findUntrustedParent(dir.at("link/state"), trust) ?? "", /\/open has mode 0777/);
+  strictEqual(findUntrustedComponent(dir.at("absent/state"), trust), undefined);
 });
 
 Deno.test("distrust: another user's directory is named with its owner", { ignore: !isRoot }, async () => {
@@ -42,7 +42,7 @@ Deno.test("distrust: another user's directory is named with its owner", { ignore
   directory(dir.at("theirs"), 0o755, 65_534);
   directory(dir.at("theirs/own"), 0o700, 0);
   match(
-    distrust(dir.at("theirs/own"), stranger) ?? "",
+    findUntrustedComponent(dir.at("theirs/own"), stranger) ?? "",
     /\/theirs belongs to uid 65534: expected root or epochd's uid 12345/,
   );
 });
@@ -54,14 +54,14 @@ Deno.test("foreignLink: root follows no link of another user, nor writes in a di
   const log = dir.write("epochd.log", "");
   // As logrotate may create it.
   Deno.chownSync(log, 65_534, 65_534);
-  strictEqual(foreignLink(log, trust), undefined);
-  strictEqual(foreignLink(dir.at("absent"), trust), undefined);
+  strictEqual(findUntrustedLogPath(log, trust), undefined);
+  strictEqual(findUntrustedLogPath(dir.at("absent"), trust), undefined);
   Deno.symlinkSync("/etc/crontab", dir.at("own"));
-  strictEqual(foreignLink(dir.at("own"), trust), undefined);
+  strictEqual(findUntrustedLogPath(dir.at("own"), trust), undefined);
   await new Deno.Command("chown", { args: ["-h", "65534", dir.at("own")] }).output();
-  match(foreignLink(dir.at("own"), trust) ?? "", /\/own belongs to uid 65534/);
+  match(findUntrustedLogPath(dir.at("own"), trust) ?? "", /\/own belongs to uid 65534/);
   directory(dir.at("theirs"), 0o755, 65_534);
-  match(foreignLink(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
+  match(findUntrustedLogPath(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
 });
 
 Deno.test("prepareStateDir: root takes no directory of another user, nor one below it, and leaves nothing there", {
@@ -96,5 +96,5 @@ Deno.test("distrust resolves .. in a link's target after the links before it, as
   directory(dir.at("state"), 0o700);
   Deno.symlinkSync("open/own", dir.at("inner"));
   Deno.symlinkSync("inner/../state", dir.at("link"));
-  match(distrust(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
+  match(findUntrustedComponent(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
 });

@@ -1,9 +1,9 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { sameDirectories, watchPoints } from "../../../../lib/adapters/files/watch_points.ts";
+import { hasSameDirectories, findWatchPoints } from "../../../../lib/adapters/files/watch_points.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 async function points(dir: TempDir, path: string) {
-  const { directories, paths } = await watchPoints(path);
+  const { directories, paths } = await findWatchPoints(path);
   const relative = (names: Iterable<string>) =>
     [...names].filter((name) => name.startsWith(dir.path)).map((name) => name.slice(dir.path.length) || "/").sort();
   return { directories: relative(directories.keys()), paths: relative(paths) };
@@ -57,9 +57,9 @@ Deno.test("watchPoints: links in a circle end", async () => {
 Deno.test("sameDirectories: a directory that was replaced is another one", async () => {
   await using dir = tempDir();
   const path = dir.write("a/envoy.yaml", "x");
-  const before = await watchPoints(path);
-  strictEqual(sameDirectories(before, await watchPoints(path)), true);
+  const before = await findWatchPoints(path);
+  strictEqual(hasSameDirectories(before, await findWatchPoints(path)), true);
   Deno.renameSync(dir.at("a"), dir.at("b"));
   dir.write("a/envoy.yaml", "x");
-  strictEqual(sameDirectories(before, await watchPoints(path)), false);
+  strictEqual(hasSameDirectories(before, await findWatchPoints(path)), false);
 });

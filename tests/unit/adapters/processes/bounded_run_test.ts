@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { runBounded } from "../../../../lib/adapters/processes/bounded_run.ts";
+import { runWithTimeout } from "../../../../lib/adapters/processes/bounded_run.ts";
 import { readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
 import { processesWithArgument } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -7,7 +7,7 @@ import { until, within } from "../../../support/until.ts";
 
 const never = new AbortController().signal;
 const sh = (script: string, run = { timeoutMs: 60_000, signal: never }) =>
-  within("the run", runBounded("/bin/sh", ["-c", script], run));
+  within("the run", runWithTimeout("/bin/sh", ["-c", script], run));
 
 Deno.test("runBounded: exit code and both streams", async () => {
   deepStrictEqual(await sh("echo out; echo err >&2; exit 3"), {
@@ -41,7 +41,7 @@ Deno.test("runBounded: what waits for a CPU is not ended, the machine is busy", 
   });
   try {
     const work = "import time\nwhile time.process_time() < 0.7: pass\nprint('done')";
-    const ran = await runBounded("taskset", on("python3", "-c", work), { timeoutMs: 3_000, signal: never });
+    const ran = await runWithTimeout("taskset", on("python3", "-c", work), { timeoutMs: 3_000, signal: never });
     deepStrictEqual(ran, { kind: "ended", code: 0, stdout: "done\n", stderr: "" });
   } finally {
     for (const other of others) other.kill("SIGKILL");
@@ -81,6 +81,6 @@ Deno.test("runBounded: a grandchild that keeps the pipes open doesn't hold the a
 });
 
 Deno.test("runBounded: what can't be started", async () => {
-  const ran = await runBounded("/nowhere/envoy", [], { timeoutMs: 1000, signal: never });
+  const ran = await runWithTimeout("/nowhere/envoy", [], { timeoutMs: 1000, signal: never });
   strictEqual(ran.kind === "failed" && ran.error instanceof Deno.errors.NotFound, true);
 });

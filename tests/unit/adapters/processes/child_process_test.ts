@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { EpochFlags } from "../../../../lib/adapters/envoy/argv.ts";
-import { EnvoyProcesses, execRefusal, headerProblem } from "../../../../lib/adapters/processes/child_process.ts";
+import { EnvoyProcesses, execErrorToRefusal, checkBinaryHeader } from "../../../../lib/adapters/processes/child_process.ts";
 import type { Plan } from "../../../../lib/core/model/epoch.ts";
 import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service/ports.ts";
 import { writeProgram } from "../../../support/system/program.ts";
@@ -31,13 +31,13 @@ function script(dir: TempDir, text: string): string {
 }
 
 function spawn(request: SpawnRequest, isStill = true): ChildProcess {
-  const spawned = new EnvoyProcesses({ flagsOf: () => flags, isStill: () => isStill }).spawn(request);
+  const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => isStill }).spawn(request);
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   return spawned.process;
 }
 
 function refusalOf(binaryPath: string) {
-  const spawned = new EnvoyProcesses({ flagsOf: () => flags, isStill: () => true }).spawn({
+  const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn({
     epoch: 0,
     plan: planOf(binaryPath),
   });
@@ -61,7 +61,7 @@ Deno.test("EnvoyProcesses: hands over argv, RESTART_EPOCH, the environment and n
 
 Deno.test("EnvoyProcesses: where memory runs out, a child is ended before all others until it serves", async () => {
   await using dir = tempDir();
-  const processes = new EnvoyProcesses({ flagsOf: () => flags, isStill: () => true });
+  const processes = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true });
   const spawned = processes.spawn({ epoch: 0, plan: planOf(script(dir, "exec sleep 600")) });
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   const valueOf = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
@@ -123,7 +123,7 @@ Deno.test("EnvoyProcesses: every refusal by name", async () => {
 
 Deno.test("execRefusal: a full process table is no fault of the binary", () => {
   deepStrictEqual(
-    execRefusal(
+    execErrorToRefusal(
       "/bin/envoy",
       new Error("Failed to spawn '/bin/envoy': Resource temporarily unavailable (os error 11)"),
     ),
@@ -135,7 +135,7 @@ Deno.test("execRefusal: a full process table is no fault of the binary", () => {
 });
 
 Deno.test("headerProblem: this very Deno can run", () => {
-  strictEqual(headerProblem(Deno.execPath()), undefined);
+  strictEqual(checkBinaryHeader(Deno.execPath()), undefined);
 });
 
 Deno.test("EnvoyProcesses: takes the living process' image when the file is no longer it", async () => {
@@ -152,13 +152,13 @@ Deno.test("EnvoyProcesses: takes the living process' image when the file is no l
     const again = spawn(request, false);
     // It is sleep all the same, which refuses Envoy's flags.
     deepStrictEqual(await within("its end", again.exit), { code: 1 });
-    const gone = new EnvoyProcesses({ flagsOf: () => flags, isStill: () => true }).spawn(request);
+    const gone = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn(request);
     strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
   } finally {
     living.kill("SIGKILL");
     await living.status;
   }
-  const dead = new EnvoyProcesses({ flagsOf: () => flags, isStill: () => false })
+  const dead = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => false })
     .spawn({ epoch: 1, plan: planOf(path), sameBinaryAsPid: living.pid });
   strictEqual(dead.kind, "failed");
   if (dead.kind === "failed") {

@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
-import { ownChildren } from "../../../../lib/adapters/processes/child_process.ts";
-import { cleanSignals } from "../../../../lib/adapters/system/inherited_signals.ts";
+import { directChildStarter } from "../../../../lib/adapters/processes/child_process.ts";
+import { resetInheritedSignals } from "../../../../lib/adapters/system/inherited_signals.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
-const sh = (script: string) => ownChildren.start("/bin/sh", ["-c", script], {}, 0);
+const sh = (script: string) => directChildStarter.start("/bin/sh", ["-c", script], {}, 0);
 const endOf = (script: string) => within("its end", sh(script).exit);
 
 Deno.test("a child gets its arguments and environment, its own session and default signal handling", async () => {
   // As main.ts does at startup: a child inherits the signal mask of the thread that spawns it.
-  cleanSignals();
+  resetInheritedSignals();
   await using dir = tempDir();
   const script = [
     'exec > "$1"',
@@ -22,7 +22,7 @@ Deno.test("a child gets its arguments and environment, its own session and defau
   ].join("\n");
   const args = (name: string) => ["-c", script, "sh", dir.at(name), "two words", ""];
   const env = { MINE: "a=b c" };
-  assert.deepEqual(await within("its end", ownChildren.start("/bin/sh", args("ours"), env, 0).exit), { code: 0 });
+  assert.deepEqual(await within("its end", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), { code: 0 });
   const said = Deno.readTextFileSync(dir.at("ours"));
   assert.match(said, /^3:two words:a=b c:path\n[^]*\nits own session\nSigBlk 0000000\nSigIgn 0000000\n$/);
 });
@@ -40,6 +40,6 @@ Deno.test("ownChildren + each end as it was, also of many at once; a signal reac
 });
 
 Deno.test("ownChildren + what can't be executed is thrown with its number", () => {
-  assert.throws(() => ownChildren.start("/no/such/envoy", [], {}, 0), /os error 2\b/);
-  assert.throws(() => ownChildren.start("/etc/passwd", [], {}, 0), /os error 13\b/);
+  assert.throws(() => directChildStarter.start("/no/such/envoy", [], {}, 0), /os error 2\b/);
+  assert.throws(() => directChildStarter.start("/etc/passwd", [], {}, 0), /os error 13\b/);
 });

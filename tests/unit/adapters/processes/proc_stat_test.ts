@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { deadState, parseProcStat, readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
+import { describeHaltedState, parseProcStat, readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
 import { until } from "../../../support/until.ts";
 
 const tail = "1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1 1";
@@ -40,7 +40,7 @@ Deno.test("readProcStat: sees a stopped child", async () => {
 });
 
 Deno.test("deadState: stopped, zombie and dead can't serve, waiting for a disk can", () => {
-  strictEqual(deadState("Z"), "a zombie");
-  strictEqual(deadState("T"), "stopped");
-  for (const state of ["R", "S", "D", "I"]) strictEqual(deadState(state), undefined, state);
+  strictEqual(describeHaltedState("Z"), "a zombie");
+  strictEqual(describeHaltedState("T"), "stopped");
+  for (const state of ["R", "S", "D", "I"]) strictEqual(describeHaltedState(state), undefined, state);
 });

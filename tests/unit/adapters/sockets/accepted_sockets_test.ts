@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { countAccepted } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import { countAcceptedConnections } from "../../../../lib/adapters/sockets/listening_sockets.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
@@ -34,21 +34,21 @@ Deno.test("countAccepted: in any state, of this process alone, without its conne
   dir.write("proc/7/net/unix", [UNIX, ...unix, ""].join("\n"));
   dir.write("proc/sys/net/ipv4/ip_local_port_range", "32768\t60999\n");
   Deno.mkdirSync(dir.at("proc/7/fd"));
-  strictEqual(await countAccepted(7, ADMIN, procDir), 0);
+  strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 0);
   for (const inode of [1, 2, 3, 4, 5, 7, 10, 11, 12, 13]) {
     Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${inode}`));
   }
-  strictEqual(await countAccepted(7, ADMIN, procDir), 4);
-  strictEqual(await countAccepted(7, { kind: "unix", path: "/run/listener" }, procDir), 4);
+  strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 4);
+  strictEqual(await countAcceptedConnections(7, { kind: "unix", path: "/run/listener" }, procDir), 4);
   // Which ports are a client's is not known: none is taken for one.
   Deno.removeSync(dir.at("proc/sys/net/ipv4/ip_local_port_range"));
-  strictEqual(await countAccepted(7, ADMIN, procDir), 5);
+  strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 5);
 });
 
 Deno.test("countAccepted: nothing is known without the kernel's tables, or of a process that is gone", async () => {
   await using dir = tempDir();
   dir.write("proc/7/net/unix", `${UNIX}\n`);
   Deno.mkdirSync(dir.at("proc/7/fd"));
-  strictEqual(await countAccepted(7, ADMIN, dir.at("proc")), undefined);
-  strictEqual(await countAccepted(8, ADMIN, dir.at("proc")), undefined);
+  strictEqual(await countAcceptedConnections(7, ADMIN, dir.at("proc")), undefined);
+  strictEqual(await countAcceptedConnections(8, ADMIN, dir.at("proc")), undefined);
 });

@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { AdminHolder } from "../../../../lib/adapters/sockets/admin_holder.ts";
-import { reached } from "../../../../lib/adapters/sockets/socket_tables.ts";
+import { AdminSocketVerifier } from "../../../../lib/adapters/sockets/admin_holder.ts";
+import { selectListenersForHost } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -28,45 +28,45 @@ function machine() {
 
 Deno.test("admin holder: an Envoy's own descriptor is the proof, until it is closed", async () => {
   await using here = machine();
-  const holder = new AdminHolder({ procDir: here.procDir });
+  const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.listens(row(100, 65_534));
   here.hold(5, 100);
-  deepStrictEqual(await holder.look(admin, 7), { kind: "own", by: "descriptor" });
+  deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "own", by: "descriptor" });
   here.letGo(5);
-  const taken = await holder.look(admin, 7);
+  const taken = await holder.checkOwner(admin, 7);
   match(taken.kind === "other" ? taken.detail : "", /a process with uid 65534 other than Envoy 7 is listening/);
   here.listens();
-  deepStrictEqual(await holder.look(admin, 7), { kind: "other", detail: "connection refused" });
+  deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
 });
 
 Deno.test("admin holder: an Envoy with only its inherited socket has no admin, and the user that listens is named if that lasts", async () => {
   await using here = machine();
-  const holder = new AdminHolder({ procDir: here.procDir });
+  const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.letGo(3);
   here.listens(row(100, 65_534));
-  deepStrictEqual(await holder.look(admin, 7), { kind: "other", detail: "connection refused" });
+  deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
   await until("the user is named", async () => {
-    const seen = await holder.look(admin, 7);
+    const seen = await holder.checkOwner(admin, 7);
     return seen.kind === "other" && seen.detail.includes("uid 65534");
   });
 });
 
 Deno.test("admin holder: a socket of the Envoy at another address or port is no proof", async () => {
   await using here = machine();
-  const holder = new AdminHolder({ procDir: here.procDir });
+  const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.hold(5, 100);
   here.listens(row(100, 0, "0100000A"), row(101, 65_534));
-  strictEqual((await holder.look(admin, 7)).kind, "other");
-  strictEqual((await holder.look({ ...admin, port: 9902 }, 7)).kind, "other");
+  strictEqual((await holder.checkOwner(admin, 7)).kind, "other");
+  strictEqual((await holder.checkOwner({ ...admin, port: 9902 }, 7)).kind, "other");
 });
 
 Deno.test("admin holder: without a process the user of the socket decides", async () => {
   await using here = machine();
-  const holder = new AdminHolder({ procDir: here.procDir, uids: () => [1000, 0] });
+  const holder = new AdminSocketVerifier({ procDir: here.procDir, uids: () => [1000, 0] });
   here.listens(row(100, 1000));
-  deepStrictEqual(await holder.look(admin), { kind: "own", by: "user" });
+  deepStrictEqual(await holder.checkOwner(admin), { kind: "own", by: "user" });
   here.listens(row(100, 65_534));
-  const taken = await holder.look(admin);
+  const taken = await holder.checkOwner(admin);
   match(
     taken.kind === "other" ? taken.detail : "",
     /a process with uid 65534 is listening on the admin address, but Envoy runs as uid 1000 or 0/,
@@ -75,16 +75,16 @@ Deno.test("admin holder: without a process the user of the socket decides", asyn
 
 Deno.test("admin holder: where the tables are missing nothing is proven, and nothing is denied", async () => {
   await using here = machine();
-  strictEqual((await new AdminHolder({ procDir: here.procDir }).look(admin, 7)).kind, "unseen");
+  strictEqual((await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner(admin, 7)).kind, "unseen");
 });
 
 Deno.test("admin holder: of two listeners on one path in a directory of others, neither is the Envoy's alone", async () => {
   await using dir = tempDir();
   Deno.chmodSync(dir.path, 0o777);
   const at = { kind: "unix", path: dir.at("admin.sock") } as const;
-  const holder = new AdminHolder();
+  const holder = new AdminSocketVerifier();
   using _mine = Deno.listen({ transport: "unix", path: at.path });
-  deepStrictEqual(await holder.look(at, Deno.pid), { kind: "own", by: "descriptor" });
+  deepStrictEqual(await holder.checkOwner(at, Deno.pid), { kind: "own", by: "descriptor" });
   Deno.removeSync(at.path);
   const thief = new Deno.Command("python3", {
     args: [
@@ -98,9 +98,9 @@ Deno.test("admin holder: of two listeners on one path in a directory of others, 
   const reader = thief.stdout.getReader();
   await reader.read();
   // Another look than the one that has seen its own descriptor: what is proven once is not asked for again.
-  const seen = await new AdminHolder().look(at, Deno.pid);
+  const seen = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
   Deno.chmodSync(dir.path, 0o700);
-  const inPrivate = await new AdminHolder().look(at, Deno.pid);
+  const inPrivate = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
   await thief.stdin.close();
   await reader.cancel();
   await thief.status;
@@ -112,16 +112,16 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
   await using dir = tempDir();
   Deno.chmodSync(dir.path, 0o777);
   const at = { kind: "unix", path: dir.at("admin with a blank.sock") } as const;
-  const holder = new AdminHolder();
+  const holder = new AdminSocketVerifier();
   using _mine = Deno.listen({ transport: "unix", path: at.path });
-  deepStrictEqual(await holder.look(at, Deno.pid), { kind: "own", by: "descriptor" });
+  deepStrictEqual(await holder.checkOwner(at, Deno.pid), { kind: "own", by: "descriptor" });
   // It still listens, by the name that it was bound to; a connection to the path goes elsewhere.
   Deno.renameSync(at.path, dir.at("away"));
   using _other = Deno.listen({ transport: "unix", path: dir.at("evil") });
-  const gone = await holder.look(at, Deno.pid);
+  const gone = await holder.checkOwner(at, Deno.pid);
   strictEqual(gone.kind, "other");
   Deno.symlinkSync(dir.at("evil"), at.path);
-  const led = await holder.look(at, Deno.pid);
+  const led = await holder.checkOwner(at, Deno.pid);
   match(
     led.kind === "other" ? led.detail : led.kind,
     /is a symbolic link, and other users can write to the socket's directory/,
@@ -133,7 +133,7 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
       Deno.removeSync(at.path);
       Deno.renameSync(dir.at("evil"), at.path);
       Deno.chownSync(at.path, 65_534, 65_534);
-      const theirs = await holder.look(at, Deno.pid);
+      const theirs = await holder.checkOwner(at, Deno.pid);
       match(theirs.kind === "other" ? theirs.detail : theirs.kind, /belongs to uid 65534/);
     },
   });
@@ -142,15 +142,15 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
 Deno.test("admin holder: of a port's sockets the one counts that a connection gets to", async () => {
   await using here = machine();
   here.hold(5, 100);
-  const holder = new AdminHolder({ procDir: here.procDir });
+  const holder = new AdminSocketVerifier({ procDir: here.procDir });
   // The Envoy's takes IPv6, and may take IPv4 too; the other one is nearer.
   here.listens(row(100, 0, "0".repeat(32)), row(101, 65_534));
-  strictEqual((await holder.look(admin, 7)).kind, "other");
-  strictEqual((await holder.look({ ...admin, host: "::1" }, 7)).kind, "own");
+  strictEqual((await holder.checkOwner(admin, 7)).kind, "other");
+  strictEqual((await holder.checkOwner({ ...admin, host: "::1" }, 7)).kind, "own");
   here.listens(row(100, 0), row(101, 65_534, "00000000000000000000000001000000"));
-  strictEqual((await new AdminHolder({ procDir: here.procDir }).look(admin, 7)).kind, "own");
+  strictEqual((await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner(admin, 7)).kind, "own");
   strictEqual(
-    (await new AdminHolder({ procDir: here.procDir }).look({ ...admin, host: "localhost" }, 7)).kind,
+    (await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner({ ...admin, host: "localhost" }, 7)).kind,
     "other",
   );
 });
@@ -179,7 +179,7 @@ Deno.test("reached: the address itself, its mapped form, then any address of the
   ];
   for (const [host, there, expected] of cases) {
     deepStrictEqual(
-      reached(host, there.map((host) => ({ host }))).map(({ host }) => host),
+      selectListenersForHost(host, there.map((host) => ({ host }))).map(({ host }) => host),
       expected,
       `${host} ${there}`,
     );

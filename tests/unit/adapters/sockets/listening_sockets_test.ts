@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { readListening } from "../../../../lib/adapters/sockets/listening_sockets.ts";
-import { listeningRows, readListeningTable } from "../../../../lib/adapters/sockets/socket_tables.ts";
+import { readListenerPresence } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import { parseListeningTcpRows, readListeningTable } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
@@ -10,21 +10,21 @@ Deno.test("readListening: this process' own sockets, the admin's and others", as
   const [adminPort, otherPort] = [freePort(), freePort()];
   const traffic = Deno.listen({ hostname: "127.0.0.1", port: otherPort });
   try {
-    strictEqual((await readListening(Deno.pid, tcp(adminPort)))?.admin, false);
-    strictEqual((await readListening(Deno.pid, tcp(adminPort)))?.traffic, true);
-    strictEqual((await readListening(Deno.pid, tcp(otherPort)))?.admin, true);
+    strictEqual((await readListenerPresence(Deno.pid, tcp(adminPort)))?.admin, false);
+    strictEqual((await readListenerPresence(Deno.pid, tcp(adminPort)))?.traffic, true);
+    strictEqual((await readListenerPresence(Deno.pid, tcp(otherPort)))?.admin, true);
   } finally {
     traffic.close();
   }
-  strictEqual((await readListening(Deno.pid, tcp(otherPort)))?.admin, false);
+  strictEqual((await readListenerPresence(Deno.pid, tcp(otherPort)))?.admin, false);
 });
 
 Deno.test("readListening: an admin on a unix socket", async () => {
   await using dir = tempDir();
   const path = dir.at("admin.sock");
   const listener = Deno.listen({ transport: "unix", path });
-  strictEqual((await readListening(Deno.pid, { kind: "unix", path }))?.admin, true);
-  strictEqual((await readListening(Deno.pid, { kind: "unix", path: dir.at("other") }))?.admin, false);
+  strictEqual((await readListenerPresence(Deno.pid, { kind: "unix", path }))?.admin, true);
+  strictEqual((await readListenerPresence(Deno.pid, { kind: "unix", path: dir.at("other") }))?.admin, false);
   listener.close();
 });
 
@@ -44,7 +44,7 @@ Deno.test("readListening: a connection, an ended listener and another process' s
   const hold = (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`));
   hold(3, 102);
   hold(4, 103);
-  const look = () => readListening(7, tcp(9901), dir.at("proc"));
+  const look = () => readListenerPresence(7, tcp(9901), dir.at("proc"));
   deepStrictEqual(await look(), { admin: false, traffic: false });
   hold(5, 101);
   deepStrictEqual(await look(), { admin: false, traffic: true });
@@ -54,7 +54,7 @@ Deno.test("readListening: a connection, an ended listener and another process' s
 
 Deno.test("readListening: nothing is known of a process that is gone", async () => {
   await using dir = tempDir();
-  strictEqual(await readListening(7, tcp(9901), dir.at("proc")), undefined);
+  strictEqual(await readListenerPresence(7, tcp(9901), dir.at("proc")), undefined);
 });
 
 Deno.test("readListeningTable: each of 60,000 sockets is found by its port, and no connection behind them is asked for", async () => {
@@ -73,13 +73,13 @@ Deno.test("readListeningTable: each of 60,000 sockets is found by its port, and 
     `  sl  local_address rem_address   st\n${rows(0, 60_000, "0A")}${rows(60_000, 70_000, "01")}`,
   );
   for (const port of [1, 108, 109, 110, 4_711, 59_999]) {
-    const found = listeningRows(await readListeningTable(table, port));
+    const found = parseListeningTcpRows(await readListeningTable(table, port));
     // First: to say how 60,000 rows differ takes more memory than there is.
     strictEqual(found.length, 1);
     deepStrictEqual(found, [{ inode: String(100_000 + port), port, host: "0100007F", uid: port % 7 }]);
   }
-  strictEqual(listeningRows(await readListeningTable(table, 61_000)).length, 0);
+  strictEqual(parseListeningTcpRows(await readListeningTable(table, 61_000)).length, 0);
   const all = await readListeningTable(table);
-  strictEqual(listeningRows(all).length, 60_000);
+  strictEqual(parseListeningTcpRows(all).length, 60_000);
   strictEqual(all.length < Deno.statSync(table).size, true);
 });

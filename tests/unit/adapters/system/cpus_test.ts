@@ -1,13 +1,13 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import {
-  ancestry,
+  listCgroupAncestors,
   countUsableCpus,
   parseAffinity,
-  parseCfs,
+  parseCfsQuota,
   parseCgroupMounts,
   parseCgroupPaths,
   parseCpuMax,
-  usableCpus,
+  applyCpuQuotas,
 } from "../../../../lib/adapters/system/cpus.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
@@ -34,16 +34,16 @@ Deno.test("parseCpuMax, parseCfs: a quota in CPUs, or none", () => {
   strictEqual(parseCpuMax("150000 100000\n"), 1.5);
   strictEqual(parseCpuMax("max 100000\n"), undefined);
   strictEqual(parseCpuMax(""), undefined);
-  strictEqual(parseCfs("50000\n", "100000\n"), 0.5);
-  strictEqual(parseCfs("-1\n", "100000\n"), undefined);
-  strictEqual(parseCfs("", ""), undefined);
+  strictEqual(parseCfsQuota("50000\n", "100000\n"), 0.5);
+  strictEqual(parseCfsQuota("-1\n", "100000\n"), undefined);
+  strictEqual(parseCfsQuota("", ""), undefined);
 });
 
 Deno.test("usableCpus: the tightest limit, rounded up, at least one", () => {
-  strictEqual(usableCpus(8, []), 8);
-  strictEqual(usableCpus(8, [1.5, 4]), 2);
-  strictEqual(usableCpus(8, [0.1]), 1);
-  strictEqual(usableCpus(2, [64]), 2);
+  strictEqual(applyCpuQuotas(8, []), 8);
+  strictEqual(applyCpuQuotas(8, [1.5, 4]), 2);
+  strictEqual(applyCpuQuotas(8, [0.1]), 1);
+  strictEqual(applyCpuQuotas(2, [64]), 2);
 });
 
 Deno.test("parseCgroupPaths, parseCgroupMounts: both versions", () => {
@@ -56,12 +56,12 @@ Deno.test("parseCgroupPaths, parseCgroupMounts: both versions", () => {
 
 Deno.test("ancestry: from the own group to the mount, also where a container sees a part only", () => {
   const mount = { root: "/", point: "/cg" };
-  deepStrictEqual(ancestry(mount, "/a/b"), ["/cg/a/b", "/cg/a", "/cg"]);
-  deepStrictEqual(ancestry(mount, "/"), ["/cg"]);
-  deepStrictEqual(ancestry({ root: "/docker/abc", point: "/cg" }, "/docker/abc"), ["/cg"]);
-  deepStrictEqual(ancestry({ root: "/docker/abc", point: "/cg" }, "/docker/abc/x"), ["/cg/x", "/cg"]);
+  deepStrictEqual(listCgroupAncestors(mount, "/a/b"), ["/cg/a/b", "/cg/a", "/cg"]);
+  deepStrictEqual(listCgroupAncestors(mount, "/"), ["/cg"]);
+  deepStrictEqual(listCgroupAncestors({ root: "/docker/abc", point: "/cg" }, "/docker/abc"), ["/cg"]);
+  deepStrictEqual(listCgroupAncestors({ root: "/docker/abc", point: "/cg" }, "/docker/abc/x"), ["/cg/x", "/cg"]);
   // A cgroup namespace shows a group outside of it by climbing.
-  deepStrictEqual(ancestry(mount, "/../../x"), ["/cg/x", "/cg"]);
+  deepStrictEqual(listCgroupAncestors(mount, "/../../x"), ["/cg/x", "/cg"]);
 });
 
 Deno.test("countUsableCpus: version 2, a limit on any ancestor counts", async () => {

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { AcceptedPeers } from "../../../../lib/adapters/system/peer_credentials.ts";
+import { ClientCredentialsReader } from "../../../../lib/adapters/system/peer_credentials.ts";
 import { socketClientOf } from "../../../../lib/api/auth/client_identity.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
@@ -7,8 +7,8 @@ Deno.test("AcceptedPeers: each connection's own process, also of those that wait
   await using dir = tempDir();
   const path = dir.at("api.sock");
   const listener = Deno.listen({ transport: "unix", path });
-  const peers = new AcceptedPeers(path);
-  strictEqual(peers.newest(), undefined);
+  const peers = new ClientCredentialsReader(path);
+  strictEqual(peers.readLastAccepted(), undefined);
   const own = await Promise.all([1, 2].map(() => Deno.connect({ transport: "unix", path })));
   const script =
     `const c = await Deno.connect({ transport: "unix", path: "${path}" }); await c.read(new Uint8Array(1));`;
@@ -17,17 +17,17 @@ Deno.test("AcceptedPeers: each connection's own process, also of those that wait
   const pids: unknown[] = [];
   for (let count = 0; count < 3; count++) {
     accepted.push(await listener.accept());
-    const peer = peers.newest();
+    const peer = peers.readLastAccepted();
     deepStrictEqual([peer?.uid, peer?.gid], [Deno.uid(), Deno.gid()]);
     match(peer?.command ?? "", /deno/);
     pids.push(peer?.pid);
   }
   deepStrictEqual(pids, [Deno.pid, Deno.pid, other.pid]);
-  strictEqual(peers.newest(), undefined, "nothing was accepted since");
+  strictEqual(peers.readLastAccepted(), undefined, "nothing was accepted since");
   for (const connection of [...own, ...accepted]) connection.close();
   await other.status;
   listener.close();
-  strictEqual(peers.newest(), undefined);
+  strictEqual(peers.readLastAccepted(), undefined);
 });
 
 Deno.test("a local client is known by its process, whatever that calls itself", () => {
