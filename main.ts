@@ -5,7 +5,7 @@
  */
 
 import { resetInheritedSignals } from "./lib/adapters/system/inherited_signals.ts";
-import { readCommandLineArguments } from "./lib/adapters/system/own_arguments.ts";
+import { readCommandLineArguments } from "./lib/adapters/system/command_line.ts";
 import { main } from "./lib/app/main.ts";
 import { trustSystemCas } from "./lib/base/system_cas.ts";
 

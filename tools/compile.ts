@@ -214,8 +214,12 @@ async function main([flag, name = "", ...rest]: readonly string[]): Promise<numb
     return 2;
   }
   try {
-    const text = (await compile(processor)) ? `built ${distDirFor(processor)}` : `${distDirFor(processor)} is up to date`;
-    Deno.stdout.writeSync(new TextEncoder().encode(`${text}${formatSubstituteRuntimeWarning(await findToolchain(processor))}\n`));
+    const text = (await compile(processor))
+      ? `built ${distDirFor(processor)}`
+      : `${distDirFor(processor)} is up to date`;
+    Deno.stdout.writeSync(
+      new TextEncoder().encode(`${text}${formatSubstituteRuntimeWarning(await findToolchain(processor))}\n`),
+    );
     return 0;
   } catch (error) {
     printError(error instanceof Error ? error.message : String(error));

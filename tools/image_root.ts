@@ -8,7 +8,7 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import { manifestName, installedFileMode, programFiles } from "../lib/install/manifest.ts";
+import { installedFileMode, manifestName, programFiles } from "../lib/install/manifest.ts";
 import { compile, distDir } from "./compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { listGlibcFiles } from "./glibc.ts";
@@ -29,7 +29,9 @@ export async function makeImageRoot(directory: string): Promise<void> {
   await compile();
   for (const program of Object.keys(IMAGE_FILES) as ImageProgram[]) {
     const home = join(directory, FOLDERS[program], imageHome);
-    for (const name of IMAGE_FILES[program]) await installFile(join(distDir, name), join(home, name), installedFileMode(name));
+    for (const name of IMAGE_FILES[program]) {
+      await installFile(join(distDir, name), join(home, name), installedFileMode(name));
+    }
   }
   const system = join(directory, "system");
   for (const { path, from } of await listGlibcFiles(join(distDir, "epochd"))) {

@@ -12,7 +12,7 @@ import { type Identify, socketClientOf } from "./auth/client_identity.ts";
 import { DenialLog } from "./auth/denial_log.ts";
 import { Quota } from "./auth/quota.ts";
 import type { Connection, Handler } from "../http/connection.ts";
-import type { ClientCredentials } from "../adapters/system/peer_credentials.ts";
+import type { ClientCredentials } from "../adapters/system/client_credentials.ts";
 import { ConnectionLimiter, type ListenerLimits } from "../http/connection_limit.ts";
 import { computePortLimits, fitConnectionLimit } from "../http/descriptors.ts";
 import { isStreamed } from "./operations/operations.ts";

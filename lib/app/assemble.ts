@@ -19,16 +19,16 @@ import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { IdlePredecessorDetector } from "../adapters/metrics/idle_predecessor.ts";
 import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
-import { AdminSocketVerifier } from "../adapters/sockets/admin_holder.ts";
+import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.ts";
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
 import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { fingerprintExecutable } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
-import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/slots.ts";
+import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
-import { findUntrustedComponent, currentTrustContext } from "../adapters/files/trusted_path.ts";
+import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { RefusedFile } from "../adapters/files/refused_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
@@ -172,7 +172,11 @@ export function createServiceAdapters(
   const preloadLibrary = () => {
     const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
     const directories = [config.stateDir, ...paths.map(dirname)];
-    return writeLibrary(directories.values().filter((directory) => findUntrustedComponent(directory, currentTrustContext()) === undefined));
+    return writeLibrary(
+      directories.values().filter((directory) =>
+        findUntrustedComponent(directory, currentTrustContext()) === undefined
+      ),
+    );
   };
   const preflight = new CurrentPreflight(createGeneration(config));
   const marker = config.readyMarker === undefined

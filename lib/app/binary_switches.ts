@@ -1,4 +1,4 @@
-import { runWithTimeout } from "../adapters/processes/bounded_run.ts";
+import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { envoyVersion } from "../core/model/epoch.ts";

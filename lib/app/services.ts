@@ -66,7 +66,9 @@ export class Services implements RunningServices {
     if (problem !== undefined) return problem;
     const slots = await adapters.binaryStore?.prepare();
     if (slots !== undefined && "problem" in slots) return slots.problem;
-    for (const what of slots?.repairs ?? []) this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
+    for (const what of slots?.repairs ?? []) {
+      this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
+    }
     const { shownDigest } = adapters;
     const links = adapters.binaryStore &&
       new SwitchedLinks(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));

@@ -1,10 +1,10 @@
 import { SystemClock } from "../adapters/system/clock.ts";
-import { checkEpochdExecutable } from "../adapters/peers/epochd_file.ts";
+import { checkEpochdExecutable } from "../adapters/peers/epochd_check.ts";
 import { verifyEpochdSignature } from "../adapters/peers/epochd_signature.ts";
-import { startSuccessorSupervisor, inspectUpgradeEnvironment } from "../adapters/peers/successor_supervisor.ts";
+import { inspectUpgradeEnvironment, startSuccessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
 import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.ts";
 import { isInPod } from "../config/core_settings.ts";
-import { runningExecutable } from "../install/succession.ts";
+import { runningExecutable } from "../install/executable_upgrade.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";

@@ -5,7 +5,7 @@
  */
 
 import { dirname } from "node:path";
-import { AdminSocketVerifier, isPrivateDirectory } from "../adapters/sockets/admin_holder.ts";
+import { AdminSocketVerifier, isPrivateDirectory } from "../adapters/sockets/admin_socket_verifier.ts";
 import { addressText } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 

@@ -11,7 +11,7 @@ import {
   type HotRestartSocket,
   readHotRestartSockets,
 } from "../adapters/envoy/hot_restart_sockets.ts";
-import { filterBoundSocketFiles } from "../adapters/system/unix_names.ts";
+import { filterBoundSocketFiles } from "../adapters/system/unix_socket_names.ts";
 import { chooseHotRestartSockets } from "../settings/service_config.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
@@ -62,7 +62,8 @@ export function checkHotRestartSockets({ config, serving }: CheckedService): Che
   const configured = chooseHotRestartSockets(config);
   const actual = serving === undefined
     ? configured
-    : filterBoundSocketFiles([getSocketFilePath(getSocketPathPrefix(stateDir), baseId, "parent", serving.epoch)]).length > 0
+    : filterBoundSocketFiles([getSocketFilePath(getSocketPathPrefix(stateDir), baseId, "parent", serving.epoch)])
+        .length > 0
     ? "files"
     : "abstract";
   const found = actual === "files"

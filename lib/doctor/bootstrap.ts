@@ -5,9 +5,9 @@
  */
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { runWithTimeout } from "../adapters/processes/bounded_run.ts";
+import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
-import { createBinaryStore } from "../adapters/binary_store/slots.ts";
+import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextNow } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
@@ -42,7 +42,10 @@ async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<str
 }
 
 async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> {
-  const ran = await runWithTimeout(envoyPath, ["--version"], { timeoutMs: 5_000, signal: new AbortController().signal });
+  const ran = await runWithTimeout(envoyPath, ["--version"], {
+    timeoutMs: 5_000,
+    signal: new AbortController().signal,
+  });
   return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
 }
 

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { watchDirectories } from "../adapters/system/directory_news.ts";
+import { watchDirectories } from "../adapters/system/inotify.ts";
 import { dirname } from "node:path";
 import { isMountPoint } from "../adapters/system/mounts.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { reason } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
-import { findUntrustedComponent, currentTrustContext } from "../adapters/files/trusted_path.ts";
+import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 
 /** Checks that epochd can detect changes to the bootstrap and the binary that it is configured to watch. */
 export function checkFileWatches({ root, config }: CheckedService): readonly CheckResult[] {

@@ -1,4 +1,4 @@
-import { createBinaryStore } from "../adapters/binary_store/slots.ts";
+import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddresses } from "../adapters/envoy/address_check.ts";

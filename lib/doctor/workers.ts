@@ -4,7 +4,7 @@
  * @module
  */
 
-import { listCgroupAncestors, countUsableCpus } from "../adapters/system/cpus.ts";
+import { countUsableCpus, listCgroupAncestors } from "../adapters/system/cpus.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */

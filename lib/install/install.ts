@@ -8,10 +8,10 @@ import { dirname, join } from "node:path";
 import { readText } from "../base/content.ts";
 import { copyToNewFile, sha256File } from "./file_copy.ts";
 import {
+  installedFileMode,
   type InstalledName as Name,
   type Manifest,
   manifestName,
-  installedFileMode,
   parseManifest,
   programFiles,
 } from "./manifest.ts";
@@ -60,7 +60,9 @@ export async function install(sourceDir: string, targetDir: string): Promise<Ins
 
 async function makeDirectory(path: string): Promise<void> {
   const info = await Deno.stat(path).catch(() => undefined);
-  if (info !== undefined && !info.isDirectory) throw new InstallError(`cannot install into ${path}: it is not a directory`);
+  if (info !== undefined && !info.isDirectory) {
+    throw new InstallError(`cannot install into ${path}: it is not a directory`);
+  }
   await withErrorContext(`create ${path}`, () => Deno.mkdir(path, { recursive: true, mode: 0o755 }));
 }
 
@@ -81,7 +83,9 @@ async function checkSource(sourceDir: string): Promise<readonly SourceFile[]> {
   for (const name of programFiles) {
     const source = join(sourceDir, name);
     const found = await withErrorContext(`read ${source}`, () => sha256File(source));
-    if (found === undefined) throw new InstallError(`cannot read ${source}: it does not exist, expected it next to ${path}`);
+    if (found === undefined) {
+      throw new InstallError(`cannot read ${source}: it does not exist, expected it next to ${path}`);
+    }
     if (found !== manifest[name]) {
       const { size } = await Deno.stat(source);
       throw new InstallError(
@@ -110,7 +114,9 @@ async function installAll(
     }
     for (const { name, action } of files) {
       const target = join(dir, name);
-      if (action !== "current") await withErrorContext(`install ${target}`, () => Deno.rename(target + STAGED_SUFFIX, target));
+      if (action !== "current") {
+        await withErrorContext(`install ${target}`, () => Deno.rename(target + STAGED_SUFFIX, target));
+      }
     }
     await withErrorContext(`sync ${dir}`, () => syncDirectory(dir));
     return files;
@@ -134,7 +140,10 @@ async function chooseAction(target: string, name: Name, sha256: string): Promise
 
 async function stageFile(source: string, staged: string, name: Name, sha256: string): Promise<void> {
   const { size } = await Deno.stat(source);
-  await withErrorContext(`write ${staged} (${size} bytes)`, () => copyToNewFile(source, staged, installedFileMode(name)));
+  await withErrorContext(
+    `write ${staged} (${size} bytes)`,
+    () => copyToNewFile(source, staged, installedFileMode(name)),
+  );
   const written = await withErrorContext(`read ${staged}`, () => sha256File(staged));
   if (written !== sha256) {
     throw new InstallError(`cannot write ${staged}: it reads back with sha256 ${written}, expected ${sha256}`);

@@ -4,7 +4,7 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import { fetchCrossSysroot, crossToolchainDir } from "../../tools/compile_toolchain.ts";
+import { crossToolchainDir, fetchCrossSysroot } from "../../tools/compile_toolchain.ts";
 import { compile, distDirFor } from "../../tools/compile.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { projectDir } from "../../tools/toolchain.ts";
@@ -36,7 +36,11 @@ export async function arm64SkipReason(): Promise<string | undefined> {
 export async function startMachine(): Promise<Machine> {
   await compile("aarch64");
   if (OWN_PROCESSOR !== "aarch64") return await startEmulator();
-  return { envoy: envoyPath(), program: (name) => [join(distDirFor("aarch64"), name)], async [Symbol.asyncDispose]() {} };
+  return {
+    envoy: envoyPath(),
+    program: (name) => [join(distDirFor("aarch64"), name)],
+    async [Symbol.asyncDispose]() {},
+  };
 }
 
 async function startEmulator(): Promise<Machine> {

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
-import { signaturePath } from "../../lib/install/succession.ts";
+import { signaturePath } from "../../lib/install/executable_upgrade.ts";
 import { createSigner } from "../support/minisign.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 

@@ -7,12 +7,12 @@ import { join } from "node:path";
 import { version } from "../../lib/base/version.ts";
 import {
   defaultMaxAge,
-  statErrorMessages,
-  maxFutureMs,
   help,
   maxAgeExpected,
+  maxFutureMs,
   pathMissing,
-} from "../../lib/native/probe/words.ts";
+  statErrorMessages,
+} from "../../lib/native/probe/messages.ts";
 import { projectDir, toolsDir } from "../toolchain.ts";
 
 export const nativeTargets = ["x86_64-linux-musl", "aarch64-linux-musl"] as const;

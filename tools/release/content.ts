@@ -5,7 +5,7 @@
  */
 import { globSync } from "node:fs";
 import { basename, join } from "node:path";
-import { manifestName, installedFileMode, programFiles } from "../../lib/install/manifest.ts";
+import { installedFileMode, manifestName, programFiles } from "../../lib/install/manifest.ts";
 import { distDirFor } from "../compile.ts";
 import type { Processor } from "../processor.ts";
 import { projectDir } from "../toolchain.ts";

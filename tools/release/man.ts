@@ -5,7 +5,7 @@
  */
 import { main } from "../../lib/app/main.ts";
 import { openTerminal } from "../../lib/cli/output/terminal.ts";
-import { help as probeHelp } from "../../lib/native/probe/words.ts";
+import { help as probeHelp } from "../../lib/native/probe/messages.ts";
 import { version } from "../../lib/base/version.ts";
 
 /** Runs an epochd command in this process and returns its standard output. */

@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { SlotLinkTargets, SlotTrial } from "../../runtime/binaries/slots_port.ts";
-import { isDigest } from "./slot_files.ts";
+import { isDigest } from "./store_layout.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { isMissing } from "../../base/errors.ts";
 import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
@@ -23,7 +23,9 @@ type LinkName = keyof Links;
  */
 export function parseTrial(text: string): SlotTrial | undefined {
   const { digest, before, proven } = JSON.parse(text) as Partial<SlotTrial>;
-  if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) return undefined;
+  if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) {
+    return undefined;
+  }
   return { before, digest, proven };
 }
 

@@ -67,7 +67,9 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
     for (;;) {
       const next = await pieces.next().catch((error) => ({ broken: reason(error) }));
       if ("broken" in next) {
-        return refusedResult(refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`));
+        return refusedResult(
+          refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`),
+        );
       }
       if (next.done) break;
       const piece: Uint8Array = next.value;

@@ -9,7 +9,7 @@ import { dirname } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { isMissing } from "../../base/errors.ts";
 import { hostPort } from "../../base/address.ts";
-import { grantsPrivileges } from "../system/file_rights.ts";
+import { grantsPrivileges } from "../system/file_privileges.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
 import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";

@@ -9,7 +9,7 @@ import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
 import { addressText } from "../../base/address.ts";
-import { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { addFetchDeadlines, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";

@@ -7,7 +7,7 @@
 import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import { type RunResult, type RunOptions, runWithTimeout } from "../processes/bounded_run.ts";
+import { type RunOptions, type RunResult, runWithTimeout } from "../processes/run_with_timeout.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/envoy_error.ts";
 import { execErrorToRefusal } from "../processes/child_process.ts";

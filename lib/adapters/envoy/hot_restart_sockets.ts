@@ -5,7 +5,7 @@
  * an owner and a mode (ADR 20). @module
  */
 
-import { filterBoundSocketFiles } from "../system/unix_names.ts";
+import { filterBoundSocketFiles } from "../system/unix_socket_names.ts";
 
 type Role = "parent" | "child";
 

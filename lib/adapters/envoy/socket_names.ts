@@ -2,7 +2,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { SocketKind } from "../../runtime/service/ports.ts";
 import { isMissing } from "../../base/errors.ts";
 import { EADDRINUSE } from "../system/libc.ts";
-import { filterBoundSocketFiles, spawnWithReservedSocketName } from "../system/unix_names.ts";
+import { filterBoundSocketFiles, spawnWithReservedSocketName } from "../system/unix_socket_names.ts";
 import {
   findSocketOwnerPids,
   getAbstractSocketName,

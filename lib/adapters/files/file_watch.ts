@@ -8,9 +8,9 @@ import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
 import { readContent, statKey } from "../../base/content.ts";
 import type { BinaryDigests } from "./binary_digests.ts";
-import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/directory_news.ts";
+import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
-import { hasSameDirectories, type WatchPoints, findWatchPoints } from "./watch_points.ts";
+import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
 import { reason } from "../../base/errors.ts";
 
 /** Strategy for reading one kind of watched file: a small configuration file or a large binary. */
@@ -159,7 +159,11 @@ class PathWatch {
     }
     this.#running = true;
     try {
-      for (let next: "event" | "poll" | undefined = why; next !== undefined && !this.#closed; next = this.#queuedCheck) {
+      for (
+        let next: "event" | "poll" | undefined = why;
+        next !== undefined && !this.#closed;
+        next = this.#queuedCheck
+      ) {
         this.#queuedCheck = undefined;
         await this.#updateWatches();
         await this.#checkForChange(next);
@@ -212,7 +216,9 @@ class PathWatch {
       if (why === "poll") await this.strategy.onIdle?.();
       return;
     }
-    if (this.strategy.waitsForStableStat && this.#reported !== undefined && stat !== await this.#readStatKeyAfterDelay()) {
+    if (
+      this.strategy.waitsForStableStat && this.#reported !== undefined && stat !== await this.#readStatKeyAfterDelay()
+    ) {
       // The file is still being written.
       this.#queuedCheck = "event";
       return;

@@ -64,7 +64,9 @@ export class FileLock {
   async #acquireNow(deadline: number, releases: number): Promise<boolean> {
     if (releases !== this.#releases) return false;
     if (this.#held !== undefined) return true;
-    const file = this.canTryLock ? await this.#acquireByPolling(deadline, releases) : await this.#acquireByBlocking(deadline);
+    const file = this.canTryLock
+      ? await this.#acquireByPolling(deadline, releases)
+      : await this.#acquireByBlocking(deadline);
     if (file === undefined) return false;
     if (releases !== this.#releases) {
       file.close();

@@ -6,7 +6,7 @@
 
 import { readText } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
-import { readProcessAgeMs, type ProcState, readProcStat } from "../processes/proc_stat.ts";
+import { type ProcState, readProcessAgeMs, readProcStat } from "../processes/proc_stat.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { TaskQueue } from "../../base/task_queue.ts";

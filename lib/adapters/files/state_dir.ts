@@ -1,7 +1,7 @@
 import { dirname, join } from "node:path";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { reason } from "../../base/errors.ts";
-import { findUntrustedParent, formatMode, currentTrustContext } from "./trusted_path.ts";
+import { currentTrustContext, findUntrustedParent, formatMode } from "./trusted_path.ts";
 
 /**
  * Creates the state directory if needed, and checks that it is writable by this user and by no other. Its files

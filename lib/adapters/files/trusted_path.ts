@@ -32,7 +32,11 @@ export function currentTrustContext(): TrustContext {
  *
  * @param finalSymlink Whether the last component may be a symlink.
  */
-export function findUntrustedComponent(path: string, trust: TrustContext, finalSymlink: "followed" | "refused" = "followed"): string | undefined {
+export function findUntrustedComponent(
+  path: string,
+  trust: TrustContext,
+  finalSymlink: "followed" | "refused" = "followed",
+): string | undefined {
   return checkPathComponents(path, trust, { finalSymlink, checksTarget: true });
 }
 
@@ -48,7 +52,11 @@ export function findUntrustedParent(path: string, trust: TrustContext): string |
  * Returns a message if another user owns a symlink in a log file's path, or the file's directory. Such a symlink could
  * make root append to any file on the machine. Modes are not checked, because /var/log is group-writable on Ubuntu.
  */
-export function findUntrustedLogPath(path: string, trust = currentTrustContext(), linksLeft = MAX_LINKS): string | undefined {
+export function findUntrustedLogPath(
+  path: string,
+  trust = currentTrustContext(),
+  linksLeft = MAX_LINKS,
+): string | undefined {
   const names = splitPath(resolve(path));
   for (const at of names.keys()) {
     const part = join("/", ...names.slice(0, at + 1));
@@ -59,7 +67,11 @@ export function findUntrustedLogPath(path: string, trust = currentTrustContext()
       if (problem !== undefined) return `${part} ${problem}`;
       if (!info.isSymlink) continue;
       if (linksLeft === 0) return `${part}: too many levels of symbolic links`;
-      return findUntrustedLogPath(resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)), trust, linksLeft - 1);
+      return findUntrustedLogPath(
+        resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)),
+        trust,
+        linksLeft - 1,
+      );
     } catch (error) {
       if (!(error instanceof Deno.errors.NotFound)) return `${part}: ${reason(error)}`;
     }
@@ -74,7 +86,10 @@ export function findUntrustedLogPath(path: string, trust = currentTrustContext()
 function checkPathComponents(
   path: string,
   trust: TrustContext,
-  { finalSymlink: isLink, checksTarget: hasEnd }: { readonly finalSymlink: "followed" | "refused"; readonly checksTarget: boolean },
+  { finalSymlink: isLink, checksTarget: hasEnd }: {
+    readonly finalSymlink: "followed" | "refused";
+    readonly checksTarget: boolean;
+  },
 ): string | undefined {
   // Do not normalize the path: after a symlink, ".." refers to the parent of the link's target.
   let parts = splitPath(isAbsolute(path) ? path : `${resolve()}/${path}`);

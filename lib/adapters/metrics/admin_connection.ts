@@ -8,7 +8,7 @@
 import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { HttpConnection } from "../http/http_client.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 
 /** The size limit for admin responses other than metrics scrapes. */
 const MAX_BODY_BYTES = 8_388_608;

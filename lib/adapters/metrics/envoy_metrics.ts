@@ -14,7 +14,7 @@ import { ContinuedScrape, firstScrape, lastScrape } from "../../observe/metrics/
 import type { Exposition } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
 import { Sums } from "../../observe/metrics/sums.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import { connectToAdmin, getStream, getText, HttpStatusError } from "./admin_connection.ts";

@@ -2,7 +2,7 @@ import type { Epoch } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
 import { CONNECTION_STATS_URL, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { connectToAdmin, getText } from "./admin_connection.ts";
 
 const IDLE_TIMEOUT_MS = 1_000;

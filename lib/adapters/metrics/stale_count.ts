@@ -9,7 +9,7 @@
 import type { Epoch } from "../../core/model/epoch.ts";
 import { buildGaugesUrl, parseStats } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_holder.ts";
+import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { connectToAdmin, getText } from "./admin_connection.ts";
 
 /**

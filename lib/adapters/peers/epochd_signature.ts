@@ -2,10 +2,10 @@ import { createHash } from "node:crypto";
 import { explainWhyUnreadable, readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
 import { parseSignature, verifySignature } from "../../base/minisign.ts";
-import { signaturePath } from "../../install/succession.ts";
+import { signaturePath } from "../../install/executable_upgrade.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { checkOnlyOwnerCanWrite } from "../files/owner_writable_file.ts";
-import { findUntrustedParent, checkFileOwner, currentTrustContext } from "../files/trusted_path.ts";
+import { checkFileOwner, currentTrustContext, findUntrustedParent } from "../files/trusted_path.ts";
 import { readPublicKeys } from "../binary_store/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };

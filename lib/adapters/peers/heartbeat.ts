@@ -48,7 +48,10 @@ export class HeartbeatFile {
    * Calls `beforeWrite` and writes the heartbeat, both under `epoch.lock`. Does neither if a successor's supervisor has
    * just written its own heartbeat. Returns an error message, or undefined on success.
    */
-  async write(beat: HeartbeatRecord, beforeWrite: () => Promise<unknown> = () => Promise.resolve()): Promise<string | undefined> {
+  async write(
+    beat: HeartbeatRecord,
+    beforeWrite: () => Promise<unknown> = () => Promise.resolve(),
+  ): Promise<string | undefined> {
     const temporary = temporaryFor(this.#path);
     try {
       if (!await this.#lock.acquire(LOCK_TIMEOUT_MS)) {

@@ -75,7 +75,11 @@ export class SharedPodState implements PodState {
     this.#takeover = new FileLock(join(options.stateDir, "takeover.lock"));
     this.#isHandoffInProgress = createLockProbe(this.#handoff);
     const { path } = this.#takeover;
-    const isTakeoverLocked = createLockProbe(this.#takeover, this.#takeover.canTryLock ? 0 : TAKEOVER_PROBE_TIMEOUT_MS, () => Deno.truncate(path));
+    const isTakeoverLocked = createLockProbe(
+      this.#takeover,
+      this.#takeover.canTryLock ? 0 : TAKEOVER_PROBE_TIMEOUT_MS,
+      () => Deno.truncate(path),
+    );
     this.#isTakeoverRequested = async () => await isNonEmptyFile(path) && await isTakeoverLocked();
     this.#wallMs = options.wallMs ?? Date.now;
   }
@@ -93,7 +97,8 @@ export class SharedPodState implements PodState {
     const sameBoot = recordedOwner?.bootId === bootId;
     const isOtherBase = recordedOwner !== undefined && recordedOwner.baseId !== baseId;
     const owner = isOtherBase ? undefined : recordedOwner;
-    const isOtherBaseRunning = isOtherBase && sameBoot && runningSocketIndexes(await sockets(recordedOwner.baseId)).length > 0;
+    const isOtherBaseRunning = isOtherBase && sameBoot &&
+      runningSocketIndexes(await sockets(recordedOwner.baseId)).length > 0;
     const shouldQueryAdmin = admin !== undefined || askOwner === true;
     // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
@@ -103,7 +108,9 @@ export class SharedPodState implements PodState {
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.
     const launches = await this.options.launches?.inspectLaunches(socketIndexes);
-    const identity = shouldQueryAdmin && socketIndexes.length > 0 ? await this.#queryIdentity(addresses, socketIndexes) : undefined;
+    const identity = shouldQueryAdmin && socketIndexes.length > 0
+      ? await this.#queryIdentity(addresses, socketIndexes)
+      : undefined;
     return {
       heartbeat: beat === undefined || isOtherBase
         ? { kind: "none" }
@@ -182,7 +189,10 @@ export class SharedPodState implements PodState {
    * Queries each admin address for its `/server_info`. Returns the first response whose epoch matches one of the socket
    * indexes, or else the last response.
    */
-  async #queryIdentity(addresses: readonly AdminAddress[], socketIndexes: readonly number[]): Promise<PeerObservation["identity"]> {
+  async #queryIdentity(
+    addresses: readonly AdminAddress[],
+    socketIndexes: readonly number[],
+  ): Promise<PeerObservation["identity"]> {
     let found: PeerObservation["identity"];
     const queried = new Set<string>();
     for (const address of addresses) {

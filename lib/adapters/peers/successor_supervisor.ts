@@ -6,11 +6,11 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { installedPath } from "../../install/succession.ts";
+import { installedPath } from "../../install/executable_upgrade.ts";
 import { launcherName } from "../../native/launch/launcher.ts";
 import type { Surroundings } from "../../runtime/upgrade/upgrade_obstacle.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
-import { readCommandLineArguments } from "../system/own_arguments.ts";
+import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { reason } from "../../base/errors.ts";
 import { isAlive } from "../processes/launch_records.ts";
@@ -68,7 +68,9 @@ export async function startSuccessorSupervisor(
   });
   const pid = await waitForChildPid(wrapper.pid, () => hasExited);
   if (pid === undefined) {
-    return { problem: hasExited ? `it exited immediately with code ${(await exit).code}` : "its process was not found" };
+    return {
+      problem: hasExited ? `it exited immediately with code ${(await exit).code}` : "its process was not found",
+    };
   }
   return {
     pid,

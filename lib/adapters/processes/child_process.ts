@@ -10,8 +10,8 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, Processes, SocketKind, Spawned, SpawnRequest } from "../../runtime/service/ports.ts";
-import { ELF_HEADER_BYTES, minimumElfSize, findElfHeaderProblem, NOT_ELF_MESSAGE } from "../binary_store/elf.ts";
-import { resetOomScore, raiseOomScore } from "./first_to_end.ts";
+import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE } from "../binary_store/elf.ts";
+import { raiseOomScore, resetOomScore } from "./oom_score.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
@@ -183,11 +183,17 @@ export function checkBinaryHeader(path: string): Refusal | undefined {
     const read = file.readSync(header) ?? 0;
     const problem = findElfHeaderProblem(header.subarray(0, read), Deno.build.arch);
     if (problem !== undefined) {
-      return refusal(problem === NOT_ELF_MESSAGE ? "binary_not_elf" : "binary_wrong_architecture", `cannot run ${path}: ${problem}`);
+      return refusal(
+        problem === NOT_ELF_MESSAGE ? "binary_not_elf" : "binary_wrong_architecture",
+        `cannot run ${path}: ${problem}`,
+      );
     }
     const [minimumSize, size] = [minimumElfSize(header.subarray(0, read)), file.statSync().size];
     if (size >= minimumSize) return undefined;
-    return refusal("binary_not_executable", `cannot run ${path}: is truncated: ${size} of at least ${minimumSize} bytes`);
+    return refusal(
+      "binary_not_executable",
+      `cannot run ${path}: is truncated: ${size} of at least ${minimumSize} bytes`,
+    );
   } catch (error) {
     // A binary that is executable but not readable (mode 0111) can still run, so let exec decide.
     if (error instanceof Deno.errors.PermissionDenied) return undefined;

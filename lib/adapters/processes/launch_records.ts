@@ -133,7 +133,12 @@ export class LaunchRecords {
    * Signals a launched Envoy, but only if its supervisor is dead. With `unlessLive`, the Envoy must also still be
    * initializing.
    */
-  async signalOrphan(pid: number, signalOrphan: ChildSignal, unlessLive: boolean, socketIndexes: readonly number[]): Promise<void> {
+  async signalOrphan(
+    pid: number,
+    signalOrphan: ChildSignal,
+    unlessLive: boolean,
+    socketIndexes: readonly number[],
+  ): Promise<void> {
     const record = this.readAll().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
     if (unlessLive && (await this.inspectLaunches(socketIndexes)).unfinished?.pid !== pid) return;

@@ -56,7 +56,10 @@ export class Launcher implements ProcessStarter {
  * Starts Envoy as a child of this process when the launcher cannot write its record, so that a crashed Envoy is
  * restarted on a full disk too. Such an Envoy exits with this supervisor: the next one could not find it without a record.
  */
-export function withChildFallback(launcher: ProcessStarter, onFallback: (epoch: number, problem: string) => void): ProcessStarter {
+export function withChildFallback(
+  launcher: ProcessStarter,
+  onFallback: (epoch: number, problem: string) => void,
+): ProcessStarter {
   return {
     start(path, args, env, epoch) {
       try {

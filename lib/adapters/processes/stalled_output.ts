@@ -22,7 +22,11 @@ let nextScanAtMs = 0;
  * Returns a message if a thread of one of these processes is blocked writing to stdout or stderr. Scans are
  * rate-limited; a call that comes too soon returns `previousResult`.
  */
-export function detectStalledOutput(pids: Iterable<number>, previousResult?: string, procDir = "/proc"): string | undefined {
+export function detectStalledOutput(
+  pids: Iterable<number>,
+  previousResult?: string,
+  procDir = "/proc",
+): string | undefined {
   const beganAtMs = performance.now();
   if (beganAtMs < nextScanAtMs) return previousResult;
   try {

@@ -2,9 +2,9 @@ import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import {
   type InetRow,
   parseListeningUnixRows,
+  parseUnconnectedUdpRows,
   readProcTable,
   readTcpListeners,
-  parseUnconnectedUdpRows,
   type UnixRow,
 } from "./socket_tables.ts";
 
@@ -38,7 +38,10 @@ export class BoundSockets {
     }
     const wanted = parseIpv4(address.host) ?? parseIpv6(address.host);
     if (wanted === undefined) return [];
-    const tables = await Promise.all([this.#readRowsByPort(address.protocol), this.#readRowsByPort(`${address.protocol}6`)]);
+    const tables = await Promise.all([
+      this.#readRowsByPort(address.protocol),
+      this.#readRowsByPort(`${address.protocol}6`),
+    ]);
     return tables.flatMap((rows) => rows.get(address.port) ?? []).flatMap(({ host, inode, uid }) => {
       const bytes = parseKernelAddress(host);
       const isExact = bytes.join() === wanted.join();

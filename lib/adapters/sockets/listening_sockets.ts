@@ -8,9 +8,9 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import {
   type InetRow,
   parseListeningUnixRows,
+  parseUnconnectedUdpRows,
   readProcTable,
   readTcpListeners,
-  parseUnconnectedUdpRows,
   type UnixRow,
 } from "./socket_tables.ts";
 import { type Descriptor, readDescriptorLink } from "../processes/descriptor_link.ts";
@@ -87,7 +87,10 @@ async function readTables(net: string): Promise<Tables> {
   };
 }
 
-function classifyListeners({ tcp, udp, unix }: Tables, admin: AdminAddress): ReadonlyMap<string, keyof ListenerPresence> {
+function classifyListeners(
+  { tcp, udp, unix }: Tables,
+  admin: AdminAddress,
+): ReadonlyMap<string, keyof ListenerPresence> {
   const sockets = new Map<string, keyof ListenerPresence>();
   for (const { inode, port } of tcp) {
     sockets.set(inode, admin.kind === "tcp" && port === admin.port ? "admin" : "traffic");
@@ -118,7 +121,11 @@ function findHeldListeners(fdDir: string, sockets: ReadonlyMap<string, keyof Lis
  * Counts the downstream connections that an Envoy still holds, in any TCP state. Admin connections are excluded,
  * because a metrics scraper keeps one open. Returns undefined if /proc cannot be read.
  */
-export async function countAcceptedConnections(pid: number, admin: AdminAddress, procDir = "/proc"): Promise<number | undefined> {
+export async function countAcceptedConnections(
+  pid: number,
+  admin: AdminAddress,
+  procDir = "/proc",
+): Promise<number | undefined> {
   try {
     const own = listSocketInodes(`${procDir}/${pid}/fd`);
     const read = (name: string) => readProcTable(`${procDir}/${pid}/net/${name}`);

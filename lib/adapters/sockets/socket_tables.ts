@@ -146,8 +146,13 @@ function filterRowsByPort(port: number, rows: string, hasHeader: boolean): strin
  * an exact address to a wildcard, and IPv4 to dual-stack IPv6. `localhost` covers both loopback addresses, and any
  * other host name matches all listeners.
  */
-export function selectListenersForHost<Row extends { readonly host: string }>(host: string, rows: readonly Row[]): readonly Row[] {
-  if (host.toLowerCase() === "localhost") return [...selectListenersForHost("127.0.0.1", rows), ...selectListenersForHost("::1", rows)];
+export function selectListenersForHost<Row extends { readonly host: string }>(
+  host: string,
+  rows: readonly Row[],
+): readonly Row[] {
+  if (host.toLowerCase() === "localhost") {
+    return [...selectListenersForHost("127.0.0.1", rows), ...selectListenersForHost("::1", rows)];
+  }
   const words = toKernelAddressWords(host);
   if (words === undefined) return rows;
   const [address, any] = [words.join(""), "0".repeat(8 * words.length)];

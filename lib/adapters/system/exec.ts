@@ -1,4 +1,4 @@
-import { toCString, toCStringArray, errno, libc } from "./libc.ts";
+import { errno, libc, toCString, toCStringArray } from "./libc.ts";
 
 /**
  * Replaces this process with another program through execv(3), keeping the pid, environment and open files. Returns the

@@ -7,7 +7,7 @@
 
 import { dirname } from "node:path";
 import { reason } from "../../base/errors.ts";
-import { findUntrustedComponent, currentTrustContext } from "../files/trusted_path.ts";
+import { currentTrustContext, findUntrustedComponent } from "../files/trusted_path.ts";
 import { errno, libc } from "./libc.ts";
 
 export type SocketOwner =

@@ -1,6 +1,6 @@
 // Owns: who asks the API: the channel, and the key or certificate. Must not: find that out.
 
-import type { ClientCredentials } from "../../adapters/system/peer_credentials.ts";
+import type { ClientCredentials } from "../../adapters/system/client_credentials.ts";
 import type { Role } from "../../settings/client_role.ts";
 
 export interface Identity {

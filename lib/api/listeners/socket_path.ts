@@ -7,7 +7,7 @@ import {
   type SocketLocation,
   supervisorSocketPath,
 } from "../../config/api_socket.ts";
-import { findUntrustedParent, currentTrustContext } from "../../adapters/files/trusted_path.ts";
+import { currentTrustContext, findUntrustedParent } from "../../adapters/files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 
 /**

@@ -1,6 +1,6 @@
 // Owns: the API's listener on its unix socket. Must not: know what is answered.
 
-import { ClientCredentialsReader, type ClientCredentials } from "../../adapters/system/peer_credentials.ts";
+import { type ClientCredentials, ClientCredentialsReader } from "../../adapters/system/client_credentials.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";

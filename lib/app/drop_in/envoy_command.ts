@@ -44,7 +44,9 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
       value: formatProblemValue(path),
       expected: `${why}, expected Envoy's own executable`,
     });
-  if (Deno.env.get(RECURSION_GUARD) !== undefined && watchPredecessorSupervisor() === undefined) return refuseEnvoy("is epochd");
+  if (Deno.env.get(RECURSION_GUARD) !== undefined && watchPredecessorSupervisor() === undefined) {
+    return refuseEnvoy("is epochd");
+  }
   Deno.env.set(RECURSION_GUARD, "1");
   const envoyPath = findExecutable(configuredPath, Deno.env.get("PATH") ?? "");
   const translated = translateEnvoyArgs(args, readFlagVariable("base-id") !== undefined);

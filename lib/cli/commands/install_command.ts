@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { parseUidGid, prepareHostDir } from "../../install/host_dir.ts";
-import { install, findExecutableDirectory } from "../../install/install.ts";
+import { findExecutableDirectory, install } from "../../install/install.ts";
 import { oneLine, plural } from "../../observe/words.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";

@@ -7,16 +7,16 @@
 
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { checkEpochdExecutable } from "../../adapters/peers/epochd_file.ts";
+import { checkEpochdExecutable } from "../../adapters/peers/epochd_check.ts";
 import {
   discardStagedExecutable,
   installedPath,
+  installStagedExecutable,
   isSameFile,
   previousPath,
-  installStagedExecutable,
   runningExecutable,
   stageExecutable,
-} from "../../install/succession.ts";
+} from "../../install/executable_upgrade.ts";
 import { oneLine } from "../../observe/words.ts";
 import { version as ownVersion } from "../../base/version.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";

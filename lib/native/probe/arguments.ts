@@ -6,7 +6,7 @@
  */
 
 import { parseDurationMs } from "../../base/duration.ts";
-import { defaultMaxAge, maxAgeExpected, pathMissing } from "./words.ts";
+import { defaultMaxAge, maxAgeExpected, pathMissing } from "./messages.ts";
 
 export type Arguments =
   | { readonly kind: "probe"; readonly path: string; readonly maxAgeMs: number }

@@ -6,8 +6,8 @@
 
 import { runtime, version } from "../../base/version.ts";
 import { parseArguments } from "./arguments.ts";
-import { checkReadyMarker } from "./judge.ts";
-import { help } from "./words.ts";
+import { checkReadyMarker } from "./marker_check.ts";
+import { help } from "./messages.ts";
 
 export interface ProbeResult {
   readonly exitCode: 0 | 1 | 2;

@@ -18,7 +18,11 @@ const launcher = await ensureLauncherBuilt();
 
 function openLaunchRecords(dir: TempDir, more: { place?: string; initializing?: boolean } = {}): LaunchRecords {
   const { place = "boot/1", initializing = false } = more;
-  return new LaunchRecords({ stateDir: dir.path, pidScope: place, isInitializing: () => Promise.resolve(initializing) });
+  return new LaunchRecords({
+    stateDir: dir.path,
+    pidScope: place,
+    isInitializing: () => Promise.resolve(initializing),
+  });
 }
 
 function launchCommand(dir: TempDir, ...command: [string, ...string[]]) {
@@ -46,7 +50,12 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
   assert.notEqual(facts?.parentPid, Deno.pid);
   assert.equal(environmentOf(child.pid).WORD, "said");
   const record = openLaunchRecords(dir).readOne(4)!;
-  assert.deepEqual([record.pid, record.epoch, record.pidScope, record.supervisor.pid], [child.pid, 4, "boot/1", Deno.pid]);
+  assert.deepEqual([record.pid, record.epoch, record.pidScope, record.supervisor.pid], [
+    child.pid,
+    4,
+    "boot/1",
+    Deno.pid,
+  ]);
   assert.ok(isAlive(record) && isAlive(record.supervisor));
   await waitUntilWatched(child.pid);
   assert.ok(child.signal("SIGTERM"));

@@ -39,7 +39,11 @@ for (const canTry of hasTry ? [true, false] : [false]) {
   Deno.test(`FileLock ${how}: concurrent attempts on one instance all succeed`, async () => {
     await using dir = tempDir();
     const lock = new FileLock(dir.at("lock"), { canTryLock: canTry });
-    assert.deepEqual(await Promise.all([lock.acquire(20_000), lock.acquire(0), lock.acquire(20_000)]), [true, true, true]);
+    assert.deepEqual(await Promise.all([lock.acquire(20_000), lock.acquire(0), lock.acquire(20_000)]), [
+      true,
+      true,
+      true,
+    ]);
     lock.release();
   });
 
@@ -59,7 +63,10 @@ for (const canTry of hasTry ? [true, false] : [false]) {
 
   Deno.test(`FileLock ${how}: shared locks coexist, and an exclusive lock blocks them`, async () => {
     await using dir = tempDir();
-    const [one, two] = [1, 2].map(() => new FileLock(dir.at("lock"), { canTryLock: canTry, shared: true })) as [FileLock, FileLock];
+    const [one, two] = [1, 2].map(() => new FileLock(dir.at("lock"), { canTryLock: canTry, shared: true })) as [
+      FileLock,
+      FileLock,
+    ];
     assert.equal(await one.acquire(freeLockTimeoutMs), true);
     assert.equal(await two.acquire(20_000), true);
     one.release();

@@ -31,7 +31,8 @@ async function startRoll(
   const next = node.startPod("p1", options);
   await Promise.all([next.waitForLive(1), old.waitForEvent("successor_attached")]);
   await until("the old Envoy has closed its listeners", async () => {
-    return (await readListenerPresence(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic === false;
+    return (await readListenerPresence(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic ===
+      false;
   });
   return { old, next, pid, traffic: node.startTraffic() };
 }

@@ -10,7 +10,11 @@ import { parseOwnerFile } from "../../../lib/adapters/peers/owner_file.ts";
 import { parseWatcherOutput } from "../../../lib/adapters/processes/launched_process.ts";
 import { parseLaunchRecord } from "../../../lib/adapters/processes/launch_records.ts";
 import { parseProcStat } from "../../../lib/adapters/processes/proc_stat.ts";
-import { parseListeningTcpRows, parseListeningUnixRows, parseUnconnectedUdpRows } from "../../../lib/adapters/sockets/socket_tables.ts";
+import {
+  parseListeningTcpRows,
+  parseListeningUnixRows,
+  parseUnconnectedUdpRows,
+} from "../../../lib/adapters/sockets/socket_tables.ts";
 import { parseTrial } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
 import { isNoExec } from "../../../lib/native/preload/preload.ts";

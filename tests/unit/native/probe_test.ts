@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { checkReadyMarker } from "../../../lib/native/probe/judge.ts";
+import { checkReadyMarker } from "../../../lib/native/probe/marker_check.ts";
 import { runProbe } from "../../../lib/native/probe/main.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { probeCases } from "./cases.ts";

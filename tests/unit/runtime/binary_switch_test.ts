@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { FileBinaryStore } from "../../../lib/adapters/binary_store/slots.ts";
+import { FileBinaryStore } from "../../../lib/adapters/binary_store/binary_store.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
@@ -23,7 +23,10 @@ type Verdict = { readonly version: string } | Refusal;
 
 async function stage() {
   const directory = tempDir();
-  const slots = new FileBinaryStore(directory.at("slots"), () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }));
+  const slots = new FileBinaryStore(
+    directory.at("slots"),
+    () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
+  );
   await slots.prepare();
   const told: SupervisorFact[] = [];
   const links = new SwitchedLinks("envoy", slots, (fact) => void told.push(fact));
@@ -193,7 +196,10 @@ Deno.test("switch: kept at the end of the supervisor, nothing is mended at the n
   const one = await here.serve("one");
   void here.keep();
   await here.links.close();
-  const later = new FileBinaryStore(here.slots.directory, () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }));
+  const later = new FileBinaryStore(
+    here.slots.directory,
+    () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
+  );
   deepStrictEqual([await later.prepare(), await later.links()], [{ mended: [] }, { current: one }]);
 });
 

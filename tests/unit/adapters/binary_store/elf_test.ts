@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { minimumElfSize, findElfHeaderProblem } from "../../../../lib/adapters/binary_store/elf.ts";
+import { findElfHeaderProblem, minimumElfSize } from "../../../../lib/adapters/binary_store/elf.ts";
 
 function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): Uint8Array {
   const bytes = new Uint8Array(64);
@@ -24,7 +24,10 @@ Deno.test("foreignHeader: names both architectures", () => {
 });
 
 Deno.test("foreignHeader: refuses text and what is too short", () => {
-  strictEqual(findElfHeaderProblem(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"), "not an ELF executable");
+  strictEqual(
+    findElfHeaderProblem(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"),
+    "not an ELF executable",
+  );
   strictEqual(findElfHeaderProblem(header(62).subarray(0, 10), "x86_64"), "not an ELF executable");
   strictEqual(findElfHeaderProblem(new Uint8Array(0), "x86_64"), "not an ELF executable");
 });

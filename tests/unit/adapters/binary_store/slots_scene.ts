@@ -1,7 +1,7 @@
 // Owns: slots in a scratch directory, and what tests put into them. Must not: judge.
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { FileBinaryStore, type BinaryStoreSettings } from "../../../../lib/adapters/binary_store/slots.ts";
+import { type BinaryStoreSettings, FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_store.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 

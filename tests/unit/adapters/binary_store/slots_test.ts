@@ -1,6 +1,6 @@
 // Owns: what slots keep, name and remove. Must not: test whom they trust (slots_trust_test.ts) or an interrupted switch.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { FileBinaryStore } from "../../../../lib/adapters/binary_store/slots.ts";
+import { FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_store.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";

@@ -1,6 +1,6 @@
 // Owns: which directories, owners, links and signatures slots accept.
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { StoreLayout } from "../../../../lib/adapters/binary_store/slot_files.ts";
+import { StoreLayout } from "../../../../lib/adapters/binary_store/store_layout.ts";
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";

@@ -2,7 +2,7 @@ import assert, { deepStrictEqual, match, strictEqual } from "node:assert/strict"
 import { sha256 } from "../../../../lib/base/content.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { ContentWatch, type ContentWatchOptions } from "../../../../lib/adapters/files/file_watch.ts";
-import { watchDirectories } from "../../../../lib/adapters/system/directory_news.ts";
+import { watchDirectories } from "../../../../lib/adapters/system/inotify.ts";
 import type { Content } from "../../../../lib/core/model/event.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";

@@ -1,6 +1,10 @@
 import { match, strictEqual } from "node:assert/strict";
 import { prepareStateDir } from "../../../../lib/adapters/files/state_dir.ts";
-import { findUntrustedComponent, findUntrustedParent, findUntrustedLogPath } from "../../../../lib/adapters/files/trusted_path.ts";
+import {
+  findUntrustedComponent,
+  findUntrustedLogPath,
+  findUntrustedParent,
+} from "../../../../lib/adapters/files/trusted_path.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const trust = { uid: Deno.uid(), inPod: false };

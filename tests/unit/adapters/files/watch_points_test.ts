@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { hasSameDirectories, findWatchPoints } from "../../../../lib/adapters/files/watch_points.ts";
+import { findWatchPoints, hasSameDirectories } from "../../../../lib/adapters/files/watch_points.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 async function points(dir: TempDir, path: string) {

@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { runWithTimeout } from "../../../../lib/adapters/processes/bounded_run.ts";
+import { runWithTimeout } from "../../../../lib/adapters/processes/run_with_timeout.ts";
 import { readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
 import { processesWithArgument } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";

@@ -1,6 +1,10 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { EpochFlags } from "../../../../lib/adapters/envoy/argv.ts";
-import { EnvoyProcesses, execErrorToRefusal, checkBinaryHeader } from "../../../../lib/adapters/processes/child_process.ts";
+import {
+  checkBinaryHeader,
+  EnvoyProcesses,
+  execErrorToRefusal,
+} from "../../../../lib/adapters/processes/child_process.ts";
 import type { Plan } from "../../../../lib/core/model/epoch.ts";
 import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service/ports.ts";
 import { writeProgram } from "../../../support/system/program.ts";

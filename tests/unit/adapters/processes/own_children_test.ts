@@ -22,7 +22,9 @@ Deno.test("a child gets its arguments and environment, its own session and defau
   ].join("\n");
   const args = (name: string) => ["-c", script, "sh", dir.at(name), "two words", ""];
   const env = { MINE: "a=b c" };
-  assert.deepEqual(await within("its end", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), { code: 0 });
+  assert.deepEqual(await within("its end", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), {
+    code: 0,
+  });
   const said = Deno.readTextFileSync(dir.at("ours"));
   assert.match(said, /^3:two words:a=b c:path\n[^]*\nits own session\nSigBlk 0000000\nSigIgn 0000000\n$/);
 });

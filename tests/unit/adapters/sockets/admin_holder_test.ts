@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { AdminSocketVerifier } from "../../../../lib/adapters/sockets/admin_holder.ts";
+import { AdminSocketVerifier } from "../../../../lib/adapters/sockets/admin_socket_verifier.ts";
 import { selectListenersForHost } from "../../../../lib/adapters/sockets/socket_tables.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";

@@ -1,13 +1,13 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import {
-  listCgroupAncestors,
+  applyCpuQuotas,
   countUsableCpus,
+  listCgroupAncestors,
   parseAffinity,
   parseCfsQuota,
   parseCgroupMounts,
   parseCgroupPaths,
   parseCpuMax,
-  applyCpuQuotas,
 } from "../../../../lib/adapters/system/cpus.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { ClientCredentialsReader } from "../../../../lib/adapters/system/peer_credentials.ts";
+import { ClientCredentialsReader } from "../../../../lib/adapters/system/client_credentials.ts";
 import { socketClientOf } from "../../../../lib/api/auth/client_identity.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 

@@ -27,7 +27,9 @@ const COMPANION_FILES = ["libgcc_s.so.1", "epochd-stand-in"];
 export function installedPath(running: string): string {
   const path = running.replace(/ \(deleted\)$/, "");
   const [above, name] = [dirname(path), basename(path)];
-  return STAGING_DIRECTORY.test(above) && basename(above).startsWith(`${name}.next-`) ? join(dirname(above), name) : path;
+  return STAGING_DIRECTORY.test(above) && basename(above).startsWith(`${name}.next-`)
+    ? join(dirname(above), name)
+    : path;
 }
 
 /** The path of this process's executable according to the kernel, or "" when epochd runs from source. */
@@ -166,7 +168,9 @@ async function removeAbandonedStaging(installed: string): Promise<void> {
     if (exe !== undefined) running.add(exe);
   }
   for await (const { name, isDirectory } of Deno.readDir(directory)) {
-    const pid = isDirectory && name.startsWith(`${basename(installed)}.next-`) ? STAGING_DIRECTORY.exec(name)?.[1] : undefined;
+    const pid = isDirectory && name.startsWith(`${basename(installed)}.next-`)
+      ? STAGING_DIRECTORY.exec(name)?.[1]
+      : undefined;
     if (pid === undefined || await exists(`/proc/${pid}`)) continue;
     const path = join(directory, name, basename(installed));
     if (!running.has(path)) await discardStagedExecutable(path);

@@ -1,4 +1,4 @@
-import { toCString, libc } from "./libc.ts";
+import { libc, toCString } from "./libc.ts";
 
 const SET_USER_ID = 0o4000;
 const CAPABILITIES = "security.capability";

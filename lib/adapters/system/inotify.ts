@@ -174,7 +174,9 @@ class Inotify {
       const name = new TextDecoder().decode(this.#buffer.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length));
       at += HEADER_BYTES + length;
       if ((mask & IN_Q_OVERFLOW) !== 0) {
-        for (const { onChange: hear } of [...this.#listeners.values()].flatMap((all) => [...all])) yield () => hear(undefined);
+        for (const { onChange: hear } of [...this.#listeners.values()].flatMap((all) => [...all])) {
+          yield () => hear(undefined);
+        }
         continue;
       }
       const listeners = this.#listeners.get(watch) ?? [];

@@ -1,6 +1,6 @@
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { runWithTimeout } from "../processes/bounded_run.ts";
-import { ELF_HEADER_BYTES, minimumElfSize, findElfHeaderProblem } from "../binary_store/elf.ts";
+import { runWithTimeout } from "../processes/run_with_timeout.ts";
+import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../binary_store/elf.ts";
 import { reason } from "../../base/errors.ts";
 
 const VERSION_TIMEOUT_MS = 20_000;
@@ -18,7 +18,10 @@ export type EpochdCheckResult =
 export async function checkEpochdExecutable(path: string): Promise<EpochdCheckResult> {
   const refused = await checkExecutableFile(path);
   if (refused !== undefined) return refused;
-  const result = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: new AbortController().signal });
+  const result = await runWithTimeout(path, ["--version"], {
+    timeoutMs: VERSION_TIMEOUT_MS,
+    signal: new AbortController().signal,
+  });
   switch (result.kind) {
     case "aborted":
     case "timeout":
@@ -41,7 +44,10 @@ function parseVersionOutput(path: string, code: number, stdout: string, stderr: 
   }
   if (code !== 0) {
     const firstErrorLine = stderr.trim().split("\n")[0]?.slice(0, 200) ?? "";
-    return refuseUpgrade("executable_fails", `${path} --version exited with ${code}${firstErrorLine === "" ? "" : `: ${firstErrorLine}`}`);
+    return refuseUpgrade(
+      "executable_fails",
+      `${path} --version exited with ${code}${firstErrorLine === "" ? "" : `: ${firstErrorLine}`}`,
+    );
   }
   const version = /^epochd (\S+) \(.*\)\n?$/.exec(stdout)?.[1];
   if (version !== undefined) return { kind: "usable", version };
@@ -56,15 +62,22 @@ async function checkExecutableFile(path: string): Promise<Extract<EpochdCheckRes
   try {
     const info = await Deno.stat(path);
     if (!info.isFile) return refuseUpgrade("executable_wrong", `${path} is not a regular file`);
-    if (((info.mode ?? 0) & 0o111) === 0) return refuseUpgrade("executable_not_executable", describeNotExecutable(path));
+    if (((info.mode ?? 0) & 0o111) === 0) {
+      return refuseUpgrade("executable_not_executable", describeNotExecutable(path));
+    }
     using file = await Deno.open(path);
     const bytes = new Uint8Array(ELF_HEADER_BYTES);
     const header = bytes.subarray(0, await file.read(bytes) ?? 0);
-    const headerProblem = header[0] === 0x23 ? "a script, not an executable" : findElfHeaderProblem(header, Deno.build.arch);
+    const headerProblem = header[0] === 0x23
+      ? "a script, not an executable"
+      : findElfHeaderProblem(header, Deno.build.arch);
     if (headerProblem !== undefined) return refuseUpgrade("executable_wrong", `${path}: ${headerProblem}`);
     const minimumSize = minimumElfSize(header);
     if (info.size >= minimumSize) return undefined;
-    return refuseUpgrade("executable_wrong", `${path} is truncated: ${info.size} bytes, expected ${minimumSize} or more`);
+    return refuseUpgrade(
+      "executable_wrong",
+      `${path} is truncated: ${info.size} bytes, expected ${minimumSize} or more`,
+    );
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return refuseUpgrade("executable_missing", `${path} does not exist`);
     if (error instanceof Deno.errors.PermissionDenied) {

@@ -1,4 +1,4 @@
-import { statErrorMessages, maxFutureMs } from "./words.ts";
+import { maxFutureMs, statErrorMessages } from "./messages.ts";
 
 export interface MarkerCheck {
   readonly path: string;

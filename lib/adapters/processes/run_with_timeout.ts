@@ -1,5 +1,5 @@
 import { getChildWorkingDirectory } from "../../base/start_directory.ts";
-import { raiseOomScore } from "./first_to_end.ts";
+import { raiseOomScore } from "./oom_score.ts";
 import { readCpuWaitMs } from "./proc_stat.ts";
 
 export interface RunOptions {
@@ -21,7 +21,11 @@ const KEPT_BYTES = 65_536;
  * Runs a short-lived program and captures the end of its output. On timeout or abort, the program is killed with
  * SIGKILL. It is always reaped before the promise resolves.
  */
-export async function runWithTimeout(path: string, args: readonly string[], { timeoutMs, signal }: RunOptions): Promise<RunResult> {
+export async function runWithTimeout(
+  path: string,
+  args: readonly string[],
+  { timeoutMs, signal }: RunOptions,
+): Promise<RunResult> {
   if (signal.aborted) return { kind: "aborted" };
   let child: Deno.ChildProcess;
   try {
@@ -63,7 +67,9 @@ export async function runWithTimeout(path: string, args: readonly string[], { ti
     if (killReason === "timeout" && endedBy !== "SIGKILL") killReason = undefined;
     // Do not wait for EOF: a grandchild may keep the pipes open forever.
     await Promise.all([stdout.finish(), stderr.finish()]);
-    return killReason === undefined ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() } : { kind: killReason };
+    return killReason === undefined
+      ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() }
+      : { kind: killReason };
   } finally {
     clearTimeout(timer);
     signal.removeEventListener("abort", onAbort);

@@ -7,10 +7,17 @@
 
 import { dirname } from "node:path";
 import { addressText } from "../../base/address.ts";
-import { findUntrustedComponent, currentTrustContext } from "../files/trusted_path.ts";
+import { currentTrustContext, findUntrustedComponent } from "../files/trusted_path.ts";
 import { reason } from "../../base/errors.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { type InetRow, parseListeningUnixRows, selectListenersForHost, readProcTable, readTcpListeners, type UnixRow } from "./socket_tables.ts";
+import {
+  type InetRow,
+  parseListeningUnixRows,
+  readProcTable,
+  readTcpListeners,
+  selectListenersForHost,
+  type UnixRow,
+} from "./socket_tables.ts";
 import { readDescriptorLink } from "../processes/descriptor_link.ts";
 
 /**
@@ -69,7 +76,9 @@ export class AdminSocketVerifier {
     if (pid !== undefined && this.#isStillVerified(admin, pid)) return { kind: "own", by: "descriptor" };
     if (pid !== undefined && this.#isStartingUp(pid)) return { kind: "other", detail: "connection refused" };
     try {
-      const rows = admin.kind === "tcp" ? await this.#findTcpListeners(admin.host, admin.port) : await this.#findUnixListeners(admin.path);
+      const rows = admin.kind === "tcp"
+        ? await this.#findTcpListeners(admin.host, admin.port)
+        : await this.#findUnixListeners(admin.path);
       if (rows.length === 0) return { kind: "other", detail: "connection refused" };
       const held = pid === undefined ? undefined : findSocketDescriptors(`${this.#procDir}/${pid}/fd`, rows);
       if (pid === undefined || held === undefined) return this.#verifyByUid(admin, rows);
@@ -212,7 +221,10 @@ function mayHaveAdminSocket(dir: string): boolean {
  * Maps the inode of each of these sockets that the process holds to its /proc/PID/fd path. Returns undefined if this
  * user cannot read the process's descriptors.
  */
-function findSocketDescriptors(dir: string, rows: readonly { readonly inode: string }[]): Map<string, string> | undefined {
+function findSocketDescriptors(
+  dir: string,
+  rows: readonly { readonly inode: string }[],
+): Map<string, string> | undefined {
   const wanted = new Set(rows.map(({ inode }) => inode));
   const held = new Map<string, string>();
   try {

@@ -7,7 +7,13 @@
 import { join, resolve } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { isMissing, reason } from "../../base/errors.ts";
-import { findUntrustedComponent, describeUnsafeMode, formatMode, checkFileOwner, currentTrustContext } from "../files/trusted_path.ts";
+import {
+  checkFileOwner,
+  currentTrustContext,
+  describeUnsafeMode,
+  findUntrustedComponent,
+  formatMode,
+} from "../files/trusted_path.ts";
 
 export type StoredFileCheck = { readonly kind: "there"; readonly info: Deno.FileInfo } | {
   readonly kind: "refused";

@@ -20,13 +20,13 @@ import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";
 import { readPublicKeys } from "./minisign_keys.ts";
 import { StoreLinks } from "./links.ts";
-import { isDigest, StoreLayout } from "./slot_files.ts";
+import { isDigest, StoreLayout } from "./store_layout.ts";
 import {
   checkSignature,
-  removeDirectory,
   INCOMING_PREFIX,
   MAX_SIGNATURE_BYTES,
   receiveUpload,
+  removeDirectory,
   writeErrorToRefusal,
   writeNewTextFile,
 } from "./upload.ts";
@@ -80,7 +80,11 @@ export class FileBinaryStore implements Slots {
    */
   readonly #verified = new Map<string, string>();
 
-  constructor(readonly directory: string, private readonly settings: () => BinaryStoreSettings, files = new StoreLayout(directory)) {
+  constructor(
+    readonly directory: string,
+    private readonly settings: () => BinaryStoreSettings,
+    files = new StoreLayout(directory),
+  ) {
     this.#files = files;
     this.#links = new StoreLinks(this.#files.root);
     this.#lock = new FileLock(join(this.#files.root, ".lock"));
@@ -213,7 +217,9 @@ export class FileBinaryStore implements Slots {
   }
 
   async switchTo(digest: string | undefined): Promise<SlotTrial | Refusal> {
-    return await this.#links.switchTo(digest).catch((error) => writeErrorToRefusal(join(this.#files.root, "current"), error));
+    return await this.#links.switchTo(digest).catch((error) =>
+      writeErrorToRefusal(join(this.#files.root, "current"), error)
+    );
   }
 
   async goBack(trial: SlotTrial): Promise<boolean | string> {
