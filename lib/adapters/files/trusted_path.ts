@@ -86,7 +86,7 @@ export function findUntrustedLogPath(
 function checkPathComponents(
   path: string,
   trust: TrustContext,
-  { finalSymlink: isLink, checksTarget: hasEnd }: {
+  { finalSymlink, checksTarget }: {
     readonly finalSymlink: "followed" | "refused";
     readonly checksTarget: boolean;
   },
@@ -101,11 +101,11 @@ function checkPathComponents(
     const isLast = rest.length === 0;
     try {
       const info = Deno.lstatSync(here);
-      if (isLast && !hasEnd && !info.isSymlink) return undefined;
+      if (isLast && !checksTarget && !info.isSymlink) return undefined;
       const ownerError = checkFileOwner(info, trust);
       if (ownerError !== undefined) return `${here} ${ownerError}`;
       if (info.isSymlink) {
-        if ((isLast && isLink === "refused") || ++links > MAX_LINKS) {
+        if ((isLast && finalSymlink === "refused") || ++links > MAX_LINKS) {
           return `${here} is a symbolic link, expected a directory`;
         }
         const target = Deno.readLinkSync(here);
@@ -114,7 +114,7 @@ function checkPathComponents(
         device = -1;
         continue;
       }
-      if (!info.isDirectory) return hasEnd ? `${here} is not a directory` : undefined;
+      if (!info.isDirectory) return checksTarget ? `${here} is not a directory` : undefined;
       const mode = info.mode ?? 0;
       // In a sticky directory such as /tmp, users cannot replace each other's files.
       const isVolume = trust.inPod && device !== -1 && info.dev !== device;

@@ -45,7 +45,8 @@ export async function verifyEpochdSignature(path: string, publicKeys: readonly s
 
 async function checkNotWritableByOthers(path: string): Promise<string | undefined> {
   const info = await Deno.stat(path);
-  return explainWhyUnreadable(info, Infinity) ?? checkFileOwner(info, currentTrustContext()) ?? checkOnlyOwnerCanWrite(info);
+  return explainWhyUnreadable(info, Infinity) ?? checkFileOwner(info, currentTrustContext()) ??
+    checkOnlyOwnerCanWrite(info);
 }
 
 async function hashForSignature(path: string): Promise<Parameters<typeof verifySignature>[2]> {

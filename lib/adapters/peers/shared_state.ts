@@ -120,7 +120,7 @@ export class SharedPodState implements PodState {
       ...(owner !== undefined && sameBoot && owner.pod !== pod && owner.succeeds?.includes(pod) === true
         ? { hasSucceededUs: true }
         : {}),
-      socketIndexes: socketIndexes,
+      socketIndexes,
       handoffUnderWay,
       ...(isToEnd && { isStopRequested: isToEnd }),
       identity,

@@ -135,14 +135,14 @@ export class LaunchRecords {
    */
   async signalOrphan(
     pid: number,
-    signalOrphan: ChildSignal,
+    signal: ChildSignal,
     unlessLive: boolean,
     socketIndexes: readonly number[],
   ): Promise<void> {
     const record = this.readAll().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
     if (unlessLive && (await this.inspectLaunches(socketIndexes)).unfinished?.pid !== pid) return;
-    signalProcess(record, signalOrphan, this.#procDir);
+    signalProcess(record, signal, this.#procDir);
   }
 
   #ageMs({ atNs }: LaunchRecord): number {

@@ -61,10 +61,10 @@ export class OpenBinaries {
   }
 
   prune(keepDigests: readonly string[]): void {
-    for (const [digest, { fd: open }] of this.#kept) {
+    for (const [digest, { fd }] of this.#kept) {
       if (keepDigests.includes(digest)) continue;
       this.#kept.delete(digest);
-      closeSync(open);
+      closeSync(fd);
     }
   }
 

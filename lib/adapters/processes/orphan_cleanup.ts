@@ -37,17 +37,17 @@ export class OrphanCleanup {
   environment(): Readonly<Record<string, string>> {
     const self = this.#identifyProcess(Deno.pid);
     if (self === undefined) return {};
-    const { baseId, pidScope: place } = this.options;
-    return { [SUPERVISOR_VARIABLE]: `${baseId} ${place} ${self.pid} ${self.startTicks}` };
+    const { baseId, pidScope } = this.options;
+    return { [SUPERVISOR_VARIABLE]: `${baseId} ${pidScope} ${self.pid} ${self.startTicks}` };
   }
 
   /** Returns the Envoys with this base id whose supervisor is dead. */
   findOrphans(): readonly ProcessIdentity[] {
-    const { baseId, pidScope: place } = this.options;
+    const { baseId, pidScope } = this.options;
     const found: ProcessIdentity[] = [];
     for (const { name } of Deno.readDirSync(this.#procDir)) {
       if (!/^\d+$/.test(name) || Number(name) === Deno.pid) continue;
-      const owner = this.#readSupervisorTag(Number(name), `${SUPERVISOR_VARIABLE}=${baseId} ${place} `);
+      const owner = this.#readSupervisorTag(Number(name), `${SUPERVISOR_VARIABLE}=${baseId} ${pidScope} `);
       if (owner === undefined || isAlive(owner, this.#procDir)) continue;
       const process = this.#identifyProcess(Number(name));
       if (process !== undefined && isAlive(process, this.#procDir)) found.push(process);

@@ -17,7 +17,7 @@ export interface BindRequest {
   /** Whether to set SO_REUSEPORT, which lets sockets of the same user share an address. */
   readonly reusePort: boolean;
   /** Whether an IPv6 wildcard address also accepts IPv4 (IPV6_V6ONLY is off). */
-  readonly acceptsIpv4: boolean;
+  readonly takesIpv4: boolean;
 }
 
 /**
@@ -62,7 +62,7 @@ export function attemptBind(request: BindRequest): BindResult {
     if (isTcp) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, on, 4);
     if (isTcp && request.reusePort) setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, on, 4);
     if (family === AF_INET6) {
-      setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, new Int32Array([request.acceptsIpv4 ? 0 : 1]), 4);
+      setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, new Int32Array([request.takesIpv4 ? 0 : 1]), 4);
     }
     return bind(fd, address, address.length) === 0 ? { kind: "free" } : { kind: "refused", errno: errno() };
   } finally {

@@ -77,7 +77,7 @@ export function watchDirectories(directories: readonly string[], onChange: Chang
   };
   try {
     for (const directory of directories) {
-      const listener = { directory, hear: onChange };
+      const listener = { directory, onChange };
       watches.push([inotify.add(listener), listener]);
     }
   } catch (error) {
@@ -174,16 +174,16 @@ class Inotify {
       const name = new TextDecoder().decode(this.#buffer.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length));
       at += HEADER_BYTES + length;
       if ((mask & IN_Q_OVERFLOW) !== 0) {
-        for (const { onChange: hear } of [...this.#listeners.values()].flatMap((all) => [...all])) {
-          yield () => hear(undefined);
+        for (const { onChange } of [...this.#listeners.values()].flatMap((all) => [...all])) {
+          yield () => onChange(undefined);
         }
         continue;
       }
       const listeners = this.#listeners.get(watch) ?? [];
       if ((mask & IN_IGNORED) !== 0) this.#listeners.delete(watch);
       const change = (mask & IN_MOVED_TO) !== 0 ? "moved" : (mask & WRITE_EVENTS) !== 0 ? "written" : undefined;
-      for (const { directory, onChange: hear } of listeners) {
-        yield () => hear(join(directory, name.replace(/\0+$/, "")), change);
+      for (const { directory, onChange } of listeners) {
+        yield () => onChange(join(directory, name.replace(/\0+$/, "")), change);
       }
     }
   }

@@ -144,7 +144,7 @@ property(
       atNs: BigInt(unixMs),
       supervisor: { pid: 7, startTicks: 8 },
       epoch,
-      place: "boot/1",
+      pidScope: "boot/1",
     });
   },
 );

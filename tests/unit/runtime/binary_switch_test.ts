@@ -200,7 +200,7 @@ Deno.test("switch: kept at the end of the supervisor, nothing is mended at the n
     here.slots.directory,
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
-  deepStrictEqual([await later.prepare(), await later.links()], [{ mended: [] }, { current: one }]);
+  deepStrictEqual([await later.prepare(), await later.links()], [{ repairs: [] }, { current: one }]);
 });
 
 Deno.test("switch: what another handoff has brought already is not taken back", async () => {

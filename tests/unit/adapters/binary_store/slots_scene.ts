@@ -40,6 +40,6 @@ export function names(directory: TempDir): readonly string[] {
 
 export async function prepared(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
   const slots = slotsIn(directory, more);
-  deepStrictEqual(await slots.prepare(), { mended: [] });
+  deepStrictEqual(await slots.prepare(), { repairs: [] });
   return slots;
 }

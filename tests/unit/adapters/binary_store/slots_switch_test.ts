@@ -14,20 +14,20 @@ Deno.test("slots: prepare removes remains, undoes a switch that had not passed i
   Deno.mkdirSync(directory.at("slots/envoy/.incoming-x"));
   Deno.writeTextFileSync(directory.at("slots/envoy/.incoming-x/envoy"), "half");
   Deno.symlinkSync(two, directory.at("slots/envoy/current.0123abcd.tmp"));
-  const mended = await slotsIn(directory).prepare();
-  ok("mended" in mended);
-  strictEqual(mended.mended.length, 3, mended.mended.join("\n"));
+  const result = await slotsIn(directory).prepare();
+  ok("repairs" in result);
+  strictEqual(result.repairs.length, 3, result.repairs.join("\n"));
   deepStrictEqual(names(directory), ["current", one, two].sort());
   deepStrictEqual(await slots.links(), { current: one });
   await slots.switchTo(two);
   await slots.accept();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
-  ok("mended" in await slotsIn(directory).prepare());
+  ok("repairs" in await slotsIn(directory).prepare());
   deepStrictEqual(await slots.links(), { current: one });
   Deno.writeTextFileSync(directory.at(`slots/envoy/${one}/envoy`), "rotten");
-  ok("mended" in await slotsIn(directory).prepare());
+  ok("repairs" in await slotsIn(directory).prepare());
   deepStrictEqual(await slots.links(), {});
-  deepStrictEqual(await slotsIn(directory).prepare(), { mended: [] });
+  deepStrictEqual(await slotsIn(directory).prepare(), { repairs: [] });
 });
 
 Deno.test("slots: a switch that was killed between any two of its steps is undone whole", async () => {
@@ -52,7 +52,7 @@ Deno.test("slots: a switch that was killed between any two of its steps is undon
   ];
   for (let count = 1; count <= steps.length; count++) {
     for (const step of steps.slice(0, count)) step();
-    ok("mended" in await slotsIn(directory).prepare());
+    ok("repairs" in await slotsIn(directory).prepare());
     deepStrictEqual(await slots.links(), before, `after ${count} steps`);
     deepStrictEqual(names(directory).filter((name) => name.includes(".")), []);
   }
@@ -67,7 +67,7 @@ Deno.test("slots: a kill in the middle of a second switch goes back to what had 
   for (const second of [two, zero, undefined]) {
     await slots.switchTo(one);
     await slots.switchTo(second);
-    ok("mended" in await slotsIn(directory).prepare());
+    ok("repairs" in await slotsIn(directory).prepare());
     deepStrictEqual(await slots.links(), { current: zero }, second);
     deepStrictEqual(names(directory).filter((name) => name.includes(".")), []);
   }
@@ -90,7 +90,7 @@ Deno.test("slots: a record that says nothing about what was before changes nothi
   const before = await slots.links();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
-    deepStrictEqual(await slotsIn(directory).prepare(), { mended: [] }, text);
+    deepStrictEqual(await slotsIn(directory).prepare(), { repairs: [] }, text);
     deepStrictEqual(await slots.links(), before, text);
   }
 });
@@ -123,7 +123,7 @@ Deno.test("slots: while one supervisor has a switch on trial, another one neithe
   strictEqual(await slots.take(), undefined);
   await slots.switchTo(digest);
   const other = slotsIn(directory);
-  deepStrictEqual(await other.prepare(), { mended: [] });
+  deepStrictEqual(await other.prepare(), { repairs: [] });
   strictEqual((await other.links()).current, digest);
   ok((await other.take())?.startsWith("another supervisor holds"));
   slots.release();

@@ -133,7 +133,7 @@ Deno.test("slots: where only others may write, what is there runs, and nothing i
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
   const later = slotsIn(directory);
-  deepStrictEqual(await later.prepare(), { mended: [] });
+  deepStrictEqual(await later.prepare(), { repairs: [] });
   strictEqual((await later.resolveExecutable()).kind, "found");
   ok((await later.take())?.startsWith("cannot open "));
 });
