@@ -12,7 +12,7 @@ import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/cur
 import { ApprovalFile } from "../adapters/gate/approval_file.ts";
 import { FleetLock } from "../adapters/gate/fleet_lock.ts";
 import { type GateBackend, RecordedGate } from "../adapters/gate/recorded_gate.ts";
-import { BinaryDigests } from "../adapters/files/binary_digests.ts";
+import { BinaryDigests, fingerprintExecutable } from "../adapters/files/binary_digests.ts";
 import type { EpochFlags } from "../adapters/envoy/argv.ts";
 import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
@@ -23,7 +23,6 @@ import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.t
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
 import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
-import { fingerprintExecutable } from "../adapters/files/fingerprint.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";

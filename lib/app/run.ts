@@ -11,7 +11,7 @@ import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
 import { watchPredecessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
 import { findUntrustedLogPath } from "../adapters/files/trusted_path.ts";
-import { readBootId } from "../adapters/peers/boot_id.ts";
+import { readBootId } from "../adapters/processes/proc_stat.ts";
 import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";

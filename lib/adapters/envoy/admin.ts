@@ -4,7 +4,7 @@
  * @module
  */
 
-import { watchMainThread } from "../processes/main_thread.ts";
+import { watchMainThread } from "../processes/proc_stat.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";

@@ -1,5 +1,5 @@
 /**
- * Reads the state, start time and CPU usage of a process from /proc.
+ * Reads the state, start time and CPU usage of a process, and the kernel's boot id, from /proc.
  *
  * @module
  */
@@ -82,4 +82,35 @@ export function readCpuWaitMs(pid: number, procDir = "/proc"): number {
 export function describeHaltedState(state: string): string | undefined {
   const states: Readonly<Record<string, string>> = { T: "stopped", t: "traced", Z: "a zombie", X: "dead", x: "dead" };
   return states[state];
+}
+
+/** 100 ms of CPU time. An idle or blocked Envoy uses far less between two calls. */
+const MIN_BUSY_TICKS = 10;
+
+/**
+ * Returns a function that reports whether the main thread of a process is working: it is runnable right now, or it has
+ * used a CPU since the previous call. The function returns false if /proc cannot be read.
+ */
+export function watchMainThread(pid: number): () => boolean {
+  const read = () => readProcStatSync(pid, `/proc/${pid}/task`);
+  let before = read();
+  return () => {
+    const now = read();
+    const usedTicks = now === undefined || before === undefined ? 0 : now.cpuTicks - before.cpuTicks;
+    before = now;
+    return now?.state === "R" || usedTicks >= MIN_BUSY_TICKS;
+  };
+}
+
+/**
+ * Returns the kernel's boot id, or undefined if it cannot be read. State files with another boot id describe processes
+ * that no longer exist.
+ */
+export async function readBootId(procDir = "/proc"): Promise<string | undefined> {
+  try {
+    const id = (await Deno.readTextFile(`${procDir}/sys/kernel/random/boot_id`)).trim();
+    return id === "" ? undefined : id;
+  } catch {
+    return undefined;
+  }
 }

@@ -116,3 +116,12 @@ const FUNCTIONS = {
   clock_gettime: { parameters: ["i32", "buffer"], result: "i32" },
   __errno_location: { parameters: [], result: "pointer" },
 } as const;
+
+/**
+ * Replaces this process with another program through execv(3), keeping the pid, environment and open files. Returns the
+ * errno if the exec fails, and does not return otherwise.
+ */
+export function exec(path: string, args: readonly string[]): number {
+  libc().execv(toCString(path), toCStringArray([path, ...args]));
+  return errno();
+}

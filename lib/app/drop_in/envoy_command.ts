@@ -6,7 +6,7 @@
 
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { watchPredecessorSupervisor } from "../../adapters/peers/successor_supervisor.ts";
-import { exec } from "../../adapters/system/exec.ts";
+import { exec } from "../../adapters/system/libc.ts";
 import { reason } from "../../base/errors.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";

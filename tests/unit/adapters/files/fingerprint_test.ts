@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { fingerprintExecutable } from "../../../../lib/adapters/files/fingerprint.ts";
+import { fingerprintExecutable } from "../../../../lib/adapters/files/binary_digests.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 Deno.test("fingerprint + equal for equal content in another file; other for another size, head or end; none for what can't be read", async () => {

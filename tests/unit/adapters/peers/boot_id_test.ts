@@ -1,5 +1,5 @@
 import { match, strictEqual } from "node:assert/strict";
-import { readBootId } from "../../../../lib/adapters/peers/boot_id.ts";
+import { readBootId } from "../../../../lib/adapters/processes/proc_stat.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 Deno.test("readBootId: this boot's, and nothing without /proc", async () => {
