@@ -123,7 +123,7 @@ export class FileBinaryStore implements Slots {
       const detail = `${
         join(this.#files.root, "current")
       } does not point to a stored binary: expected a link to a sha256`;
-      return { kind: "refused", refusal: refusal("slot_unsafe", detail) };
+      return { kind: "refused", refusal: refusal("stored_binary_unsafe", detail) };
     }
     const problem = await this.verify(current);
     return problem === undefined
@@ -160,7 +160,7 @@ export class FileBinaryStore implements Slots {
     const cacheKey = `${statKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
     if (this.#verified.get(digest) === cacheKey) return undefined;
     const problem = await this.#verifyContent(digest, keys.keys).catch((error) =>
-      refusal("slot_unsafe", `cannot read ${this.#files.binaryPath(digest)}: ${reason(error)}`)
+      refusal("stored_binary_unsafe", `cannot read ${this.#files.binaryPath(digest)}: ${reason(error)}`)
     );
     const isRacy = Math.abs(Date.now() - (entry.info.mtime?.getTime() ?? Infinity)) < RECENT_WRITE_MS;
     if (problem === undefined && !isRacy) this.#verified.set(digest, cacheKey);
@@ -309,7 +309,7 @@ export class FileBinaryStore implements Slots {
       return repairs;
     }
     const entry = previous === undefined ? undefined : await this.#files.checkFile(previous);
-    if (entry?.kind === "refused" && entry.refusal.name === "slot_unknown") {
+    if (entry?.kind === "refused" && entry.refusal.name === "stored_binary_unknown") {
       await this.#links.setTargets({ current });
       repairs.push(`removed the "previous" symlink: ${entry.refusal.detail}`);
     }
@@ -351,7 +351,7 @@ export class FileBinaryStore implements Slots {
     if (blake2b === undefined) return undefined;
     const signature = this.#files.signaturePath(digest);
     const entry = await this.#files.checkFile(digest, signature);
-    if (entry.kind === "refused" && entry.refusal.name !== "slot_unknown") return entry.refusal;
+    if (entry.kind === "refused" && entry.refusal.name !== "stored_binary_unknown") return entry.refusal;
     if (entry.kind === "there" && entry.info.size > MAX_SIGNATURE_BYTES) {
       return refusal("signature_invalid", `${signature} has ${entry.info.size} bytes: expected a minisign signature`);
     }

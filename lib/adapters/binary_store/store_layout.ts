@@ -63,7 +63,8 @@ export class StoreLayout {
    * could therefore choose which binary runs.
    */
   async checkRoot(): Promise<Refusal | undefined> {
-    const refuse = (detail: string) => refusal("slots_unsafe", `cannot use the binary store ${this.root}: ${detail}`);
+    const refuse = (detail: string) =>
+      refusal("binary_dir_unsafe", `cannot use the binary store ${this.root}: ${detail}`);
     const problem = findUntrustedComponent(this.root, this, "refused");
     if (problem !== undefined) return refuse(problem);
     try {
@@ -76,7 +77,10 @@ export class StoreLayout {
 
   /** Checks the type, owner and mode of a stored binary's directory and of one file in it. Symlinks are refused. */
   async checkFile(digest: string, path = this.binaryPath(digest)): Promise<StoredFileCheck> {
-    const refuse = (detail: string): StoredFileCheck => ({ kind: "refused", refusal: refusal("slot_unsafe", detail) });
+    const refuse = (detail: string): StoredFileCheck => ({
+      kind: "refused",
+      refusal: refusal("stored_binary_unsafe", detail),
+    });
     const directory = this.directoryPath(digest);
     try {
       const info = await Deno.lstat(directory);
@@ -85,7 +89,7 @@ export class StoreLayout {
         (((info.mode ?? 0) & WRITABLE_BY_OTHERS) !== 0 ? describeUnsafeMode(info.mode ?? 0) : undefined);
       if (problem !== undefined) return refuse(`cannot use stored binary ${directory}: ${problem}`);
     } catch (error) {
-      const name = isMissing(error) ? "slot_unknown" : "slot_unsafe";
+      const name = isMissing(error) ? "stored_binary_unknown" : "stored_binary_unsafe";
       return { kind: "refused", refusal: refusal(name, `cannot use stored binary ${directory}: ${reason(error)}`) };
     }
     try {
@@ -98,7 +102,7 @@ export class StoreLayout {
       return problem === undefined ? { kind: "there", info } : refuse(`cannot use ${path}: ${problem}`);
     } catch (error) {
       if (!isMissing(error)) return refuse(`cannot use ${path}: ${reason(error)}`);
-      return { kind: "refused", refusal: refusal("slot_unknown", `cannot use ${path}: ${reason(error)}`) };
+      return { kind: "refused", refusal: refusal("stored_binary_unknown", `cannot use ${path}: ${reason(error)}`) };
     }
   }
 }

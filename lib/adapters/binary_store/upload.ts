@@ -173,7 +173,7 @@ async function checkFreeSpace(root: string, bytes: number): Promise<Refusal | un
 export function writeErrorToRefusal(path: string, error: unknown): Refusal {
   const errno = errnoOf(error);
   const isFull = errno === 28 || errno === 122 || errno === 27;
-  return refusal(isFull ? "disk_full" : "slots_unwritable", `cannot write ${path}: ${reason(error)}`);
+  return refusal(isFull ? "disk_full" : "binary_dir_unwritable", `cannot write ${path}: ${reason(error)}`);
 }
 
 function refusedResult(why: Refusal): UploadResult {

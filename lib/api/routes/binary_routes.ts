@@ -19,7 +19,7 @@ const statuses: Partial<Record<RefusalName, number>> = {
   signature_invalid: 422,
   signature_missing: 422,
   size_differs: 422,
-  slot_unknown: 404,
+  stored_binary_unknown: 404,
   upload_broken: 400,
 };
 

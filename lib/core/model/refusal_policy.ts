@@ -95,11 +95,11 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   signature_invalid: FAILED,
   signature_missing: FAILED,
   size_differs: FAILED,
-  slot_unknown: FAILED,
-  slot_unsafe: FAILED,
+  stored_binary_unknown: FAILED,
+  stored_binary_unsafe: FAILED,
   slots_off: FAILED,
-  slots_unsafe: FAILED,
-  slots_unwritable: FAILED,
+  binary_dir_unsafe: FAILED,
+  binary_dir_unwritable: FAILED,
   upload_broken: FAILED,
 };
 

@@ -162,14 +162,14 @@ export class BinarySwitch {
     if (to === undefined) {
       const { current, previous } = await slots.links();
       if (current === undefined && previous === undefined) {
-        return refusal("slot_unknown", "roll the executable back: there is none before this one");
+        return refusal("stored_binary_unknown", "roll the executable back: there is none before this one");
       }
       return { digest: previous };
     }
     const found = (await slots.list(undefined)).map(({ digest }) => digest).filter((digest) => digest.startsWith(to));
     if (found.length === 1) return { digest: found[0]! };
     const what = found.length === 0 ? "no slot has it" : `${found.length} slots begin so`;
-    return refusal("slot_unknown", `roll the executable back to ${to}: ${what}`);
+    return refusal("stored_binary_unknown", `roll the executable back to ${to}: ${what}`);
   }
 }
 

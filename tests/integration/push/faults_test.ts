@@ -207,7 +207,7 @@ Deno.test("push reports a full disk and leaves no partial upload", async () => {
   disk.fill();
   const links = await epochd.command("rollback", "--binary", "--to", "installed");
   disk.empty();
-  if (links.code !== 0) assert.match(links.stderr, /disk.full|slots.unwritable/);
+  if (links.code !== 0) assert.match(links.stderr, /disk.full|binary.dir.unwritable/);
   assert.ok(["1.38.3", "1.39.3"].includes((await serverInfo(fixture.admin)).version));
   assertNoFailures(await traffic.stop());
   await epochd[Symbol.asyncDispose]();

@@ -103,7 +103,11 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   const none = await epochd.command("rollback", "--binary");
-  assert.deepEqual([none.code, /slot.unknown.*there is none before/.test(none.stderr)], [1, true], none.stderr);
+  assert.deepEqual(
+    [none.code, /stored.binary.unknown.*there is none before/.test(none.stderr)],
+    [1, true],
+    none.stderr,
+  );
   const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const first = await pushEnvoy(epochd, envoyPath("1.39.3"), "--wait=drained");
   await pushEnvoy(epochd, envoyPath("1.40.0"), "--wait=drained");

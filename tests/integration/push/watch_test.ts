@@ -112,7 +112,7 @@ Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe pe
   await assertRestartRefused("signature_missing");
   Deno.chmodSync(path, 0o777);
   Deno.writeTextFileSync(`${path}.minisig`, mine.sign(Deno.readFileSync(path)));
-  await assertRestartRefused("slot_unsafe");
+  await assertRestartRefused("stored_binary_unsafe");
   assert.equal(findEvents(epochd, "epoch_spawned").length, 1);
   Deno.chmodSync(path, 0o755);
   epochd.signal("SIGHUP");

@@ -109,7 +109,7 @@ Deno.test("slots: a switch that can't be written leaves links and record of the 
     Deno.mkdirSync(`${obstacle}/full`, { recursive: true });
     const switched = await slots.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });
-    deepStrictEqual("name" in switched && switched.name, "slots_unwritable", name);
+    deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
     deepStrictEqual(await slots.links(), before, name);
     deepStrictEqual(record(), trial, name);
     strictEqual(await slots.goBack(trial), true);

@@ -22,7 +22,7 @@ Deno.test("slots: with a public key nothing unsigned, and nothing whose signatur
   strictEqual((await later.verify(good))?.name, "signature_invalid");
   Deno.removeSync(signature);
   Deno.symlinkSync("/etc/passwd", signature);
-  strictEqual((await later.verify(good))?.name, "slot_unsafe");
+  strictEqual((await later.verify(good))?.name, "stored_binary_unsafe");
   Deno.removeSync(signature);
   Deno.writeTextFileSync(signature, text);
   strictEqual(await later.verify(good), undefined);
@@ -50,12 +50,12 @@ Deno.test("slots: a link that leads elsewhere is refused, not followed", async (
   for (const target of ["../../evil", directory.at("evil"), "..", `${"a".repeat(63)}`, `${"A".repeat(64)}`]) {
     Deno.symlinkSync(target, current);
     const found = await slots.resolveExecutable();
-    strictEqual(found.kind === "refused" ? found.refusal.name : found.path, "slot_unsafe", target);
+    strictEqual(found.kind === "refused" ? found.refusal.name : found.path, "stored_binary_unsafe", target);
     Deno.removeSync(current);
   }
   const digest = "a".repeat(64);
   Deno.symlinkSync(directory.at("evil"), directory.at(`slots/envoy/${digest}`));
-  strictEqual((await slots.verify(digest))?.name, "slot_unsafe");
+  strictEqual((await slots.verify(digest))?.name, "stored_binary_unsafe");
 });
 
 Deno.test("slots: content under another digest, others' write permission, setuid and a strange owner are refused by name", async (t) => {
@@ -70,12 +70,12 @@ Deno.test("slots: content under another digest, others' write permission, setuid
   Deno.writeTextFileSync(path, "one");
   for (const mode of [0o775, 0o757, 0o4755, 0o2755]) {
     Deno.chmodSync(path, mode);
-    strictEqual(await verdict(), "slot_unsafe", mode.toString(8));
+    strictEqual(await verdict(), "stored_binary_unsafe", mode.toString(8));
   }
   Deno.chmodSync(path, 0o755);
   for (const where of ["slots", "slots/envoy", `slots/envoy/${digest}`]) {
     Deno.chmodSync(directory.at(where), 0o777);
-    strictEqual(await verdict(), where.length > 12 ? "slot_unsafe" : "slots_unsafe", where);
+    strictEqual(await verdict(), where.length > 12 ? "stored_binary_unsafe" : "binary_dir_unsafe", where);
     Deno.chmodSync(directory.at(where), 0o755);
   }
   await t.step({
@@ -83,7 +83,7 @@ Deno.test("slots: content under another digest, others' write permission, setuid
     ignore: Deno.uid() !== 0,
     async fn() {
       Deno.chownSync(path, 12345, 12345);
-      strictEqual(await verdict(), "slot_unsafe");
+      strictEqual(await verdict(), "stored_binary_unsafe");
       Deno.chownSync(path, 0, 0);
       strictEqual(await verdict(), undefined);
     },
@@ -114,14 +114,17 @@ Deno.test("slots: a volume that every user may write to is trusted as a parent i
       const [pod, node] = [true, false].map((inPod) => new StoreLayout(path, Deno.uid(), inPod));
       Deno.mkdirSync(`${path}/envoy`, { recursive: true });
       strictEqual(await pod!.checkRoot(), undefined);
-      strictEqual((await node!.checkRoot())?.name, "slots_unsafe");
+      strictEqual((await node!.checkRoot())?.name, "binary_dir_unsafe");
       Deno.chmodSync(path, 0o777);
-      strictEqual((await pod!.checkRoot())?.name, "slots_unsafe");
+      strictEqual((await pod!.checkRoot())?.name, "binary_dir_unsafe");
     },
   });
   Deno.mkdirSync(directory.at("open/slots/envoy"), { recursive: true });
   Deno.chmodSync(directory.at("open"), 0o777);
-  strictEqual((await new StoreLayout(directory.at("open/slots"), Deno.uid(), true).checkRoot())?.name, "slots_unsafe");
+  strictEqual(
+    (await new StoreLayout(directory.at("open/slots"), Deno.uid(), true).checkRoot())?.name,
+    "binary_dir_unsafe",
+  );
 });
 
 Deno.test("slots: where only others may write, what is there runs, and nothing is mended or switched", async () => {
