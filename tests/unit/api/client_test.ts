@@ -9,7 +9,10 @@ function why(answer: ApiResult<unknown>): string {
   return answer.kind === "absent" ? answer.why : assert.fail(JSON.stringify(answer));
 }
 
-/** Answers every connection with the same bytes, or never. */
+/**
+ * Starts a stub server on a unix socket that sends `response` on every connection, or never responds if it is
+ * undefined.
+ */
 function stub(dir: TempDir, answer: string | undefined) {
   const path = dir.at("stub.sock");
   const listener = Deno.listen({ transport: "unix", path });
@@ -31,13 +34,13 @@ function stub(dir: TempDir, answer: string | undefined) {
       for (const connection of held) {
         try {
           connection.close();
-        } catch { /* Answered. */ }
+        } catch { /* Already closed after the response. */ }
       }
     },
   };
 }
 
-Deno.test("client asks for status and restart", async () => {
+Deno.test("the API client fetches the status and requests restarts", async () => {
   const control = new FakeControl();
   control.services = { "a b/c": control.status().services.edge! };
   control.onTrigger = ({ request }) => {
@@ -55,13 +58,13 @@ Deno.test("client asks for status and restart", async () => {
   assert.equal(live.kind === "ok" && live.value.outcome, "live");
 });
 
-Deno.test("client gives problems as they came", async () => {
+Deno.test("the API client returns problem responses unchanged", async () => {
   await using api = await serve();
   const answer = await createApiClient(api.path).restart("nobody", { wait: "accepted", force: false });
   assert.equal(answer.kind === "problem" && answer.problem.status, 404);
 });
 
-Deno.test("client says that there is no supervisor, by what is at the path", async () => {
+Deno.test("the API client distinguishes a missing socket from one that no supervisor listens on", async () => {
   await using dir = tempDir();
   assert.equal(
     why(await createApiClient(dir.at("a.sock")).status()),
@@ -77,17 +80,17 @@ Deno.test("client says that there is no supervisor, by what is at the path", asy
   assert.match(why(await createApiClient(dir.at("a.sock")).events()), /does not exist/);
 });
 
-Deno.test("client does not wait for ever for a supervisor that hangs", async () => {
+Deno.test("the API client times out if the supervisor hangs", async () => {
   await using dir = tempDir();
   await using silent = stub(dir, undefined);
   const client = createApiClient(silent.path, { answerMs: 30 });
-  assert.match(why(await within("an answer", client.status())), /did not respond within 0.03 s/);
-  assert.match(why(await within("an answer", client.events())), /did not respond within 0.03 s/);
+  assert.match(why(await within("the status request to time out", client.status())), /did not respond within 0.03 s/);
+  assert.match(why(await within("the events request to time out", client.events())), /did not respond within 0.03 s/);
   const restart = client.restart("edge", { wait: "accepted", force: false });
-  assert.match(why(await within("an answer", restart)), /did not respond/);
+  assert.match(why(await within("the restart request to time out", restart)), /did not respond/);
 });
 
-Deno.test("client takes no answer that is no HTTP, no JSON or broken off", async () => {
+Deno.test("the API client rejects a response that is not HTTP, not JSON or truncated", async () => {
   for (
     const text of ["", "garbage\r\n\r\n", "HTTP/1.1 200 OK\r\n", "HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n{"]
   ) {

@@ -13,7 +13,7 @@ const records: readonly RecordedFact[] = [
   { seq: 2, service: "edge", wallMs: 0, fact: { kind: "marker_back" } },
 ];
 
-Deno.test("event reader gives back what the stream wrote, however it is cut", () => {
+Deno.test("the event stream parser returns the same records however the stream is split into chunks", () => {
   const text = `: hello\n\n${formatEvent(records[0]!)}: alive\n\n${formatEvent(records[1]!)}`;
   for (let size = 1; size < text.length; size += 7) {
     const read = createEventParser();
@@ -22,12 +22,12 @@ Deno.test("event reader gives back what the stream wrote, however it is cut", ()
     assert.deepEqual(
       found.map(({ seq, service, wallMs, fact }) => ({ seq, service, wallMs, fact })),
       records,
-      `pieces of ${size}`,
+      `chunk size ${size}`,
     );
   }
 });
 
-Deno.test("event stream writes id, event and data of a record", () => {
+Deno.test("a record is formatted as a server-sent event with id, event and data", () => {
   assert.equal(
     formatEvent(records[1]!),
     'id: 2\nevent: marker_back\ndata: {"seq":2,"service":"edge","wallMs":0,"fact":{"kind":"marker_back"},"level":"info","message":"the ready marker is written again"}\n\n',

@@ -6,7 +6,7 @@ function entriesOf(text: string) {
   return parsed.kind === "parsed" ? parsed.entries : assert.fail(parsed.problem);
 }
 
-Deno.test("a key has 256 random bits, and its entry has its hash alone", () => {
+Deno.test("a new API key has 256 random bits, and only its hash is stored", () => {
   const [one, other] = [createKey("ci", "operate", "deploys"), createKey("ci", "operate", "deploys")];
   assert.match(one.key, /^epochd_ci_[A-Za-z0-9_-]{43}$/);
   assert.notEqual(one.key, other.key);
@@ -16,7 +16,7 @@ Deno.test("a key has 256 random bits, and its entry has its hash alone", () => {
   assert.deepEqual(entriesOf(`# keys\n\n${line}\n`), [one.entry]);
 });
 
-Deno.test("findKey knows a key by all of it, and not by less", () => {
+Deno.test("an API key is accepted only on an exact match", () => {
   const { key, entry } = createKey("ci-2", "read", "");
   const entries = [createKey("other", "admin", "").entry, entry];
   assert.equal(findKey(entries, key), entry);
@@ -27,7 +27,7 @@ Deno.test("findKey knows a key by all of it, and not by less", () => {
   assert.equal(findKey([], key), undefined);
 });
 
-Deno.test("parseKeys names the line that is wrong, and takes nothing then", () => {
+Deno.test("an invalid line rejects the whole keys file, and the error gives the line number", () => {
   const hash = `sha256:${"0".repeat(64)}`;
   const cases: readonly (readonly [string, RegExp])[] = [
     [`a read ${hash}\nb write ${hash}`, /^line 2: write: expected the role read, operate, admin$/],

@@ -1,4 +1,8 @@
-// The relay between a client and Deno's TLS, on real sockets.
+/**
+ * Tests the relay between a TCP client and Deno's TLS server, using real sockets.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { listenWithKeys } from "../../../lib/api/listeners/keys_tls_listener.ts";
 import type { Connection } from "../../../lib/http/connection.ts";
@@ -16,7 +20,7 @@ async function listener(take: (connection: Connection) => void, bounds = compute
   const told: string[] = [];
   const to = { bounds, isFull: () => false, take };
   const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => told.push(kind), to);
-  await until("it listens", () => told.includes("api_listening"));
+  await until("the server is listening", () => told.includes("api_listening"));
   return {
     connect: () => Deno.connectTls({ hostname: address.host, port: address.port, caCerts }),
     async [Symbol.asyncDispose]() {
@@ -26,7 +30,12 @@ async function listener(take: (connection: Connection) => void, bounds = compute
   };
 }
 
-/** How many bytes a client gets that calls `beforeRead` before each read. The server closes behind its answer, then calls `afterClose`. */
+/**
+ * Serves a response of `bytes` bytes over TLS and returns how many of them the client received.
+ *
+ * The client awaits `beforeRead` before each read. The server closes the connection after writing the response and then
+ * calls `afterClose`.
+ */
 async function received(bytes: number, afterClose: () => void, beforeRead: () => Promise<void>): Promise<number> {
   await using server = await listener(async (connection) => {
     await connection.read(new Uint8Array(1));
@@ -47,7 +56,7 @@ async function received(bytes: number, afterClose: () => void, beforeRead: () =>
 }
 
 Deno.test(
-  "TLS with keys: a client beyond the bound of relays is closed until one leaves",
+  "TLS with API keys: clients over the relay limit are disconnected until a relay is free",
   { ignore: !hasOpenssl },
   async () => {
     const hold = (connection: Connection) =>
@@ -63,22 +72,23 @@ Deno.test(
       await first.handshake();
       await assert.rejects(shakeHands);
     }
-    await until("the relay is free", () => shakeHands().catch(() => false));
+    await until("a relay is free", () => shakeHands().catch(() => false));
   },
 );
 
 Deno.test(
-  "TLS with keys: a client that pauses for a second gets all of a large answer",
+  "TLS with API keys: a client that pauses for a second still receives all of a large response",
   { ignore: !hasOpenssl },
   async () => {
     let paused: Promise<void> | undefined;
-    // Until the close the client is slower than the server, so that all buffers are full.
+    // Until the server closes the connection, the client reads more slowly than the server writes, so all buffers fill
+    // up.
     assert.equal(await received(12e6, () => paused = pause(1_000), () => paused ?? pause(1)), 12e6);
   },
 );
 
 Deno.test(
-  "TLS with keys: an answer arrives although epochd gets no CPU for a second",
+  "TLS with API keys: the response is delivered even if epochd gets no CPU time for a second",
   { ignore: !hasOpenssl },
   async () => {
     const freeze = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);

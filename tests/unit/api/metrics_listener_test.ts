@@ -6,7 +6,7 @@ import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
 import { FakeObserved } from "./support/fake_observed.ts";
 
-Deno.test("scrapes that wait for Envoy leave connections for epochd's own metrics", async () => {
+Deno.test("scrapes that are blocked on Envoy leave connections free for epochd's own metrics", async () => {
   const observed = new FakeObserved();
   const envoy = Promise.withResolvers<EnvoyScrape>();
   let waiting = 0;
@@ -18,9 +18,9 @@ Deno.test("scrapes that wait for Envoy leave connections for epochd's own metric
   const statusOf = async (path: string) => (await fetchOnce({ port }, { path, timeoutMs: 60_000 })).status;
   const scrape = () => statusOf("/v1/services/edge/envoy/metrics");
   try {
-    await until("it listens", () => statusOf("/metrics"));
+    await until("the metrics server is listening", () => statusOf("/metrics"));
     const scrapes = Array.from({ length: 6 }, scrape);
-    await until("six scrapes wait", () => waiting === 6);
+    await until("six scrapes are pending", () => waiting === 6);
     assert.deepEqual([await scrape(), await statusOf("/metrics")], [503, 200]);
     envoy.resolve(observed.envoyScrape);
     assert.deepEqual(await Promise.all(scrapes), Array(6).fill(200));

@@ -5,7 +5,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
 for (const moment of ["before the handshake", "in the middle of the body"] as const) {
-  Deno.test(`readRemote + gives up on a node that falls silent ${moment}`, {
+  Deno.test(`a request to a remote node times out if the node stops responding ${moment}`, {
     ignore: !hasOpenssl,
   }, async () => {
     await using dir = tempDir();
@@ -18,10 +18,13 @@ for (const moment of ["before the handshake", "in the middle of the body"] as co
       : Deno.listen(at);
     const address = { host: at.hostname, port: listener.addr.port, serverName: "node.test", authority };
     const asked = getFromRemoteSupervisor(address, "/v1/status", 1_000);
-    using connection = await within<Deno.Conn>("it connects", listener.accept());
+    using connection = await within<Deno.Conn>("the client to connect", listener.accept());
     if (speaks) await connection.write(new TextEncoder().encode('HTTP/1.1 200 OK\r\n\r\n{"serv')).catch(() => {});
-    assert.match(JSON.stringify(await within("it gives up", asked)), /did not respond within/);
+    assert.match(JSON.stringify(await within("the request to time out", asked)), /did not respond within/);
     if (!speaks) return;
-    await until("it has closed", async () => await connection.read(new Uint8Array(4_096)).catch(() => null) === null);
+    await until(
+      "the client has closed the connection",
+      async () => await connection.read(new Uint8Array(4_096)).catch(() => null) === null,
+    );
   });
 }

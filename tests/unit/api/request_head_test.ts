@@ -15,14 +15,14 @@ function status(text: string): number | undefined {
   return "status" in parsed ? parsed.status : undefined;
 }
 
-Deno.test("request head ends after the first empty line", () => {
+Deno.test("the request head ends after the first empty line", () => {
   const bytes = new TextEncoder().encode("GET / HTTP/1.1\r\n\r\nrest\r\n\r\n");
   assert.equal(findEndOfHeaders(bytes), 18);
   assert.equal(findEndOfHeaders(bytes.subarray(0, 17)), -1);
   assert.equal(findEndOfHeaders(new Uint8Array(0)), -1);
 });
 
-Deno.test("request head gives method, target, headers and the length of the body", () => {
+Deno.test("the request head parser returns the method, target, headers and body length", () => {
   const head = taken("POST /v1/x?wait=live HTTP/1.1\r\nHost: epochd\r\nX-A:  b \r\nContent-Length: 12\r\n\r\n");
   assert.equal(head.method, "POST");
   assert.equal(head.target, "/v1/x?wait=live");
@@ -33,7 +33,7 @@ Deno.test("request head gives method, target, headers and the length of the body
   assert.equal(taken("POST / HTTP/1.1\r\nExpect: 100-continue\r\n\r\n").expectsContinue, true);
 });
 
-Deno.test("request head refuses what is no HTTP/1 request", () => {
+Deno.test("the request head parser rejects anything that is not a valid HTTP/1 request", () => {
   const bad = [
     "garbage\r\n\r\n",
     "\x16\x03\x01\x02\x00\r\n\r\n",
@@ -54,7 +54,7 @@ Deno.test("request head refuses what is no HTTP/1 request", () => {
   assert.equal(status("GET / HTTP/2.0\r\n\r\n"), 505);
 });
 
-Deno.test("request head refuses bodies that are too large or of unknown length", () => {
+Deno.test("the request head parser rejects bodies that are too large or of unknown length", () => {
   assert.equal(status("POST / HTTP/1.1\r\nContent-Length: 101\r\n\r\n"), 413);
   assert.equal(status("POST / HTTP/1.1\r\nContent-Length: 100\r\n\r\n"), undefined);
   assert.equal(status("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"), 411);

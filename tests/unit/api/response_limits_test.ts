@@ -1,5 +1,5 @@
 /**
- * Every HTTP client stops reading a response that does not end.
+ * Tests that every HTTP client limits the size of the response that it reads.
  *
  * @module
  */
@@ -21,7 +21,7 @@ function endless(): Response {
   return new Response(new ReadableStream({ pull: (controller) => controller.enqueue(CHUNK) }));
 }
 
-Deno.test("the FleetLock client goes by the status of a response that is too large once it is decompressed", async () => {
+Deno.test("the FleetLock client uses only the status code if the decompressed response is too large", async () => {
   let status = 200;
   const bomb = new Uint8Array(gzipSync(new Uint8Array(20_000_000)));
   const headers = { "content-encoding": "gzip" };
@@ -34,7 +34,7 @@ Deno.test("the FleetLock client goes by the status of a response that is too lar
   assert.deepEqual(await lock.requestApproval(), { kind: "closed", why });
 });
 
-Deno.test("commands stop reading an endless response or event from the API socket", async () => {
+Deno.test("the API client stops reading an endless response or event", async () => {
   await using dir = tempDir();
   await using _server = Deno.serve({ path: dir.at("api.sock"), onListen() {} }, () => endless());
   const client = createApiClient(dir.at("api.sock"));
@@ -44,7 +44,7 @@ Deno.test("commands stop reading an endless response or event from the API socke
   assert.deepEqual(await Array.fromAsync(events.value.records), []);
 });
 
-Deno.test("the operator stops reading an endless status of a pod", { ignore: !hasOpenssl }, async () => {
+Deno.test("the operator stops reading an endless status response from a pod", { ignore: !hasOpenssl }, async () => {
   await using dir = tempDir();
   const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
   const { certPath, keyPath } = makeCertificate(dir, "pod", { altNames: "DNS:pod" });
@@ -58,7 +58,7 @@ Deno.test("the operator stops reading an endless status of a pod", { ignore: !ha
 });
 
 Deno.test(
-  "the operator stops reading an endless response of the API server",
+  "the operator stops reading an endless response from the Kubernetes API server",
   { sanitizeResources: false },
   async () => {
     await using server = Deno.serve(LOCAL, () => endless());

@@ -23,7 +23,7 @@ async function open(path: string, text = ""): Promise<Deno.UnixConn> {
   return connection;
 }
 
-/** True once the server has closed it. */
+/** Resolves to true if the server closes the connection, or to false if it sends data. */
 async function isClosed(connection: Deno.Conn): Promise<boolean> {
   try {
     return await connection.read(new Uint8Array(1)) === null;
@@ -32,7 +32,7 @@ async function isClosed(connection: Deno.Conn): Promise<boolean> {
   }
 }
 
-Deno.test("server listens on a private socket of its own name behind the link", async () => {
+Deno.test("the API server listens on a private per-process socket that api.sock links to", async () => {
   await using api = await serve();
   assert.deepEqual(names(api.directory), [`api-${Deno.pid}.sock`, "api.sock"]);
   assert.equal(Deno.readLinkSync(api.path), `api-${Deno.pid}.sock`);
@@ -40,7 +40,7 @@ Deno.test("server listens on a private socket of its own name behind the link", 
   assert.deepEqual(api.told, [{ kind: "api_listening", path: api.path }]);
 });
 
-Deno.test("server removes its own socket at its end and nothing that became another's", async () => {
+Deno.test("a closing API server removes only its own socket, and the next server takes over the link", async () => {
   await using first = await serve();
   const told: SupervisorFact[] = [];
   const secondApi = await startApi({
@@ -55,14 +55,14 @@ Deno.test("server removes its own socket at its end and nothing that became anot
   assert.equal(Deno.readLinkSync(first.path), `api-${Deno.pid}.sock`);
   assert.deepEqual(told.map(({ kind }) => kind), ["api_link_held"]);
   await first.close();
-  await until("the other one has the link", () => Deno.readLinkSync(first.path) === second);
+  await until("the link points to the second server", () => Deno.readLinkSync(first.path) === second);
   assert.deepEqual(names(first.directory), [second, "api.sock"]);
   assert.equal((await request(first.path, "GET", "/healthz")).status, 200);
   await secondApi.close();
   assert.deepEqual(names(first.directory), ["api.sock"]);
 });
 
-Deno.test("server says why it can't listen, and does not throw", async () => {
+Deno.test("the API server logs why it cannot listen instead of throwing", async () => {
   await using dir = tempDir();
   await using scene = await configScene();
   dir.write("file.sock", "precious");
@@ -87,7 +87,7 @@ Deno.test("server says why it can't listen, and does not throw", async () => {
   assert.deepEqual(names(dir.path), ["file.sock", "open"]);
 });
 
-Deno.test("server cleans what a killed supervisor left, and says so", async () => {
+Deno.test("the API server removes and logs the stale socket of a killed supervisor", async () => {
   await using dir = tempDir();
   await using scene = await configScene();
   const listener = Deno.listen({ transport: "unix", path: dir.at("bound") });
@@ -109,7 +109,7 @@ Deno.test("server cleans what a killed supervisor left, and says so", async () =
   await api.close();
 });
 
-Deno.test("server answers garbage and oversized requests with a problem, and goes on", async () => {
+Deno.test("the API server rejects malformed and oversized requests and keeps serving", async () => {
   await using api = await serve({ headBytes: 1_000, bodyBytes: 10 });
   assert.equal(statusOf(await sendRaw(api.path, "garbage\r\n\r\n")), 400);
   assert.equal(statusOf(await sendRaw(api.path, "\x16\x03\x01\x02\x00\x01\x00\r\n\r\n")), 400);
@@ -124,7 +124,7 @@ Deno.test("server answers garbage and oversized requests with a problem, and goe
   assert.deepEqual(api.told.filter(({ kind }) => kind === "bug"), []);
 });
 
-Deno.test("server waits for a body that was announced, and asks for it where the client wants to be asked", async () => {
+Deno.test("the API server sends 100 Continue and waits for the body before it handles a request", async () => {
   await using api = await serve({ acceptMs: 1 });
   const connection = await open(
     api.path,
@@ -139,86 +139,93 @@ Deno.test("server waits for a body that was announced, and asks for it where the
   assert.equal(api.control.asked.length, 1);
 });
 
-Deno.test("server closes clients that never finish their request, while others are answered", async () => {
+Deno.test("the API server disconnects clients that never finish their request and keeps serving others", async () => {
   await using api = await serve({ requestMs: 100 });
   const slow = [
     await open(api.path),
     await open(api.path, "GET /heal"),
     await open(api.path, "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf"),
   ];
-  // On a busy machine 100 ms may be over before the server reads a whole request.
-  await until("another is answered", async () => (await request(api.path, "GET", "/healthz")).status === 200);
+  // Retry, because on a busy machine the 100 ms timeout may expire before the server has read a complete request.
+  await until(
+    "another client gets a response",
+    async () => (await request(api.path, "GET", "/healthz")).status === 200,
+  );
   for (const connection of slow) {
-    assert.ok(await within("the end of a slow client", isClosed(connection)));
+    assert.ok(await within("the slow client to be disconnected", isClosed(connection)));
     connection.close();
   }
 });
 
-Deno.test("server answers 503 beyond its number of connections, and serves again when they are gone", async () => {
+Deno.test("the API server returns 503 over its connection limit and recovers when connections close", async () => {
   await using api = await serve({ connections: 3 });
-  // Silent ones would give way after a moment.
+  // Use event streams, because the server would soon evict idle connections to make room.
   const streams = [];
   for (let i = 0; i < 3; i++) streams.push(await open(api.path, "GET /v1/events HTTP/1.1\r\n\r\n"));
-  await until("they have their places", () => api.control.observers === 3);
-  // One too many has half a second to ask, which may be over on a busy machine: it gets no answer then.
-  const answer = await until("one too many is answered", async () => {
+  await until("all three streams are subscribed", () => api.control.observers === 3);
+  // Retry: a client over the limit has 500 ms to send its request, and on a busy machine it may miss that and get no
+  // response.
+  const answer = await until("the client over the limit gets a response", async () => {
     const answer = await request(api.path, "GET", "/healthz");
     return answer.status > 0 && answer;
   });
   assert.equal(answer.status, 503);
   assert.match(answer.body, /too many connections/);
   for (const connection of streams) connection.close();
-  await until("it serves again", async () => (await request(api.path, "GET", "/healthz")).status === 200);
+  await until(
+    "the server accepts requests again",
+    async () => (await request(api.path, "GET", "/healthz")).status === 200,
+  );
 });
 
-Deno.test("server closes at once what goes beyond twice its number of connections", async () => {
+Deno.test("the API server immediately closes connections beyond twice its connection limit", async () => {
   await using api = await serve({ connections: 2 });
   const idle = [await open(api.path), await open(api.path), await open(api.path), await open(api.path)];
   const over = await open(api.path);
-  assert.ok(await within("the end of one too many", isClosed(over)));
+  assert.ok(await within("the excess connection to be closed", isClosed(over)));
   for (const connection of [...idle, over]) connection.close();
 });
 
-Deno.test("server serves one request a connection and ignores what a client pipelines", async () => {
+Deno.test("the API server handles one request per connection and ignores pipelined requests", async () => {
   await using api = await serve();
   const answer = await sendRaw(api.path, "GET /healthz HTTP/1.1\r\n\r\n".repeat(3));
   assert.equal(answer.split("HTTP/1.1 200").length - 1, 1);
   assert.match(answer, /connection: close/);
 });
 
-Deno.test("server ends a client that pushes without end while it waits", async () => {
+Deno.test("the API server disconnects a waiting client that keeps sending data", async () => {
   await using api = await serve({ bodyBytes: 1_000 });
   const connection = await open(api.path, "POST /v1/services/edge/restart?wait=live HTTP/1.1\r\n\r\n");
-  await until("it waits", () => api.control.observers === 1);
+  await until("the request is waiting for its outcome", () => api.control.observers === 1);
   const push = async () => {
     for (;;) await connection.write(new Uint8Array(4_096));
   };
-  await within("the end of the pushing", assert.rejects(push()));
+  await within("the client's writes to fail", assert.rejects(push()));
   connection.close();
-  await until("nothing waits any more", () => api.control.observers === 0);
+  await until("the request has unsubscribed", () => api.control.observers === 0);
 });
 
-Deno.test("server ends waits, streams and idle clients when it closes", async () => {
+Deno.test("closing the API server ends pending requests, event streams and idle connections", async () => {
   await using api = await serve();
   const idle = await open(api.path);
   const stream = await open(api.path, "GET /v1/events HTTP/1.1\r\n\r\n");
   const wait = request(api.path, "POST", "/v1/services/edge/restart?wait=live");
-  await until("both are subscribed", () => api.control.observers === 2);
-  await within("the close", api.close());
-  assert.equal((await within("the answer to the wait", wait)).status, 503);
+  await until("both clients are subscribed", () => api.control.observers === 2);
+  await within("the server to close", api.close());
+  assert.equal((await within("the response to the pending request", wait)).status, 503);
   assert.match(await within("the end of the stream", new Response(stream.readable).text()), /: epochd events/);
   assert.ok(await isClosed(idle));
   idle.close();
   assert.equal(api.control.observers, 0);
 });
 
-Deno.test("server gives up a client that does not read its answer, and has its place for another", async () => {
+Deno.test("the API server drops a client that does not read its response and accepts another", async () => {
   await using api = await serve({ connections: 1, writeMs: 100 });
   const stuck = await open(api.path, "GET /v1/events HTTP/1.1\r\n\r\n");
-  await until("it is subscribed", () => api.control.observers === 1);
+  await until("the client is subscribed", () => api.control.observers === 1);
   const problem = "x".repeat(4_000_000);
   api.control.happen({ kind: "marker_failed", problem });
-  await until("its place is free", async () => (await request(api.path, "GET", "/healthz")).status === 200);
-  await until("it is not subscribed any more", () => api.control.observers === 0);
+  await until("another client is served", async () => (await request(api.path, "GET", "/healthz")).status === 200);
+  await until("the stalled client is unsubscribed", () => api.control.observers === 0);
   stuck.close();
 });

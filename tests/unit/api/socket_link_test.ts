@@ -5,10 +5,10 @@ import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
-/** Some looks at the link. */
+/** Long enough for each fake supervisor to poll the api.sock symlink several times. */
 const SOME_LOOKS_MS = 200;
 
-/** A supervisor, as far as the link sees it: a socket on which a process accepts. */
+/** Starts a fake supervisor that accepts connections on `api-<pid>.sock` and competes for the api.sock symlink. */
 function supervisor(dir: TempDir, pid: number, turn?: Promise<void>) {
   const place = parseSocketLocation(dir.at("api.sock"));
   const socket = dir.at(`api-${pid}.sock`);
@@ -28,7 +28,7 @@ function supervisor(dir: TempDir, pid: number, turn?: Promise<void>) {
     told,
     asked,
     begin: () => link.begin(),
-    /** As a kill: the socket stays, and no process accepts on it. */
+    /** Simulates a killed supervisor: it stops accepting connections and leaves the symlink in place. */
     end() {
       if (isOver) return;
       isOver = true;
@@ -53,7 +53,7 @@ function held(dir: TempDir, by: number, socket: number): SupervisorFact {
 
 const leadsTo = (dir: TempDir) => Deno.readLinkSync(dir.at("api.sock"));
 
-Deno.test("link stays with the living holder and goes over once that accepts no more", async () => {
+Deno.test("the api.sock link stays with its holder until the holder stops accepting connections", async () => {
   await using dir = tempDir();
   using first = supervisor(dir, 1);
   using second = supervisor(dir, 2);
@@ -63,13 +63,13 @@ Deno.test("link stays with the living holder and goes over once that accepts no 
   await pause(SOME_LOOKS_MS);
   assert.equal(leadsTo(dir), "api-1.sock");
   assert.deepEqual([first.told, second.told], [[listening], [held(dir, 1, 2)]]);
-  assert.equal(second.asked.times, 0, "a supervisor without the link is not asked");
+  assert.equal(second.asked.times, 0, "a supervisor that does not hold the link must not be probed");
   first.end();
-  await until("the second has it", () => leadsTo(dir) === "api-2.sock");
+  await until("the link points to the second supervisor", () => leadsTo(dir) === "api-2.sock");
   assert.deepEqual(second.told, [held(dir, 1, 2), listening]);
 });
 
-Deno.test("link that leads nowhere, in a circle or to a file, or that is removed, is taken", async () => {
+Deno.test("the api.sock link is replaced if it dangles, loops, points to a file or is removed", async () => {
   await using dir = tempDir();
   dir.write("file", "");
   using one = supervisor(dir, 1);
@@ -79,11 +79,11 @@ Deno.test("link that leads nowhere, in a circle or to a file, or that is removed
   for (const target of ["api.sock", "file", "file/api.sock", dir.at("gone.sock"), undefined]) {
     Deno.removeSync(dir.at("api.sock"));
     if (target !== undefined) Deno.symlinkSync(target, dir.at("api.sock"));
-    await until(`it is back from ${target}`, () => leadsTo(dir) === "api-1.sock");
+    await until(`the link is restored after pointing to ${target}`, () => leadsTo(dir) === "api-1.sock");
   }
 });
 
-Deno.test("link is taken from a living holder when the turn comes, not before; who lost it does not fight, and has it back", async () => {
+Deno.test("a supervisor that takes over claims the api.sock link, and the previous holder reclaims it only after that supervisor exits", async () => {
   await using dir = tempDir();
   const [firstTurn, secondTurn] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   using first = supervisor(dir, 1, firstTurn.promise);
@@ -95,27 +95,27 @@ Deno.test("link is taken from a living holder when the turn comes, not before; w
   await pause(SOME_LOOKS_MS);
   assert.equal(leadsTo(dir), "api-1.sock");
   secondTurn.resolve();
-  await until("the second has it", () => leadsTo(dir) === "api-2.sock");
+  await until("the link points to the second supervisor", () => leadsTo(dir) === "api-2.sock");
   await pause(SOME_LOOKS_MS);
   assert.equal(leadsTo(dir), "api-2.sock");
   assert.deepEqual(first.told.at(-1), held(dir, 2, 1));
   second.end();
-  await until("the first has it back", () => leadsTo(dir) === "api-1.sock");
+  await until("the link points to the first supervisor again", () => leadsTo(dir) === "api-1.sock");
 });
 
-Deno.test("link that became a file is left alone, which is told once", async () => {
+Deno.test("a regular file that replaced the api.sock link is left alone and logged once", async () => {
   await using dir = tempDir();
   using one = supervisor(dir, 1);
   await one.begin();
   Deno.removeSync(dir.at("api.sock"));
   dir.write("api.sock", "precious");
-  await until("it is told", () => one.told.some(({ kind }) => kind === "api_failed"));
+  await until("the failure is logged", () => one.told.some(({ kind }) => kind === "api_failed"));
   await pause(SOME_LOOKS_MS);
   assert.equal(one.told.length, 2);
   assert.equal(Deno.readTextFileSync(dir.at("api.sock")), "precious");
 });
 
-Deno.test("a closed one leaves the link as it is", async () => {
+Deno.test("a stopped supervisor does not recreate the api.sock link", async () => {
   await using dir = tempDir();
   using first = supervisor(dir, 1);
   await first.begin();
@@ -125,7 +125,7 @@ Deno.test("a closed one leaves the link as it is", async () => {
   assert.throws(() => leadsTo(dir), Deno.errors.NotFound);
 });
 
-Deno.test("the name of a socket says whose it is", () => {
+Deno.test("the owner's pid is parsed from the name of an API socket", () => {
   const place = parseSocketLocation("/run/api.sock");
   assert.equal(parseSocketPid(place, "/run/api-42.sock"), 42);
   assert.equal(parseSocketPid(place, "/run/api-42-3.sock"), 42);

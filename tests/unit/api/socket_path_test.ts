@@ -7,7 +7,7 @@ function mode(path: string): number {
   return Deno.lstatSync(path).mode! & 0o7777;
 }
 
-/** What a supervisor leaves that was killed: a socket on which no process listens. */
+/** Creates a socket file that no process listens on, as a killed supervisor would leave it, and returns its path. */
 function deadSocket(dir: TempDir, name: string, ageMs: number): string {
   const listener = Deno.listen({ transport: "unix", path: dir.at("bound") });
   Deno.renameSync(dir.at("bound"), dir.at(name));
@@ -21,7 +21,7 @@ function names(dir: TempDir): readonly string[] {
   return [...Deno.readDirSync(dir.path)].map(({ name }) => name).sort();
 }
 
-Deno.test("socket path gives the directory, and names of the process beside the link", () => {
+Deno.test("per-process API sockets are named after the pid and placed next to the link", () => {
   const place = parseSocketLocation("/run/epochd/api.sock");
   assert.deepEqual(place, { directory: "/run/epochd", link: "/run/epochd/api.sock", stem: "api" });
   assert.equal(supervisorSocketPath(place, 4711, 0), "/run/epochd/api-4711.sock");
@@ -30,7 +30,7 @@ Deno.test("socket path gives the directory, and names of the process beside the 
   assert.equal(parseSocketLocation("/api.sock").directory, "/");
 });
 
-Deno.test("socket path that leaves no room for the name of the process is refused, with how much is missing", () => {
+Deno.test("a socket path that is too long for the pid suffix is rejected with the excess length", () => {
   const room = 107 - "/api-4194304-9.sock".length;
   assert.equal(checkSocketPath(`/${"d".repeat(room - 1)}/api.sock`), undefined);
   assert.match(checkSocketPath(`/${"d".repeat(room)}/api.sock`) ?? "", /too long for a unix socket by 1 byte/);
@@ -38,13 +38,13 @@ Deno.test("socket path that leaves no room for the name of the process is refuse
   assert.match(checkSocketPath("/run/epochd/") ?? "", /directory/);
 });
 
-Deno.test("socket directory is created for this user alone", async () => {
+Deno.test("the socket directory is created with mode 0700", async () => {
   await using dir = tempDir();
   assert.equal(prepareDirectory(parseSocketLocation(dir.at("a", "b", "api.sock"))), undefined);
   assert.equal(mode(dir.at("a", "b")), 0o700);
 });
 
-Deno.test("socket directory that others may write to is refused and left as it is", async () => {
+Deno.test("a socket directory that others can write to is rejected and not modified", async () => {
   await using dir = tempDir();
   for (const wrong of [0o770, 0o707, 0o1777]) {
     Deno.chmodSync(dir.path, wrong);
@@ -57,10 +57,10 @@ Deno.test("socket directory that others may write to is refused and left as it i
   assert.equal(prepareDirectory(parseSocketLocation(dir.at("api.sock"))), undefined);
 });
 
-Deno.test("socket directory of another user is refused", async () => {
+Deno.test("a socket directory that belongs to another user is rejected", async () => {
   await using dir = tempDir();
   let directory = "/usr";
-  // Root owns /usr; a test that runs as root gives a directory away instead.
+  // /usr belongs to root. When the test itself runs as root, it chowns a temporary directory to another user instead.
   if (Deno.uid() === 0) {
     directory = dir.path;
     Deno.chownSync(directory, 65_534, 65_534);
@@ -69,7 +69,7 @@ Deno.test("socket directory of another user is refused", async () => {
   assert.match(problem, /belongs to uid \d+ and epochd runs as \d+/);
 });
 
-Deno.test("socket directory that others could replace is refused", async () => {
+Deno.test("a socket directory whose parent others can write to is rejected", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("open/own"), { recursive: true, mode: 0o700 });
   Deno.chmodSync(dir.at("open"), 0o777);
@@ -77,13 +77,13 @@ Deno.test("socket directory that others could replace is refused", async () => {
   assert.match(problem, /\/open has mode 0777, others may write to it/);
 });
 
-Deno.test("socket directory that is a file is refused", async () => {
+Deno.test("a socket directory that is a regular file is rejected", async () => {
   await using dir = tempDir();
   dir.write("file", "");
   assert.match(prepareDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /can't be used/);
 });
 
-Deno.test("socket link is made, and moved onto another socket", async () => {
+Deno.test("the socket link is created and can be repointed to another socket", async () => {
   await using dir = tempDir();
   const place = parseSocketLocation(dir.at("api.sock"));
   assert.equal(moveLink(place, dir.at("api-1.sock")), undefined);
@@ -93,14 +93,14 @@ Deno.test("socket link is made, and moved onto another socket", async () => {
   assert.deepEqual(names(dir), ["api.sock"]);
 });
 
-Deno.test("socket link never replaces what is no link", async () => {
+Deno.test("the socket link never replaces a regular file", async () => {
   await using dir = tempDir();
   const place = parseSocketLocation(dir.write("api.sock", "precious"));
   assert.match(moveLink(place, dir.at("api-1.sock")) ?? "", /exists and is no link of epochd/);
   assert.equal(Deno.readTextFileSync(place.link), "precious");
 });
 
-Deno.test("stale sockets of ended supervisors are removed, and nothing else", async () => {
+Deno.test("only the stale sockets of exited supervisors are removed", async () => {
   await using dir = tempDir();
   const place = parseSocketLocation(dir.at("api.sock"));
   deadSocket(dir, "api-1.sock", 60_000);
@@ -119,7 +119,7 @@ Deno.test("stale sockets of ended supervisors are removed, and nothing else", as
   }
 });
 
-Deno.test("socketProblem says why no socket can be had, and leaves nothing where one can", async () => {
+Deno.test("the socket check explains why a path is unusable and leaves no files behind", async () => {
   await using dir = tempDir();
   assert.equal(socketProblem(dir.at("run", "api.sock")), undefined);
   assert.deepEqual([...Deno.readDirSync(dir.at("run"))], []);

@@ -1,4 +1,10 @@
-// Clients that reset, stay or don't read. The sockets are made by hand: a write that outlives its close needs Deno 2.6.10.
+/**
+ * Tests the limits on TCP clients that reset, linger or do not read.
+ *
+ * The sockets are fakes, because a real write stays pending after close only on Deno 2.6.10.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { acceptAll } from "../../../lib/api/listeners/accept_loop.ts";
 import { listenOnTcp } from "../../../lib/api/listeners/tcp_listener.ts";
@@ -15,7 +21,7 @@ function socket(hostname: string, written: Promise<number>, close = () => {}): D
   return made as unknown as Deno.TcpConn;
 }
 
-Deno.test("accept loop: it does not pause for clients that have reset, but for a lack of descriptors", async () => {
+Deno.test("the accept loop backs off when it runs out of file descriptors, but not after a client reset", async () => {
   let calls = 0;
   const accept = () =>
     Promise.reject(++calls <= 50 ? new Deno.errors.NotConnected() : new Error("Too many open files"));
@@ -26,7 +32,7 @@ Deno.test("accept loop: it does not pause for clients that have reset, but for a
   assert.equal(calls, 51);
 });
 
-Deno.test("TCP connections: of a hundred clients that stay after their answer only the last 16 linger", async () => {
+Deno.test("at most 16 TCP connections linger after their response", async () => {
   const connections = new TcpConnections(computePortLimits(64));
   const closed: number[] = [];
   for (let at = 0; at < 100; at++) {
@@ -35,10 +41,10 @@ Deno.test("TCP connections: of a hundred clients that stay after their answer on
     connection.close();
   }
   assert.deepEqual(closed, [...Array(84).keys()]);
-  await until("all are closed", () => closed.length === 100);
+  await until("all connections are closed", () => closed.length === 100);
 });
 
-Deno.test("TCP connections: writes that outlive their close keep their address out, then all, until they end", async () => {
+Deno.test("writes that are still pending after close block new connections, first from their address and then from all", async () => {
   const connections = new TcpConnections(computePortLimits(64));
   const written = Promise.withResolvers<number>();
   const stick = (address: string) => {
@@ -53,10 +59,10 @@ Deno.test("TCP connections: writes that outlive their close keep their address o
   ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"].forEach(stick);
   assert.ok(!connections.hasRoomFor("10.0.0.5"));
   written.resolve(1);
-  await until("there is room", () => connections.hasRoomFor("10.0.0.1"));
+  await until("the address is accepted again", () => connections.hasRoomFor("10.0.0.1"));
 });
 
-Deno.test("TCP listener: it closes a client for whose address there is no room", async () => {
+Deno.test("the TCP listener closes a connection whose address is over its limit", async () => {
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const listening = listenOnTcp(address, () => {}, {
     bounds: { ...computePortLimits(64), stuckOfAddress: 0 },
@@ -71,7 +77,7 @@ Deno.test("TCP listener: it closes a client for whose address there is no room",
   }
 });
 
-Deno.test("descriptors: full listeners leave 128 under each limit from 180 on, and 960 allow all connections", () => {
+Deno.test("the connection limits leave 128 file descriptors free for every RLIMIT_NOFILE from 180 up", () => {
   for (let limit = 180; limit <= 1_024; limit++) {
     const connections = fitConnectionLimit(64, `Max open files ${limit} 4096 files`);
     const { relays, lingering, stuck } = computePortLimits(connections);

@@ -1,4 +1,9 @@
-// The TCP listener on real sockets, with real certificates. TLS needs a runtime that enforces client certificates.
+/**
+ * Tests the API's TCP listener with real sockets and certificates. The TLS tests need a Deno version that enforces
+ * client certificates.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import net from "node:net";
 import tls from "node:tls";
@@ -27,7 +32,10 @@ interface Call {
   readonly tls?: { readonly ca: string; readonly client?: Certificate };
 }
 
-/** Status and body, or undefined where the connection ended without an answer. */
+/**
+ * Sends one request over TCP or TLS. Resolves to the status and body, or to undefined if the connection closed without
+ * a response.
+ */
 function ask({ port, target = "/v1/status", method = "GET", hostHeader = "localhost", key, tls: secure }: Call) {
   return new Promise<{ readonly status: number; readonly body: string } | undefined>((resolve) => {
     const host = "127.0.0.1";
@@ -68,9 +76,12 @@ async function serveTcp(flags: FlagValues, limits = {}): Promise<Serving & { rea
   const api = await serve({ acceptMs: 5, ...limits }, new FakeControl(), {
     flags: { "api-listen": `127.0.0.1:${port}`, ...flags },
   });
-  await until("it listens", () => api.told.some((fact) => fact.kind === "api_listening" && fact.path.includes(":")));
+  await until(
+    "the TCP listener is up",
+    () => api.told.some((fact) => fact.kind === "api_listening" && fact.path.includes(":")),
+  );
   if (flags["api-keys-file"] !== undefined) {
-    await until("it knows its keys", () => api.told.some(({ kind }) => kind === "api_credentials_read"));
+    await until("the API keys are loaded", () => api.told.some(({ kind }) => kind === "api_credentials_read"));
   }
   return Object.assign(api, { port });
 }
@@ -79,7 +90,7 @@ function keysFile(dir: TempDir, ...entries: string[]): string {
   return dir.write("keys", `# keys\n${entries.join("\n")}\n`);
 }
 
-Deno.test("over TCP a key says who asks: its role is what it may do, and an unknown client may do nothing", async () => {
+Deno.test("over TCP, the role of the API key limits what a client may do, and unknown clients get 401", async () => {
   await using dir = tempDir();
   const [read, operate, admin] = (["read", "operate", "admin"] as const).map((role) => createKey(role, role, ""));
   const path = keysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatEntry(entry)));
@@ -102,10 +113,10 @@ Deno.test("over TCP a key says who asks: its role is what it may do, and an unkn
   assert.ok(denials.some(({ who, status }) => who === "a client without credentials from 127.0.0.1" && status === 401));
   assert.ok(denials.some(({ who }) => who === "an unknown key from 127.0.0.1"));
   assert.ok(denials.some(({ who, status }) => who === "key read from 127.0.0.1" && status === 403));
-  assert.ok(!JSON.stringify(api.told).includes(admin!.key.slice(-20)), "no key may be in the log");
+  assert.ok(!JSON.stringify(api.told).includes(admin!.key.slice(-20)), "the log must not contain a key");
 });
 
-Deno.test("keys are read again when their file changes; a broken edit changes nothing, a removed file revokes all keys", async () => {
+Deno.test("API keys are reloaded on change: an invalid file is ignored and a deleted file revokes all keys", async () => {
   await using dir = tempDir();
   const [one, two] = [createKey("one", "read", ""), createKey("two", "read", "")];
   const path = keysFile(dir, formatEntry(one.entry));
@@ -114,46 +125,49 @@ Deno.test("keys are read again when their file changes; a broken edit changes no
     async () => [await statusOf({ port: api.port, key: one.key }), await statusOf({ port: api.port, key: two.key })];
   assert.deepEqual(await both(), [200, 401]);
   keysFile(dir, "nonsense");
-  await until("it is told", () => api.told.some(({ kind }) => kind === "api_credentials_failed"));
+  await until("the invalid keys file is logged", () => api.told.some(({ kind }) => kind === "api_credentials_failed"));
   assert.deepEqual(await both(), [200, 401]);
   keysFile(dir, formatEntry(two.entry));
-  await until("the other is known", async () => (await both())[1] === 200);
+  await until("the second key is accepted", async () => (await both())[1] === 200);
   assert.deepEqual(await both(), [401, 200]);
   Deno.removeSync(path);
-  await until("no key is known", async () => (await both())[1] === 401);
+  await until("the second key is revoked", async () => (await both())[1] === 401);
 });
 
-testTls("with an authority, only clients with its certificates get in, and their names have roles", async () => {
-  await using dir = tempDir();
-  const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
-  const ops = makeCertificate(dir, "ops", { subject: "/O=ops/CN=alice" });
-  const ci = makeCertificate(dir, "ci", { altNames: "URI:spiffe://x/ci" });
-  const stranger = makeCertificate(dir, "stranger");
-  makeAuthority(dir, "rogue");
-  const forged = makeCertificate(dir, "forged", { subject: "/O=ops/CN=alice", issuer: "rogue" });
-  await using api = await serveTcp({
-    "api-tls-cert": server.certPath,
-    "api-tls-key": server.keyPath,
-    "api-client-ca": ca.certPath,
-    "api-client-role": ["admin:CN=alice,O=ops", "operate:URI:spiffe://x/ci"],
-  });
-  const by = (client?: Certificate, more: Partial<Call> = {}) =>
-    statusOf({ port: api.port, tls: { ca: ca.certPath, ...(client === undefined ? {} : { client }) }, ...more });
-  assert.equal(await by(ops), 200);
-  assert.equal(await by(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
-  assert.equal(await by(ci), 200);
-  assert.equal(await by(ci, { method: "POST", target: "/v1/config/rollback" }), 403);
-  assert.equal(await by(stranger), 401);
-  assert.equal(await by(undefined), undefined, "a client without a certificate must not get an answer");
-  assert.equal(await by(forged), undefined, "a certificate of another authority must not get an answer");
-  assert.equal(await statusOf({ port: api.port }), undefined, "and nothing is served in the clear");
-  const audit = api.told.flatMap((fact) => fact.kind === "api_audit" ? [fact.who] : []);
-  assert.ok(audit.includes("certificate O=ops,CN=alice from 127.0.0.1"), audit.join());
-  assert.ok(audit.includes("certificate CN=stranger without a role from 127.0.0.1"), audit.join());
-});
+testTls(
+  "with a client CA, only certificates that it signed are accepted, and their names determine the role",
+  async () => {
+    await using dir = tempDir();
+    const ca = makeAuthority(dir);
+    const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
+    const ops = makeCertificate(dir, "ops", { subject: "/O=ops/CN=alice" });
+    const ci = makeCertificate(dir, "ci", { altNames: "URI:spiffe://x/ci" });
+    const stranger = makeCertificate(dir, "stranger");
+    makeAuthority(dir, "rogue");
+    const forged = makeCertificate(dir, "forged", { subject: "/O=ops/CN=alice", issuer: "rogue" });
+    await using api = await serveTcp({
+      "api-tls-cert": server.certPath,
+      "api-tls-key": server.keyPath,
+      "api-client-ca": ca.certPath,
+      "api-client-role": ["admin:CN=alice,O=ops", "operate:URI:spiffe://x/ci"],
+    });
+    const by = (client?: Certificate, more: Partial<Call> = {}) =>
+      statusOf({ port: api.port, tls: { ca: ca.certPath, ...(client === undefined ? {} : { client }) }, ...more });
+    assert.equal(await by(ops), 200);
+    assert.equal(await by(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
+    assert.equal(await by(ci), 200);
+    assert.equal(await by(ci, { method: "POST", target: "/v1/config/rollback" }), 403);
+    assert.equal(await by(stranger), 401);
+    assert.equal(await by(undefined), undefined, "a client without a certificate must not get a response");
+    assert.equal(await by(forged), undefined, "a certificate from another CA must not get a response");
+    assert.equal(await statusOf({ port: api.port }), undefined, "a plaintext request must not get a response");
+    const audit = api.told.flatMap((fact) => fact.kind === "api_audit" ? [fact.who] : []);
+    assert.ok(audit.includes("certificate O=ops,CN=alice from 127.0.0.1"), audit.join());
+    assert.ok(audit.includes("certificate CN=stranger without a role from 127.0.0.1"), audit.join());
+  },
+);
 
-testTls("certificates are taken up when they change, and one that does not fit its key is not", async () => {
+testTls("a changed server certificate is loaded only once it matches the private key", async () => {
   await using dir = tempDir();
   const ca = makeAuthority(dir);
   const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
@@ -168,14 +182,20 @@ testTls("certificates are taken up when they change, and one that does not fit i
   const next = makeAuthority(dir, "next");
   const other = makeCertificate(dir, "other", { altNames: "DNS:localhost", issuer: "next" });
   Deno.copyFileSync(other.certPath, server.certPath);
-  await until("it is told", () => api.told.some((fact) => fact.kind === "api_credentials_failed"));
+  await until(
+    "the mismatched certificate is logged",
+    () => api.told.some((fact) => fact.kind === "api_credentials_failed"),
+  );
   assert.equal(await statusOf(call), 200);
   Deno.copyFileSync(other.keyPath, server.keyPath);
-  await until("it is taken", async () => await statusOf({ ...call, tls: { ca: next.certPath } }) === 200);
+  await until(
+    "the new certificate is served",
+    async () => await statusOf({ ...call, tls: { ca: next.certPath } }) === 200,
+  );
   assert.equal(await statusOf(call), undefined);
 });
 
-Deno.test("a port that another one holds is waited for, and the socket serves meanwhile", async () => {
+Deno.test("api.listen retries a port that is in use while the unix socket keeps serving", async () => {
   await using dir = tempDir();
   const { key, entry } = createKey("a", "read", "");
   const path = keysFile(dir, formatEntry(entry));
@@ -184,47 +204,50 @@ Deno.test("a port that another one holds is waited for, and the socket serves me
   await using api = await serve({}, new FakeControl(), {
     flags: { "api-listen": `127.0.0.1:${port}`, "api-keys-file": path },
   });
-  await until("it is told", () => api.told.some(({ kind }) => kind === "api_waits"));
+  await until("the busy port is logged", () => api.told.some(({ kind }) => kind === "api_waits"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("it has the port", async () => await statusOf({ port, key }) === 200);
-  assert.equal(api.told.filter(({ kind }) => kind === "api_waits").length, 1, "told once, however often it is tried");
-});
-
-testTls("garbage, half handshakes and clients that say nothing are ended, and do not reach the socket", async () => {
-  await using dir = tempDir();
-  const ca = makeAuthority(dir);
-  const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
-  const { key, entry } = createKey("a", "read", "");
-  await using api = await serveTcp({
-    "api-tls-cert": server.certPath,
-    "api-tls-key": server.keyPath,
-    "api-keys-file": keysFile(dir, formatEntry(entry)),
-  }, { connections: 8, requestMs: 300 });
-  const silent = await Promise.all(Array.from({ length: 100 }, async (_, i) => {
-    const connection = await Deno.connect({ hostname: "127.0.0.1", port: api.port }).catch(() => undefined);
-    if (i % 3 === 0) await connection?.write(new TextEncoder().encode("\x16\x03\x01\x02")).catch(() => {});
-    if (i % 3 === 1) await connection?.write(crypto.getRandomValues(new Uint8Array(500))).catch(() => {});
-    return connection;
-  }));
-  // On a busy machine 300 ms may be over before the server reads a whole request.
-  await until("the socket answers", async () => (await onSocket(api.path, "GET", "/healthz")).status === 200);
-  const ended = silent.map(async (connection) => {
-    if (connection === undefined) return;
-    const buffer = new Uint8Array(100);
-    for (let count: number | null = 0; count !== null;) count = await connection.read(buffer).catch(() => null);
-    connection.close();
-  });
-  await Promise.all(ended);
-  await until(
-    "others get in again",
-    async () => await statusOf({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
-  );
-  assert.deepEqual(api.told.filter(({ kind }) => kind === "bug"), []);
+  await until("the API listens on the port", async () => await statusOf({ port, key }) === 200);
+  assert.equal(api.told.filter(({ kind }) => kind === "api_waits").length, 1, "the busy port must be logged only once");
 });
 
 testTls(
-  "TCP: only an admin can push an executable, over TLS and plain; the body of any other client is not read",
+  "garbage, incomplete handshakes and idle TLS clients are disconnected without blocking the unix socket",
+  async () => {
+    await using dir = tempDir();
+    const ca = makeAuthority(dir);
+    const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
+    const { key, entry } = createKey("a", "read", "");
+    await using api = await serveTcp({
+      "api-tls-cert": server.certPath,
+      "api-tls-key": server.keyPath,
+      "api-keys-file": keysFile(dir, formatEntry(entry)),
+    }, { connections: 8, requestMs: 300 });
+    const silent = await Promise.all(Array.from({ length: 100 }, async (_, i) => {
+      const connection = await Deno.connect({ hostname: "127.0.0.1", port: api.port }).catch(() => undefined);
+      if (i % 3 === 0) await connection?.write(new TextEncoder().encode("\x16\x03\x01\x02")).catch(() => {});
+      if (i % 3 === 1) await connection?.write(crypto.getRandomValues(new Uint8Array(500))).catch(() => {});
+      return connection;
+    }));
+    // Retry, because on a busy machine the 300 ms timeout may expire before the server has read a complete request.
+    await until("the unix socket responds", async () => (await onSocket(api.path, "GET", "/healthz")).status === 200);
+    const ended = silent.map(async (connection) => {
+      if (connection === undefined) return;
+      const buffer = new Uint8Array(100);
+      for (let count: number | null = 0; count !== null;) count = await connection.read(buffer).catch(() => null);
+      connection.close();
+    });
+    await Promise.all(ended);
+    await until(
+      "a valid TLS client is served again",
+      async () => await statusOf({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
+    );
+    assert.deepEqual(api.told.filter(({ kind }) => kind === "bug"), []);
+  },
+);
+
+testTls(
+  "over TCP, only an admin can push a binary, and the body of any other client is not read",
   async () => {
     await using dir = tempDir();
     const [operator, admin] = [createKey("operator", "operate", ""), createKey("boss", "admin", "")];
@@ -246,7 +269,7 @@ testTls(
       assert.equal((await put(operator.key, content))[0], 403);
       assert.deepEqual(api.binaries.pushed, []);
       assert.equal((await put(admin.key, content))[0], 202);
-      // Without a length: in chunks.
+      // A stream has no known length, so fetch uses chunked encoding.
       const stream = new Blob([content]).stream();
       assert.equal((await put(admin.key, stream))[0], 202);
       for (const { bytes } of api.binaries.pushed) assert.deepEqual(bytes, content);
@@ -256,10 +279,10 @@ testTls(
   },
 );
 
-Deno.test("metrics.listen answers /metrics in the clear to every client, and nothing else", async () => {
+Deno.test("metrics.listen serves only metrics, in plaintext and without authentication", async () => {
   const [port] = freePorts(1) as [number];
   await using api = await serve({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
-  await until("it listens", () => api.told.some(({ kind }) => kind === "metrics_listening"));
+  await until("the metrics listener is up", () => api.told.some(({ kind }) => kind === "metrics_listening"));
   assert.deepEqual(await ask({ port, target: "/metrics?x=1" }), { status: 200, body: "epochd_ready 1\n" });
   assert.deepEqual(await ask({ port, target: "/metrics", method: "HEAD" }), { status: 200, body: "" });
   for (const target of ["/", "/v1/status", "/metrics/", "/healthz", "/v1/config"]) {
@@ -270,18 +293,18 @@ Deno.test("metrics.listen answers /metrics in the clear to every client, and not
   }
   assert.equal(await statusOf({ port, method: "POST", target: "/v1/services/edge/restart" }), 404);
   const rebound = { port, target: "/metrics", hostHeader: `evil.example:${port}` };
-  assert.equal(await statusOf(rebound), 403, "a page whose name resolves to this machine");
+  assert.equal(await statusOf(rebound), 403, "a DNS rebinding request must be rejected");
   assert.deepEqual(api.control.asked, []);
   await api.close();
-  assert.equal(await statusOf({ port, target: "/metrics" }), undefined, "closed with the API");
+  assert.equal(await statusOf({ port, target: "/metrics" }), undefined, "the metrics listener must close with the API");
 });
 
-Deno.test("metrics.listen waits for a port that another one holds, and the socket serves meanwhile", async () => {
+Deno.test("metrics.listen retries a port that is in use while the unix socket keeps serving", async () => {
   const [port] = freePorts(1) as [number];
   const holder = Deno.listen({ hostname: "127.0.0.1", port });
   await using api = await serve({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
-  await until("it is told", () => api.told.some(({ kind }) => kind === "metrics_waits"));
+  await until("the busy port is logged", () => api.told.some(({ kind }) => kind === "metrics_waits"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("it has the port", async () => await statusOf({ port, target: "/metrics" }) === 200);
+  await until("the metrics listener has the port", async () => await statusOf({ port, target: "/metrics" }) === 200);
 });

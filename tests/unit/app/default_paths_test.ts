@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { findDefaultPaths } from "../../../lib/app/drop_in/default_paths.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-Deno.test("the drop-in uses a new directory if another user controls epochd-UID, and names that cause", async () => {
+Deno.test("drop-in mode warns and uses a new temporary directory if others can write to epochd-UID", async () => {
   await using dir = tempDir();
   const taken = dir.at(`epochd-${Deno.uid()}`);
   Deno.mkdirSync(taken);
@@ -14,7 +14,7 @@ Deno.test("the drop-in uses a new directory if another user controls epochd-UID,
   assert.deepEqual([...Deno.readDirSync(taken)], []);
 });
 
-Deno.test("without a usable default, the drop-in reports the problem of each place", async () => {
+Deno.test("drop-in mode reports the problem with each default state directory if none is usable", async () => {
   await using dir = tempDir();
   const paths = await findDefaultPaths("0", { runDir: dir.write("run", ""), tempDir: dir.write("tmp", "") });
   assert.equal(paths.stateDir, dir.at("run/state"));

@@ -10,7 +10,7 @@ function flagsOf(...args: string[]): Readonly<Record<string, unknown>> {
     : assert.fail(JSON.stringify(translated));
 }
 
-Deno.test("Envoy's flags become epochd's, the others go through as they are", () => {
+Deno.test("drop-in mode translates the Envoy flags that epochd manages and passes the rest through", () => {
   const args = [
     ...["-c", "envoy.yaml", "--base-id", "7", "--concurrency", "0", "--cpuset-threads", "--restart-epoch", "0"],
     ...[
@@ -38,7 +38,7 @@ Deno.test("Envoy's flags become epochd's, the others go through as they are", ()
   });
 });
 
-Deno.test("a time follows the other where one is given, and a drain never outlasts its predecessor", () => {
+Deno.test("drop-in mode derives drain time and parent shutdown time from each other and keeps the drain shorter", () => {
   const cases: readonly (readonly [given: string, drain: string | undefined, parent: string | undefined])[] = [
     ["", undefined, undefined],
     ["--drain-time-s 600", "10m", "15m"],
@@ -54,10 +54,10 @@ Deno.test("a time follows the other where one is given, and a drain never outlas
   }
 });
 
-Deno.test("what can't be is refused by the name that was given", () => {
+Deno.test("drop-in mode rejects unsupported arguments using Envoy's flag names", () => {
   const problem = (...args: string[]) => {
     const translated = translateEnvoyArgs(args);
-    return translated.kind === "refused" ? formatProblem(translated.problem) : assert.fail("it was taken");
+    return translated.kind === "refused" ? formatProblem(translated.problem) : assert.fail("the arguments were accepted");
   };
   assert.match(problem("--restart-epoch", "1"), /^--restart-epoch 1: expected 0/);
   assert.match(problem("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
@@ -65,7 +65,7 @@ Deno.test("what can't be is refused by the name that was given", () => {
   assert.match(problem("-l", "info", "--log-level", "info"), /^--log-level: expected it once/);
 });
 
-Deno.test("an admin is added where there is none, and a port where any will do", () => {
+Deno.test("drop-in mode adds an admin address if the bootstrap has none, and picks a free port for port 0", () => {
   const file = (text: string) => ({ file: { path: "envoy.yaml", text } });
   const at = (port: number) => `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
   assert.equal(addAdminAddress(file(at(9901)), "/admin.sock"), undefined);

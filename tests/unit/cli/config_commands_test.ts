@@ -27,7 +27,7 @@ async function serveBoth(): Promise<Serving> {
   return await serve({}, control);
 }
 
-Deno.test("config get shows all, a section, or a value, as YAML or JSON; a typo gets a hint", async () => {
+Deno.test("config get prints the configuration, a section or a value, and suggests a fix for a typo", async () => {
   await using api = await serve();
   const ask = asker(api);
   const all = await ask("config", "get");
@@ -41,7 +41,7 @@ Deno.test("config get shows all, a section, or a value, as YAML or JSON; a typo 
   assert.match(typo.stderr, /did you mean services\.edge\.drain_time\?/);
 });
 
-Deno.test("config set changes fields of several kinds, and FIELD= gives one its default", async () => {
+Deno.test("config set changes fields of several types, and FIELD= resets one to its default", async () => {
   await using api = await serveBoth();
   const ask = asker(api);
   const set = await ask(
@@ -63,7 +63,7 @@ Deno.test("config set changes fields of several kinds, and FIELD= gives one its 
   assert.match(kept.stdout, /^applied \(dynamic\), not saved to epochd\.yaml/);
 });
 
-Deno.test("config set refused exits 1 and says why, for programs too; misuse exits 2", async () => {
+Deno.test("config set exits 1 with the reason when it is refused, and 2 on a usage error", async () => {
   await using api = await serve();
   const ask = asker(api);
   const fixed = await ask("config", "set", "services.edge.base_id=9", "--json");
@@ -76,7 +76,7 @@ Deno.test("config set refused exits 1 and says why, for programs too; misuse exi
   assert.equal((await ask("config", "set", "log.level=debug", "--wait=soon")).code, 2);
 });
 
-Deno.test("--dry-run says what would happen, with the connections affected", async () => {
+Deno.test("config set --dry-run prints the planned change and the number of affected connections", async () => {
   await using api = await serve();
   const { code, stdout } = await asker(api)("config", "set", "services.edge.drain_time=20s", "--dry-run");
   assert.equal(code, 0);
@@ -85,7 +85,7 @@ Deno.test("--dry-run says what would happen, with the connections affected", asy
   assert.deepEqual(api.control.asked, []);
 });
 
-Deno.test("config diff exits 1 where the file, or another one, says something else", async () => {
+Deno.test("config diff exits 1 if the file differs from the running configuration", async () => {
   await using api = await serve();
   const ask = asker(api);
   assert.deepEqual(await ask("config", "diff"), { code: 0, stdout: "no differences\n", stderr: "" });
@@ -103,7 +103,7 @@ Deno.test("config diff exits 1 where the file, or another one, says something el
   assert.deepEqual(api.scene.runningServices.done.filter((text) => !text.startsWith("preflight")), []);
 });
 
-Deno.test("config diff without an epochd.yaml says that there is none", async () => {
+Deno.test("config diff reports an error if the supervisor runs without an epochd.yaml", async () => {
   await using api = await serve({}, new FakeControl(), { file: false });
   const { code, stdout, stderr } = await asker(api)("config", "diff");
   assert.deepEqual([code, stdout], [2, ""]);
@@ -136,7 +136,7 @@ Deno.test("config schema and config validate work without a supervisor", async (
   });
 });
 
-Deno.test("reload restarts every service; rollback lists, and goes back", async () => {
+Deno.test("reload restarts every service, and rollback lists and restores earlier configurations", async () => {
   await using api = await serveBoth();
   const ask = asker(api);
   const reloaded = await ask("reload", "--wait=live");
@@ -155,7 +155,7 @@ Deno.test("reload restarts every service; rollback lists, and goes back", async 
   assert.equal(JSON.parse((await ask("rollback", "--list", "--json")).stdout).configurations.length, 2);
   const back = await ask("rollback", "1");
   assert.match(back.stdout, /log\.level: debug -> info \(dynamic\)/);
-  // 1 and 3 have the same digest.
+  // Configurations 1 and 3 have the same digest, but only 3 may be marked as running.
   const stars = (await ask("rollback", "--list")).stdout.split("\n").filter((line) => line.includes("*"));
   assert.equal(stars.length, 1);
   assert.match(stars[0]!, /^3 \* /);
@@ -164,7 +164,7 @@ Deno.test("reload restarts every service; rollback lists, and goes back", async 
   assert.match(unknown.stderr, /no configuration 77 is kept, expected one of: 3, 2, 1/);
 });
 
-Deno.test("key create shows a key once and keeps its hash; list and revoke know it by its id", async () => {
+Deno.test("key create prints the key once and stores its hash, and key list and key revoke use its id", async () => {
   await using dir = tempDir();
   const file = dir.at("keys");
   const made = await epochd("key", "create", "ci", "--role", "operate", "--file", file, "--note", "edge team");
@@ -190,7 +190,7 @@ Deno.test("key create shows a key once and keeps its hash; list and revoke know 
   assert.equal((await epochd("key", "revoke", "ci", "--file", file)).code, 1);
 });
 
-Deno.test("key create without a file prints the line for one; a wrong role or id exits 2", async () => {
+Deno.test("key create without --file prints the entry for a keys file, and exits 2 for an invalid role or id", async () => {
   const made = JSON.parse((await epochd("key", "create", "ci", "--role", "read", "--json")).stdout);
   const parsed = parseKeys(made.entry);
   assert.ok(parsed.kind === "parsed" && parsed.entries[0]?.id === "ci");
@@ -203,7 +203,7 @@ Deno.test("key create without a file prints the line for one; a wrong role or id
   }
 });
 
-Deno.test("commands that ask a supervisor exit 1 without one, and every help has examples", async () => {
+Deno.test("commands that need a supervisor exit 1 if none is running, and their help has examples", async () => {
   const nowhere = ["--api-socket", "/nowhere/api.sock"];
   for (const args of [["reload"], ["rollback"], ["config", "get"], ["config", "set", "a.b=c"], ["config", "diff"]]) {
     const { code, stderr } = await epochd(...args, ...nowhere);
@@ -220,7 +220,7 @@ Deno.test("commands that ask a supervisor exit 1 without one, and every help has
   assert.match((await epochd("relaod")).stderr, /Did you mean reload\?/);
 });
 
-Deno.test("--reason goes with every change: into the audit log, the ledger, the history, and what was refused", async () => {
+Deno.test("--reason is recorded in the audit log, the handoff history, the configuration history and refusals", async () => {
   await using api = await serveBoth();
   const ask = asker(api);
   const why = "ticket 7, it's \u00fcrgent";
@@ -232,7 +232,10 @@ Deno.test("--reason goes with every change: into the audit log, the ledger, the 
   }
   const audited = api.told.flatMap((fact) => fact.kind === "api_audit" ? [fact] : []);
   assert.deepEqual(audited.map(({ reason }) => reason), [why, "no", "why 0", "why 1", "why 2"]);
-  assert.ok(audited.every(({ action }) => !action.includes("reason")), "it has a field of its own");
+  assert.ok(
+    audited.every(({ action }) => !action.includes("reason")),
+    "the reason must be a separate field, not part of the action",
+  );
   assert.deepEqual([...api.observed.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
   const { stdout } = await ask("history", "--kind", "configuration");
   assert.ok(stdout.includes(`watchdog 3s to 5s (reason: ${why})`), stdout);

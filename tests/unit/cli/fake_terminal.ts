@@ -1,7 +1,6 @@
-// Owns: a terminal that remembers. Must not: write anywhere.
-
 import type { Terminal } from "../../../lib/cli/output/terminal.ts";
 
+/** A terminal that captures stdout and stderr in strings. */
 export class FakeTerminal implements Terminal {
   stdout = "";
   stderr = "";

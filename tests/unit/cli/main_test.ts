@@ -11,13 +11,13 @@ async function epochd(...args: readonly string[]) {
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
-Deno.test("epochd --version names itself and what it runs on", async () => {
+Deno.test("epochd --version prints the epochd and Deno versions", async () => {
   const { code, stdout, stderr } = await epochd("--version");
   assert.deepEqual([code, stderr], [0, ""]);
   assert.equal(stdout, `epochd ${version} (deno ${Deno.version.deno})\n`);
 });
 
-Deno.test("epochd version --json tells version, commit, Deno and processor", async () => {
+Deno.test("epochd version --json prints the version, commit, Deno version and CPU architecture", async () => {
   const { code, stdout } = await epochd("version", "--json");
   const told = {
     version,
@@ -72,13 +72,13 @@ Deno.test("epochd run --help-all shows every flag of the schema with its default
   }
 });
 
-Deno.test("epochd run --help-all says how a rule and a budget are written", async () => {
+Deno.test("epochd run --help-all shows the syntax of --rollback and --crash-budget", async () => {
   const text = (await epochd("run", "--help-all")).stdout.replaceAll(/\s+/g, " ");
   assert.match(text, /--rollback <RULE> [^(]*: `off`, or `on-crash-within DURATION` \(default off\)/);
   assert.match(text, /--crash-budget <BUDGET> [^:]*: `N in DURATION` \(default 5 in 10m\)/);
 });
 
-Deno.test("epochd misused exits 2 with a hint, and prints nothing for programs", async () => {
+Deno.test("a usage error exits 2 with a hint on stderr and nothing on stdout", async () => {
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [[], /^Usage: epochd/],
     [["rnu"], /unknown command 'rnu'[^]*Did you mean run\?/],
@@ -101,7 +101,7 @@ Deno.test("epochd misused exits 2 with a hint, and prints nothing for programs",
   }
 });
 
-Deno.test("epochd run names flag, value and remedy, one line a problem, and exits 2", async () => {
+Deno.test("epochd run exits 2 and prints one line per invalid flag, with its value and what is expected", async () => {
   await using dir = tempDir();
   const bootstrap = dir.write("envoy.yaml", "{}");
   const { code, stdout, stderr } = await epochd(
@@ -114,7 +114,7 @@ Deno.test("epochd run names flag, value and remedy, one line a problem, and exit
   ]);
 });
 
-Deno.test("epochd run takes values that begin with dashes, and refuses what is epochd's own", async () => {
+Deno.test("--envoy-arg accepts values that start with dashes and rejects the flags that epochd manages", async () => {
   await using dir = tempDir();
   const bootstrap = dir.write("envoy.yaml", "{}");
   const given = ["run", "--envoy-config", bootstrap, "--envoy-path", bootstrap];
@@ -128,14 +128,14 @@ Deno.test("epochd run takes values that begin with dashes, and refuses what is e
   assert.match(fine.stderr, /is not executable/);
 });
 
-Deno.test("epochd run reads switches in both directions", async () => {
+Deno.test("epochd run accepts both the --flag and --no-flag forms of boolean flags", async () => {
   const given = ["run", "--envoy-config", "/none", "--no-watch-config", "--watch-binary"];
   const { code, stderr } = await epochd(...given);
   assert.equal(code, 2);
   assert.doesNotMatch(stderr, /watch/);
 });
 
-Deno.test("epochd asks the socket of the flag, then of EPOCHD_API_SOCKET", async () => {
+Deno.test("--api-socket takes precedence over EPOCHD_API_SOCKET", async () => {
   await using dir = tempDir();
   Deno.env.set("EPOCHD_API_SOCKET", dir.at("environment.sock"));
   try {
@@ -148,7 +148,7 @@ Deno.test("epochd asks the socket of the flag, then of EPOCHD_API_SOCKET", async
   }
 });
 
-Deno.test("every command that changes what runs takes --reason", async () => {
+Deno.test("every command that changes the running state accepts --reason", async () => {
   for (const command of [["restart"], ["reload"], ["rollback"], ["push"], ["upgrade"], ["config", "set"]]) {
     assert.match((await epochd(...command, "--help")).stdout, /--reason <TEXT>/, command.join(" "));
   }

@@ -6,7 +6,7 @@ import { serve, type Serving } from "../api/support/serving.ts";
 import { within } from "../../support/until.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
-/** A supervisor on which every request brings these facts. */
+/** Starts an API server whose fake supervisor emits the given facts for every restart request. */
 async function supervisor(facts: (request: string) => readonly Fact[]): Promise<Serving> {
   const control = new FakeControl();
   control.onTrigger = ({ request }) => {
@@ -22,11 +22,11 @@ const whole = (request: string) => {
 
 async function restart(api: Serving, options: Partial<RestartOptions> = {}, terminal = new FakeTerminal()) {
   const asked = { socket: api.path, force: false, drained: false, dryRun: false, json: false, ...options };
-  const code = await within("the end of the command", restartCommand(asked, terminal));
+  const code = await within("the restart command to finish", restartCommand(asked, terminal));
   return { code, terminal };
 }
 
-Deno.test("restart asks and returns, with the name of the request", async () => {
+Deno.test("restart without --wait prints the request id and returns", async () => {
   await using api = await supervisor(whole);
   const { code, terminal } = await restart(api);
   assert.deepEqual([code, terminal.stderr], [0, ""]);
@@ -36,7 +36,7 @@ Deno.test("restart asks and returns, with the name of the request", async () => 
   assert.equal(api.control.asked[1]?.force, true);
 });
 
-Deno.test("restart that has to wait says for what, and about how long", async () => {
+Deno.test("a queued restart prints what it waits for and the estimated delay", async () => {
   await using api = await supervisor((request) => [handoffFacts(request).accepted]);
   const waiting = { sources: ["api"], forMs: 0, reason: "predecessor_drains", startsInMs: 9_600, epoch: 3 } as const;
   api.control.services = { edge: { ...servingStatus, waiting } };
@@ -48,7 +48,7 @@ Deno.test("restart that has to wait says for what, and about how long", async ()
   assert.deepEqual(JSON.parse((await restart(api, { json: true })).terminal.stdout).waiting, waiting);
 });
 
-Deno.test("restart --wait shows each step as a plain line and ends when the predecessor has ended", async () => {
+Deno.test("restart --wait prints one line per step and returns when the predecessor has exited", async () => {
   await using api = await supervisor(whole);
   const { code, terminal } = await restart(api, { wait: "drained" });
   assert.deepEqual([code, terminal.stderr], [0, ""]);
@@ -64,14 +64,14 @@ Deno.test("restart --wait shows each step as a plain line and ends when the pred
   ]);
 });
 
-Deno.test("restart --wait=live ends at LIVE", async () => {
+Deno.test("restart --wait=live returns when the new epoch is LIVE", async () => {
   await using api = await supervisor((request) => whole(request).slice(0, 5));
   const { code, terminal } = await restart(api, { wait: "live" });
   assert.equal(code, 0);
   assert.match(terminal.stdout, /\ndone: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
 });
 
-Deno.test("restart --drained says first whom it cuts; --dry-run does nothing more, and is refused without --drained", async () => {
+Deno.test("restart --drained first prints how many connections it will close, and --dry-run stops there", async () => {
   await using api = await supervisor((request) => {
     const { accepted, began } = handoffFacts(request);
     const of = { handoff: 1, from: 0, to: 0, requests: [request] };
@@ -99,7 +99,7 @@ Deno.test("restart --drained says first whom it cuts; --dry-run does nothing mor
   assert.match(misuse.terminal.stderr, /--dry-run requires --drained/);
 });
 
-Deno.test("restart --wait --json prints the outcome alone", async () => {
+Deno.test("restart --wait --json prints only the outcome", async () => {
   await using api = await supervisor(whole);
   const { terminal } = await restart(api, { wait: "drained", json: true });
   assert.deepEqual(JSON.parse(terminal.stdout), {
@@ -113,7 +113,7 @@ Deno.test("restart --wait --json prints the outcome alone", async () => {
   });
 });
 
-Deno.test("restart that is refused exits 1 with name and detail, with and without --wait", async () => {
+Deno.test("a refused restart exits 1 with the refusal's name and detail, with or without --wait", async () => {
   const refused = (request: string) => {
     const { accepted, began, failed } = handoffFacts(request);
     return [accepted, began, failed];
@@ -133,7 +133,7 @@ Deno.test("restart that is refused exits 1 with name and detail, with and withou
   }
 });
 
-Deno.test("restart chooses the only service, and wants a name where there are several or none is known", async () => {
+Deno.test("restart requires --service if several services run, and rejects an unknown name", async () => {
   await using api = await supervisor(whole);
   api.control.services = { edge: servingStatus, core: servingStatus };
   const unnamed = await restart(api);
@@ -148,7 +148,7 @@ Deno.test("restart chooses the only service, and wants a name where there are se
   assert.match(unknown.terminal.stderr, /no service none, expected one of: edge, core/);
 });
 
-Deno.test("restart --all asks every service and waits for all of them; the exit code is the worst one's", async () => {
+Deno.test("restart --all restarts every service and exits with the worst result", async () => {
   const control = new FakeControl();
   control.services = { edge: servingStatus, core: servingStatus };
   control.onTrigger = ({ service, request }) => {
@@ -168,7 +168,7 @@ Deno.test("restart --all asks every service and waits for all of them; the exit 
   assert.equal(terminal.stderr, "core: refused (bootstrap_invalid): envoy.yaml: no such field\n");
 });
 
-Deno.test("restart --wait shows none of the steps of another handoff that runs before", async () => {
+Deno.test("restart --wait does not print the steps of an earlier handoff", async () => {
   const control = new FakeControl();
   control.onTrigger = ({ request }) => {
     const own = handoffFacts(request);
@@ -187,7 +187,7 @@ Deno.test("restart --wait shows none of the steps of another handoff that runs b
   assert.match(terminal.stdout, /trigger waits: a handoff is under way/);
 });
 
-Deno.test("restart --wait exits 1 when the supervisor ends in between", async () => {
+Deno.test("restart --wait exits 1 if the supervisor exits before the outcome", async () => {
   await using api = await serve();
   api.control.onTrigger = ({ request }) => {
     api.control.happen(handoffFacts(request).accepted);
@@ -198,7 +198,7 @@ Deno.test("restart --wait exits 1 when the supervisor ends in between", async ()
   assert.match(terminal.stderr, /exited before request r1 completed/);
 });
 
-Deno.test("restart --wait on a terminal counts what goes on in a line of its own and clears it", async () => {
+Deno.test("restart --wait on a terminal shows a progress line and clears it afterwards", async () => {
   await using api = await supervisor(whole);
   const { terminal } = await restart(api, { wait: "drained" }, new FakeTerminal(true, false));
   for (const going of ["waiting", "preflight", "start", "initialising", "draining"]) {

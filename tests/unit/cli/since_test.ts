@@ -7,7 +7,7 @@ import { FakeControl, handoffFacts } from "../api/support/fake_control.ts";
 import { serve } from "../api/support/serving.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
-Deno.test("--since takes a duration or a time with its zone, and nothing that means another moment elsewhere", () => {
+Deno.test("--since accepts a duration, a date or a time with a zone, and rejects a time without a zone", () => {
   const nowMs = Date.parse("2026-05-01T10:00:00Z");
   assert.equal(parseSince("2h30m", nowMs), Date.parse("2026-05-01T07:30:00Z"));
   assert.equal(parseSince("2026-05-01T08:00:00+02:00", nowMs), Date.parse("2026-05-01T06:00:00Z"));
@@ -17,7 +17,7 @@ Deno.test("--since takes a duration or a time with its zone, and nothing that me
   }
 });
 
-Deno.test("events --since leaves out what is older, and says what is no longer held", async () => {
+Deno.test("events --since omits older events and warns if the buffer no longer reaches back that far", async () => {
   const control = new FakeControl(3);
   await using api = await serve({}, control);
   const { accepted, began, live, done } = handoffFacts("r1");
@@ -39,7 +39,7 @@ Deno.test("events --since leaves out what is older, and says what is no longer h
   ]);
 });
 
-Deno.test("history --since leaves out what began before", async () => {
+Deno.test("history --since omits handoffs that began earlier", async () => {
   await using dir = tempDir();
   const entry = (handoff: number, beganAt: string) =>
     JSON.stringify({ service: "edge", handoff, from: 0, to: 1, source: "api", beganAt, outcome: "done" });

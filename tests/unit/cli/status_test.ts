@@ -60,7 +60,7 @@ const status: SupervisorStatus = {
   services: { edge: service },
 };
 
-Deno.test("status text shows phase, readiness, aligned epochs, what waits, what was refused and the watches", () => {
+Deno.test("the status text shows phase, readiness, the epoch table, queued triggers, refusals and file watches", () => {
   assert.equal(
     formatStatus(status, 91_000, createPainter(false)),
     `epochd 0.1.0, pid 4711, up 1m30s
@@ -78,7 +78,7 @@ edge: serving (draining), ready, 1 handoff
   );
 });
 
-Deno.test("status text counts what was refused before a fork apart from handoffs", () => {
+Deno.test("the status text counts refusals separately from handoffs", () => {
   const text = formatStatus(
     { ...status, services: { edge: { ...service, refusals: 2 } } },
     91_000,
@@ -87,7 +87,7 @@ Deno.test("status text counts what was refused before a fork apart from handoffs
   assert.match(text, /\nedge: serving \(draining\), ready, 1 handoff, 2 refused\n/);
 });
 
-Deno.test("a waiting trigger + each reason has its words, with the time where there is one", () => {
+Deno.test("the status text explains each reason why a trigger is queued, with the delay if known", () => {
   const text = (waiting: Partial<WaitingStatus>) => formatQueueStatus({ sources: ["api"], forMs: 5, ...waiting });
   assert.deepEqual([
     text({ reason: "jitter", startsInMs: 40_700 }),
@@ -108,7 +108,7 @@ Deno.test("a waiting trigger + each reason has its words, with the time where th
   ]);
 });
 
-Deno.test("status text leaves out what was refused before an epoch that was asked for was LIVE: that is history", () => {
+Deno.test("the status text omits refusals that a later successful handoff has superseded", () => {
   const textWith = (more: { readonly stands?: false }) => {
     const refused = service.refused.map((one) => ({ ...one, ...more }));
     return formatStatus({ ...status, services: { edge: { ...service, refused } } }, 91_000, createPainter(false));
@@ -117,7 +117,7 @@ Deno.test("status text leaves out what was refused before an epoch that was aske
   assert.doesNotMatch(textWith({ stands: false }), /refused/);
 });
 
-Deno.test("status text is coloured only when asked, and says not ready and stopping", () => {
+Deno.test("the status text shows `not ready` and `stopping`, in colour only if colour is enabled", () => {
   const unready = { ...status, stopping: true, services: { edge: { ...service, ready: false } } };
   const plain = formatStatus(unready, 91_000, createPainter(false));
   assert.ok(!plain.includes("\x1b"));
@@ -126,7 +126,7 @@ Deno.test("status text is coloured only when asked, and says not ready and stopp
   assert.ok(formatStatus(unready, 91_000, createPainter(true)).includes("\x1b[31mnot ready\x1b[0m"));
 });
 
-Deno.test("status command prints for people, and with --json the whole status", async () => {
+Deno.test("status prints text by default and the full status with --json", async () => {
   const control = new FakeControl();
   control.services = { edge: service };
   await using api = await serve({}, control);
@@ -139,7 +139,7 @@ Deno.test("status command prints for people, and with --json the whole status", 
   assert.deepEqual(JSON.parse(programs.stdout), { ...control.status(), config });
 });
 
-Deno.test("status command without a supervisor exits 1, says the path and what to do", async () => {
+Deno.test("status exits 1 with the socket path and a hint if no supervisor is running", async () => {
   const terminal = new FakeTerminal();
   assert.equal(await statusCommand({ socket: "/nowhere/api.sock", json: true }, terminal), 1);
   assert.equal(
@@ -160,7 +160,7 @@ async function check(services: Readonly<Record<string, ServiceStatus>>, json = f
   return [code, terminal.stdout];
 }
 
-Deno.test("status --check answers as a monitoring plugin: ready, something to look at, not ready", async () => {
+Deno.test("status --check reports OK, WARNING or CRITICAL with the exit codes of a monitoring plugin", async () => {
   const { note: _note, ...plain } = service;
   const ready: ServiceStatus = { ...plain, refused: [] };
   assert.deepEqual(await check({ edge: ready, core: ready }), [0, "OK: edge, core ready\n"]);
@@ -187,13 +187,13 @@ Deno.test("status --check answers as a monitoring plugin: ready, something to lo
   assert.equal(answer.status.services.edge?.ready, true);
 });
 
-Deno.test("status --check without a supervisor is critical, and says so on stdout", async () => {
+Deno.test("status --check prints CRITICAL on stdout if no supervisor is running", async () => {
   const terminal = new FakeTerminal();
   assert.equal(await statusCommand({ socket: "/nowhere/api.sock", json: false, check: true }, terminal), 2);
   assert.equal(terminal.stdout, "CRITICAL: no supervisor: /nowhere/api.sock does not exist\n");
 });
 
-Deno.test("status says when a verdict is due, what it was, and what became of what served before", () => {
+Deno.test("status shows when a verdict is due, its result and the progress of a rollback", () => {
   const said = (verdict: NonNullable<ServiceStatus["verdict"]>) => {
     const status = {
       version: "1",

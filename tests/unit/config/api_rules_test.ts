@@ -10,7 +10,7 @@ function problems(api: Record<string, unknown>, runtime = "2.9.8"): readonly str
 
 const tls = { tls_cert: "/c", tls_key: "/k" };
 
-Deno.test("api.listen is taken on loopback with keys, and anywhere with TLS and keys or certificates", () => {
+Deno.test("api.listen is accepted on loopback with keys, and on any address with TLS and keys or client certificates", () => {
   for (
     const api of [
       {},
@@ -23,7 +23,7 @@ Deno.test("api.listen is taken on loopback with keys, and anywhere with TLS and 
   ) assert.deepEqual(problems(api), [], JSON.stringify(api));
 });
 
-Deno.test("api.listen is refused in the clear from elsewhere, without authentication, and half described", () => {
+Deno.test("api.listen is rejected if it is remote plaintext, unauthenticated or incompletely configured", () => {
   const cases: readonly (readonly [Record<string, unknown>, RegExp])[] = [
     [
       { listen: "0.0.0.0:9002", keys_file: "/keys" },
@@ -47,7 +47,7 @@ Deno.test("api.listen is refused in the clear from elsewhere, without authentica
   }
 });
 
-Deno.test("api.client_ca is refused on a runtime that lets in clients without a certificate; TLS with keys is not", () => {
+Deno.test("api.client_ca is rejected on Deno versions that do not enforce client certificates", () => {
   const keys = { listen: "0.0.0.0:9002", keys_file: "/k", ...tls };
   for (const old of ["2.6.10", "2.7.13", "1.46.0", "unknown"]) {
     const expected =

@@ -5,7 +5,7 @@ const rules = ["read:DNS:metrics.example", "operate:URI:spiffe://x/ci", "admin:C
   parseClientRole(text) ?? assert.fail(text)
 );
 
-Deno.test("parseClientRole takes a role and a name, and nothing else", () => {
+Deno.test("a client role rule must consist of a role and a certificate name", () => {
   assert.deepEqual(parseClientRole("admin:CN=alice, O=ops")?.match, { subject: ["CN=alice", "O=ops"] });
   assert.deepEqual(parseClientRole("read:URI:spiffe://a/b:1")?.match, { alternative: "URI:spiffe://a/b:1" });
   for (const text of ["", "admin", "admin:", "root:CN=a", "read:DNS:", "read:alice", "read:CN=", "read:IP:10.0.0.1"]) {
@@ -13,7 +13,7 @@ Deno.test("parseClientRole takes a role and a name, and nothing else", () => {
   }
 });
 
-Deno.test("roleOf gives the highest role that all of a rule fits, and none to others", () => {
+Deno.test("a certificate gets the highest role whose rule it matches completely", () => {
   const of = (subject: string[], alternatives: string[] = []) => findCertificateRole({ subject, alternatives }, rules);
   assert.equal(of(["CN=alice", "O=ops"]), "admin");
   assert.equal(of(["CN=alice"]), undefined);
@@ -22,7 +22,7 @@ Deno.test("roleOf gives the highest role that all of a rule fits, and none to ot
   assert.equal(of(["CN=URI:spiffe://x/ci"], ["DNS:URI:spiffe://x/ci", "URI:spiffe://x/ci/more"]), undefined);
 });
 
-Deno.test("mayDo lets each role do what those before it may", () => {
+Deno.test("each role includes the permissions of the lower roles", () => {
   assert.deepEqual(
     (["read", "operate", "admin"] as const).map((role) =>
       (["read", "operate", "admin"] as const).map((needed) => hasRole(role, needed))

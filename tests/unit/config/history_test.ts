@@ -6,7 +6,7 @@ function entry(digest: string, more: Partial<Omit<HistoryEntry, "id">> = {}): Om
   return { digest, wallMs: 1, who: "unix socket", source: "patch", why: "log.level", document: { log: {} }, ...more };
 }
 
-Deno.test("history keeps the last 20, newest first, over supervisors", async () => {
+Deno.test("the configuration history keeps the last 20 entries, newest first, across supervisor restarts", async () => {
   await using dir = tempDir();
   const first = new ConfigHistory(dir.path);
   for (let i = 1; i <= 23; i++) assert.equal(await first.add(entry(`d${i}`)), undefined);
@@ -20,7 +20,7 @@ Deno.test("history keeps the last 20, newest first, over supervisors", async () 
   assert.deepEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name), ["config-history.json"]);
 });
 
-Deno.test("history has no second entry for a supervisor that starts with what ran last", async () => {
+Deno.test("the configuration history adds no entry when a supervisor starts with an unchanged configuration", async () => {
   await using dir = tempDir();
   const history = new ConfigHistory(dir.path);
   await history.add(entry("a", { source: "start" }));
@@ -29,7 +29,7 @@ Deno.test("history has no second entry for a supervisor that starts with what ra
   assert.deepEqual((await history.entries()).map(({ digest }) => digest), ["b", "a"]);
 });
 
-Deno.test("history begins anew where its file is broken, and says where it can't write", async () => {
+Deno.test("the configuration history starts empty if its file is corrupt, and reports write errors", async () => {
   await using dir = tempDir();
   dir.write("config-history.json", '[{"id": 1, "dig');
   const history = new ConfigHistory(dir.path);

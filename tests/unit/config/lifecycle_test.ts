@@ -18,14 +18,14 @@ function config(
 
 const edge: SerializedFields = { base_id: 1, drain_time: "30s", watchdog: "3s", envoy_args: ["-l", "info"] };
 
-Deno.test("diffConfigs finds nothing between equal configurations, lists among them", () => {
+Deno.test("equal configurations have an empty diff, including equal lists", () => {
   const diff = diffConfigs(config({ edge }), config({ edge: { ...edge, envoy_args: ["-l", "info"] } }));
   assert.deepEqual(diff, { changes: [], added: [], removed: [] });
   assert.ok(isUnchanged(diff));
   assert.equal(classifyChange(diff), "unchanged");
 });
 
-Deno.test("diffConfigs names each field with both values and its lifecycle", () => {
+Deno.test("a configuration diff lists each changed field with both values and its lifecycle", () => {
   const { drain_time: _, ...shorter } = edge;
   const asked = config({ edge: { ...shorter, watchdog: "5s", ready_marker: "/m" } }, { level: "debug" });
   assert.deepEqual(diffConfigs(config({ edge }), asked).changes, [
@@ -36,7 +36,7 @@ Deno.test("diffConfigs names each field with both values and its lifecycle", () 
   ]);
 });
 
-Deno.test("verdictOf is the heaviest of its parts, actionOf each service's own", () => {
+Deno.test("a diff is classified by its most disruptive change, and each service gets its own action", () => {
   const [core, other] = [{ ...edge, base_id: 2 }, { ...edge, base_id: 3 }];
   const running = config({ edge, core, other });
   const asked = config({ edge: { ...edge, drain_time: "20s" }, core: { ...core, watchdog: "9s" }, new: edge });
@@ -52,12 +52,12 @@ Deno.test("verdictOf is the heaviest of its parts, actionOf each service's own",
   assert.equal(classifyChange(diffConfigs(config({ edge }), config({ edge, core }))), "dynamic");
 });
 
-Deno.test("diffConfigs takes a service for what it is, even one that is named as a member of every object", () => {
+Deno.test("a configuration diff handles a service named `constructor`", () => {
   const diff = diffConfigs(config({ edge }), config({ edge, constructor: edge } as Record<string, SerializedFields>));
   assert.deepEqual(diff.added, ["constructor"]);
 });
 
-Deno.test("fields have a lifecycle each, and the design's are what it says", () => {
+Deno.test("configuration fields have the expected lifecycles", () => {
   const of = new Map(configFieldRows().map(({ field, lifecycle }) => [field, lifecycle]));
   const expected = {
     "services.NAME.base_id": "static",

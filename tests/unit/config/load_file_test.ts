@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { tempDir } from "../../support/tempdir.ts";
 import { envoyIn, loaded, problems } from "./loading.ts";
 
-Deno.test("load names file, field, value and what was meant for every wrong field at once", async () => {
+Deno.test("loading epochd.yaml reports every invalid field with the file, the value and a suggestion", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const file = dir.write(
@@ -25,7 +25,7 @@ logs: {}
   ]);
 });
 
-Deno.test("load refuses YAML that can't be parsed in one line, however much is wrong with it", async () => {
+Deno.test("unparsable YAML is reported in one line, however many errors it has", async () => {
   await using dir = tempDir();
   const torn = dir.write("torn.yaml", "services: {\n  a: [\n  b: ]\n&\n");
   const [first, ...more] = await problems({ config: torn });
@@ -35,7 +35,7 @@ Deno.test("load refuses YAML that can't be parsed in one line, however much is w
   assert.match((await problems({ config: deep })).join(), /deep\.yaml: is nested too deep/);
 });
 
-Deno.test("load refuses flags of a service where the file has several", async () => {
+Deno.test("per-service flags are rejected if epochd.yaml has several services", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const service = (baseId: number) => `{envoy_config: ${bootstrap}, envoy_path: ${executable}, base_id: ${baseId}}`;
@@ -48,7 +48,7 @@ Deno.test("load refuses flags of a service where the file has several", async ()
   assert.notEqual(config.services.a?.stateDir, config.services.b?.stateDir);
 });
 
-Deno.test("load refuses two services on one base id, marker or state directory, and odd names", async () => {
+Deno.test("services are rejected if they share a base id, ready marker or state directory, or have an invalid name", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const same = `{envoy_config: ${bootstrap}, envoy_path: ${executable}, ready_marker: /r, state_dir: /s}`;
@@ -63,7 +63,7 @@ Deno.test("load refuses two services on one base id, marker or state directory, 
   assert.ok(found.some((line) => line.startsWith(`${file}: services.B c: expected a name`)), found.join("\n"));
 });
 
-Deno.test("load refuses two services on one state or slots directory, however it is written", async () => {
+Deno.test("services that share a state or binary directory are rejected even if the paths are spelled differently", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const service = (id: number, more: string) =>
@@ -80,7 +80,7 @@ Deno.test("load refuses two services on one state or slots directory, however it
   }
 });
 
-Deno.test("load refuses a file that is absent, a directory, no YAML, no mapping, or empty of services", async () => {
+Deno.test("epochd.yaml is rejected if it is missing, a directory, not YAML, not a mapping or has no services", async () => {
   await using dir = tempDir();
   assert.deepEqual(await problems({ config: dir.at("none.yaml") }), [
     `--config ${dir.at("none.yaml")}: does not exist`,
@@ -112,7 +112,7 @@ Deno.test("load refuses a file that is absent, a directory, no YAML, no mapping,
   ]);
 });
 
-Deno.test("load refuses a YAML of aliases that grows without bound", async () => {
+Deno.test("a YAML alias bomb is rejected", async () => {
   await using dir = tempDir();
   const names = Array.from("abcdefghij");
   const lines = names.map((name, at) =>

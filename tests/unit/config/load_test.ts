@@ -5,7 +5,7 @@ import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { envoyIn, flagsIn, loaded, problems } from "./loading.ts";
 
-Deno.test("load takes one service from flags alone, without reading a file", async () => {
+Deno.test("flags alone configure one service without an epochd.yaml", async () => {
   await using dir = tempDir();
   const config = await loaded(flagsIn(dir, { "drain-time": "2s", "base-id": "7", "watch-config": false }));
   assert.deepEqual(Object.keys(config.services), ["envoy"]);
@@ -15,7 +15,7 @@ Deno.test("load takes one service from flags alone, without reading a file", asy
   assert.equal(config.configPath, undefined);
 });
 
-Deno.test("load lets flags win over the file and keeps the rest of it", async () => {
+Deno.test("flags override epochd.yaml and leave its other values in effect", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const file = dir.write(
@@ -34,7 +34,7 @@ log: {level: warn, format: json}
   assert.equal(config.configPath, file);
 });
 
-Deno.test("load describes a service by flags where the file has none", async () => {
+Deno.test("flags define the service if epochd.yaml has none", async () => {
   await using dir = tempDir();
   const file = dir.write("epochd.yaml", "log: {level: error}\n");
   const config = await loaded(flagsIn(dir, { config: file }));
@@ -42,7 +42,7 @@ Deno.test("load describes a service by flags where the file has none", async () 
   assert.equal(config.log.level, "error");
 });
 
-Deno.test("load takes the API socket from flag, environment, file and default, in this order", async () => {
+Deno.test("the API socket comes from the flag, the environment, epochd.yaml or the default, in that order", async () => {
   await using dir = tempDir();
   const file = dir.write("epochd.yaml", "api: {socket: /file.sock}\n");
   const environment = { EPOCHD_API_SOCKET: "/environment.sock" };
@@ -56,7 +56,7 @@ Deno.test("load takes the API socket from flag, environment, file and default, i
   assert.equal((await loaded(flags, { EPOCHD_API_SOCKET: "" })).apiSocket, "/run/epochd/api.sock");
 });
 
-Deno.test("load takes every setting from its variable: over the file, under the flag", async () => {
+Deno.test("environment variables override epochd.yaml, and flags override both", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const file = dir.write("epochd.yaml", "services: {edge: {drain_time: 2s, debounce: 1s}}\nlog: {level: warn}\n");
@@ -84,7 +84,7 @@ Deno.test("load takes every setting from its variable: over the file, under the 
   );
 });
 
-Deno.test("load names a wrong variable as it was given", async () => {
+Deno.test("an invalid environment variable is reported by its own name", async () => {
   await using dir = tempDir();
   const wrong = { EPOCHD_DRAIN_TIME: "soon", EPOCHD_WATCH_CONFIG: "1", EPOCHD_CONCURRENCY: "x" };
   assert.deepEqual(await problems(flagsIn(dir), wrong), [
@@ -97,7 +97,7 @@ Deno.test("load names a wrong variable as it was given", async () => {
   ]);
 });
 
-Deno.test("variables that are no settings are left alone: of epochd itself, its tests, and Kubernetes", () => {
+Deno.test("EPOCHD_* variables used internally, by tests or by Kubernetes are not reported as typos", () => {
   const others = [
     ...["EPOCHD_SUCCEEDS", "EPOCHD_SUPERVISOR", "EPOCHD_LAUNCHER", "EPOCHD_COMMIT"],
     ...["EPOCHD_TEST_PROGRAM", "EPOCHD_TEST_LOGS", "EPOCHD_PROPERTY_RUNS", "EPOCHD_FUZZ_RUNS", "EPOCHD_CHAOS_SEED"],
@@ -109,7 +109,7 @@ Deno.test("variables that are no settings are left alone: of epochd itself, its 
   assert.equal(new Set(settings).size, settings.length);
 });
 
-Deno.test("load refuses an API socket whose path no unix socket can have", async () => {
+Deno.test("an API socket path that is too long for a unix socket is rejected", async () => {
   await using dir = tempDir();
   const path = `/${"d".repeat(107)}/api.sock`;
   const [flag] = await problems(flagsIn(dir, { "api-socket": path }));
@@ -118,7 +118,7 @@ Deno.test("load refuses an API socket whose path no unix socket can have", async
   assert.match(environment ?? "", /^EPOCHD_API_SOCKET /);
 });
 
-Deno.test("load looks a bare name up in PATH", async () => {
+Deno.test("an Envoy path without a directory is resolved through PATH", async () => {
   await using dir = tempDir();
   const { bootstrap, executable } = envoyIn(dir);
   const environment = { PATH: `/nowhere:${dir.at("bin")}` };
@@ -128,7 +128,7 @@ Deno.test("load looks a bare name up in PATH", async () => {
   ]);
 });
 
-Deno.test("load names flag, value and remedy for every wrong flag at once", async () => {
+Deno.test("all invalid flags are reported together, each with its value and what is expected", async () => {
   await using dir = tempDir();
   const wrong = flagsIn(dir, {
     "drain-time": "500ms",
@@ -162,7 +162,7 @@ Deno.test("load names flag, value and remedy for every wrong flag at once", asyn
   ]);
 });
 
-Deno.test("load refuses a parent shutdown that is not after the drain", async () => {
+Deno.test("--parent-shutdown-time must be greater than --drain-time", async () => {
   await using dir = tempDir();
   for (const shutdown of ["10s", "9s"]) {
     assert.deepEqual(await problems(flagsIn(dir, { "drain-time": "10s", "parent-shutdown-time": shutdown })), [
@@ -171,7 +171,7 @@ Deno.test("load refuses a parent shutdown that is not after the drain", async ()
   }
 });
 
-Deno.test("load says which bootstrap is missing, absent or no file", async () => {
+Deno.test("an --envoy-config that is unset, nonexistent or a directory is rejected", async () => {
   await using dir = tempDir();
   const { executable } = envoyIn(dir);
   const flags = { "envoy-path": executable };
@@ -187,7 +187,7 @@ Deno.test("load says which bootstrap is missing, absent or no file", async () =>
   }
 });
 
-Deno.test("load says which executable is absent, no file or not executable", async () => {
+Deno.test("an --envoy-path that is nonexistent, a directory or not executable is rejected", async () => {
   await using dir = tempDir();
   const { bootstrap } = envoyIn(dir);
   const cases = [
@@ -202,7 +202,7 @@ Deno.test("load says which executable is absent, no file or not executable", asy
   }
 });
 
-Deno.test("load refuses arguments that belong to epochd or are written as one", async () => {
+Deno.test("--envoy-arg rejects flags that epochd manages and the --flag=value form", async () => {
   await using dir = tempDir();
   const [reserved] = await problems(flagsIn(dir, { "envoy-arg": ["--base-id", "3"] }));
   assert.match(reserved ?? "", /^--envoy-arg "--base-id 3": expected .*--base-id/);
@@ -212,7 +212,7 @@ Deno.test("load refuses arguments that belong to epochd or are written as one", 
   assert.deepEqual(config.services.envoy?.envoyArgs, ["--component-log-level", "upstream:debug"]);
 });
 
-Deno.test("load refuses a drain until a predecessor is empty where it may have no supervisor", async () => {
+Deno.test("--drain until_empty is rejected together with --on-supervisor-death serve", async () => {
   await using dir = tempDir();
   const flags = flagsIn(dir, { drain: "until_empty" });
   const modes: Record<string, string | boolean>[] = [{}, { "cross-pod": true }, { slot: "a" }];
@@ -224,7 +224,7 @@ Deno.test("load refuses a drain until a predecessor is empty where it may have n
   ]);
 });
 
-Deno.test("load refuses hot restart sockets in a state directory that is too long for them; by default they are abstract there", async () => {
+Deno.test("hot restart sockets default to abstract names if the state directory path is too long for socket files", async () => {
   await using dir = tempDir();
   const long = `/${"s".repeat(MAX_SOCKET_DIR_BYTES)}`;
   const flags = flagsIn(dir, { "state-dir": long });
@@ -239,7 +239,7 @@ Deno.test("load refuses hot restart sockets in a state directory that is too lon
   assert.equal(kindOf(await loaded({ ...fits, "hot-restart-sockets": "abstract" })), "abstract");
 });
 
-Deno.test("load refuses a gate that is no address or holds a password, a group of other signs, two gates, and a first bootstrap without one", async () => {
+Deno.test("invalid gate URLs, invalid gate groups and conflicting gate flags are rejected", async () => {
   await using dir = tempDir();
   const expected = "expected an address such as http://HOST:PORT, without user, query or fragment";
   for (const url of ["airlock:3333", "ftp://airlock", "http://me:secret@airlock", "http://airlock/?group=edge", ""]) {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 
-Deno.test("mergePatch does what the examples of RFC 7396 say", () => {
+Deno.test("JSON merge patch matches the examples in RFC 7396", () => {
   const cases: readonly (readonly [unknown, unknown, unknown])[] = [
     [{ a: "b" }, { a: "c" }, { a: "c" }],
     [{ a: "b" }, { b: "c" }, { a: "b", b: "c" }],
@@ -22,7 +22,7 @@ Deno.test("mergePatch does what the examples of RFC 7396 say", () => {
   for (const [target, patch, result] of cases) assert.deepEqual(mergePatch(target, patch), result);
 });
 
-Deno.test("mergePatch changes neither of its arguments, and no prototype", () => {
+Deno.test("JSON merge patch does not mutate its target or pollute prototypes", () => {
   const target = { a: { b: 1 } };
   const merged = mergePatch(target, JSON.parse('{"a":{"c":2},"__proto__":{"polluted":true}}')) as Record<
     string,

@@ -7,7 +7,7 @@ function names(dir: TempDir): string[] {
   return [...Deno.readDirSync(dir.path)].map(({ name }) => name).sort();
 }
 
-Deno.test("replaceConfigFile keeps mode and owner, and leaves nothing beside the file", async () => {
+Deno.test("saving epochd.yaml keeps its mode and owner and leaves no temporary file", async () => {
   await using dir = tempDir();
   const path = dir.write("epochd.yaml", "old");
   Deno.chmodSync(path, 0o640);
@@ -18,11 +18,11 @@ Deno.test("replaceConfigFile keeps mode and owner, and leaves nothing beside the
   assert.equal(Deno.readTextFileSync(path), "new");
   const after = Deno.statSync(path);
   assert.deepEqual([after.mode! & 0o7777, after.uid, after.gid], [0o640, uid, gid]);
-  assert.notEqual(after.ino, ino, "it must be a new file, put in place by a rename");
+  assert.notEqual(after.ino, ino, "the file must be replaced by a rename");
   assert.deepEqual(names(dir), ["epochd.yaml"]);
 });
 
-Deno.test("replaceConfigFile refuses to write over an edit that it has not read", async () => {
+Deno.test("saving epochd.yaml does not overwrite an edit that epochd has not read", async () => {
   await using dir = tempDir();
   const path = dir.write("epochd.yaml", "edited");
   const done = await replaceConfigFile(path, "new", sha256("old"));
@@ -32,7 +32,7 @@ Deno.test("replaceConfigFile refuses to write over an edit that it has not read"
   assert.deepEqual(names(dir), ["epochd.yaml"]);
 });
 
-Deno.test("replaceConfigFile follows a link and leaves it one", async () => {
+Deno.test("saving epochd.yaml writes through a symlink and keeps the symlink", async () => {
   await using dir = tempDir();
   dir.write("real.yaml", "old");
   Deno.symlinkSync("real.yaml", dir.at("epochd.yaml"));
@@ -41,7 +41,7 @@ Deno.test("replaceConfigFile follows a link and leaves it one", async () => {
   assert.equal(Deno.readTextFileSync(dir.at("real.yaml")), "new");
 });
 
-Deno.test("replaceConfigFile says that a file is read-only, for root too, and what to do", async () => {
+Deno.test("saving a read-only epochd.yaml is refused, even for root, with a hint to use --no-persist", async () => {
   await using dir = tempDir();
   const path = dir.write("epochd.yaml", "old");
   Deno.chmodSync(path, 0o444);

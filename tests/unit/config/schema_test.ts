@@ -24,7 +24,7 @@ Deno.test("every setting with a default reaches the core under its camel-case na
   }
 });
 
-Deno.test("schema has the defaults of the design", () => {
+Deno.test("the schema has the documented defaults", () => {
   const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(least)), false);
   assertIncludes(settings, {
     debounceMs: 500,
@@ -71,17 +71,17 @@ Deno.test("schema has the defaults of the design", () => {
   assert.deepEqual(log, { format: "auto", level: "info" });
 });
 
-Deno.test("slot implies all that cross_pod does, and is the core's with its failover", () => {
+Deno.test("slot implies cross_pod, and the core's settings include the slot and its failover mode", () => {
   const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, slot: "a" })), true);
   assert.deepEqual([settings.crossPod, settings.slot], [true, { name: "a", failover: true }]);
 });
 
-Deno.test("on_supervisor_death serve implies all that cross_pod does", () => {
+Deno.test("on_supervisor_death: serve implies cross_pod", () => {
   const config = toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, on_supervisor_death: "serve" }));
   assert.deepEqual([config.crossPod, toSettings(config, false).crossPod], [true, true]);
 });
 
-Deno.test("schema carries every value into what code reads, none under a name of its own", () => {
+Deno.test("every field of the schema is mapped to the service configuration", () => {
   const given = {
     ...least,
     envoy_path: "/opt/envoy",
@@ -199,11 +199,11 @@ Deno.test("schema carries every value into what code reads, none under a name of
   assert.deepEqual(settings.verdict, verdict);
 });
 
-Deno.test("schema names a state directory of its own for a service of another name", () => {
+Deno.test("a service with a custom name gets its own default state directory", () => {
   assert.equal(toServiceConfig("edge", serviceSchema.parse(least)).stateDir, "/run/epochd/state-edge");
 });
 
-Deno.test("schema describes every field: text, lifecycle, what stands for a value, and unique flags", () => {
+Deno.test("every field has a description, a lifecycle, a placeholder and a unique flag", () => {
   const flags = runFlags.map(({ field }) => field.flag);
   assert.equal(new Set(flags).size, flags.length);
   for (const { field } of runFlags) {
@@ -217,7 +217,7 @@ Deno.test("schema describes every field: text, lifecycle, what stands for a valu
   }
 });
 
-Deno.test("schema has the flags of the design", () => {
+Deno.test("the schema defines the basic flags of epochd run", () => {
   const designed = [
     ...["envoy-path", "envoy-config", "envoy-arg", "base-id", "concurrency", "drain-time", "parent-shutdown-time"],
     ...["admin-address", "watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "min-gap"],
@@ -227,7 +227,7 @@ Deno.test("schema has the flags of the design", () => {
   for (const flag of designed) assert.ok(flags.has(flag), flag);
 });
 
-Deno.test("schema shows default durations as they would be typed", () => {
+Deno.test("every default duration shown in the help is valid input", () => {
   for (const { field } of runFlags) {
     if (field.unit !== "ms" || field.default === "parent_shutdown_time") continue;
     const key = `${field.key} ${field.default}`;
@@ -237,7 +237,7 @@ Deno.test("schema shows default durations as they would be typed", () => {
   }
 });
 
-Deno.test("schema can be told as JSON Schema with the lifecycle of every field", () => {
+Deno.test("the schema converts to JSON Schema with each field's lifecycle, default and description", () => {
   const json = z.toJSONSchema(configSchema, { io: "input" });
   const services = json.properties?.services as { additionalProperties: { properties: Record<string, unknown> } };
   const drain = services.additionalProperties.properties.drain_time as Record<string, unknown>;
@@ -246,8 +246,8 @@ Deno.test("schema can be told as JSON Schema with the lifecycle of every field",
   assert.equal(typeof drain.description, "string");
 });
 
-// zod/mini has no messages of its own but "Invalid input".
-Deno.test("every field and section says what it expects of a wrong value", () => {
+// Without a custom message, zod/mini reports only "Invalid input".
+Deno.test("the error for any invalid field or section states what is expected", () => {
   for (const value of [null, true, -1, 1.5, 1e300, "", "\0 ?", [], [null], {}]) {
     const configs = runFlags.flatMap(({ section, field: { key } }) =>
       [value, { [key]: value }].map((fields) =>

@@ -11,9 +11,9 @@ function times(drain: number, parent: number, grace: number, delay = 0): TimingS
 const said = (it: TimingSettings) =>
   findTimingProblems(it, (key) => `--${key}`).map(({ key, value, expected }) => `${key} ${value}: ${expected}`);
 
-Deno.test("timing + each time on the edge of its rule, from either side", () => {
+Deno.test("the rules between drain time, parent shutdown time and grace period hold at their boundaries", () => {
   assert.deepEqual(said(times(10, 15, 0)), []);
-  assert.deepEqual(said(times(10, 15, 0, 3600)), [], "nothing bounds the stop");
+  assert.deepEqual(said(times(10, 15, 0, 3600)), [], "without a grace period the shutdown has no time limit");
   assert.deepEqual(said(times(15, 15, 0)).length, 1);
   assert.deepEqual(said(times(10, 15, 20)).length, 1);
   assert.deepEqual(said(times(10, 15, 21)), []);
@@ -21,7 +21,7 @@ Deno.test("timing + each time on the edge of its rule, from either side", () => 
   assert.deepEqual(said(times(10, 15, 21, 6)).length, 1);
 });
 
-Deno.test("timing + a stop that outlasts the grace period says what it consists of", () => {
+Deno.test("a grace period that is too short for a shutdown is reported with the times that add up", () => {
   assert.deepEqual(said(times(10, 15, 21, 15)), [
     "grace_period 21s: must be greater than --pre_drain_delay plus --drain_time plus 5s (30s), or kubelet kills Envoy while it is still draining at shutdown",
   ]);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
 import { serializeConfig } from "../../../lib/config/fields/serialize.ts";
 
-Deno.test("writtenConfig is what the schema reads back to the same, whatever the kind of value", () => {
+Deno.test("a serialised configuration parses back to the same values for every value type", () => {
   const given = {
     services: {
       edge: {

@@ -15,7 +15,7 @@ async function findingsOf(bootstrap: unknown, version = "x/1.39.3/y", config: Re
 const address = (protocol: string) => ({ socket_address: { protocol, address: "127.0.0.1", port_value: 53 } });
 const raw = { static_resources: { listeners: [{ name: "dns", address: address("UDP") }] } };
 
-Deno.test("doctor + UDP without QUIC is dark where the predecessor is older than 1.40, whatever the successor is", async () => {
+Deno.test("doctor fails a plain UDP listener if the serving Envoy is older than 1.40", async () => {
   const old = (await findingsOf(raw))("udp");
   assert.equal(old.verdict, "fail");
   assert.match(
@@ -26,7 +26,7 @@ Deno.test("doctor + UDP without QUIC is dark where the predecessor is older than
   assert.equal((await findingsOf(raw, "x/2.1.0/y"))("udp").verdict, "ok");
 });
 
-Deno.test("doctor + HTTP/3 and TCP go on, dynamic listeners are said to be unseen, both spellings count", async () => {
+Deno.test("doctor accepts HTTP/3 and TCP listeners, reads camelCase fields and notes that LDS listeners are unchecked", async () => {
   const quic = { name: "h3", address: address("UDP"), udpListenerConfig: { quicOptions: {} } };
   const found =
     (await findingsOf({ staticResources: { listeners: [quic, { name: "tcp", address: address("TCP") }] } }))("udp");
@@ -43,7 +43,7 @@ Deno.test("doctor + HTTP/3 and TCP go on, dynamic listeners are said to be unsee
   assert.match(lds.found, /listeners from a control plane were not checked/);
 });
 
-Deno.test("doctor + a control plane that is not waited for is a warning with the field, its value and what to set", async () => {
+Deno.test("doctor warns if initial_fetch_timeout lets a successor go LIVE without its xDS configuration", async () => {
   const source = { ads: {}, resource_api_version: "V3" };
   const dynamic = (more: Record<string, unknown>) => ({
     dynamic_resources: {
@@ -67,7 +67,7 @@ Deno.test("doctor + a control plane that is not waited for is a warning with the
   assert.equal((await findingsOf(files))("control_plane").found, "the bootstrap uses no control plane");
 });
 
-Deno.test("doctor + --config-yaml counts, a bootstrap that can't be read is left to preflight", async () => {
+Deno.test("doctor includes --config-yaml and reports unknown for an unreadable bootstrap", async () => {
   const more = { envoy_args: ["--config-yaml", JSON.stringify(raw)] };
   assert.equal((await findingsOf({}, "x/1.39.3/y", more))("udp").verdict, "fail");
   await using here = machine();

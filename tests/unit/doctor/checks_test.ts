@@ -11,7 +11,7 @@ import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
 import { checkThreads, checkWorkers } from "../../../lib/doctor/workers.ts";
 import { ENVOY, epoch, EPOCHD, machine, segment, socketLine } from "./machine.ts";
 
-/** The verdict, what was found, and something to do wherever it is not fine. */
+/** Asserts the result and message of a doctor check, and that it suggests a remedy exactly if it warns or fails. */
 function says(found: CheckResult, verdict: CheckResult["verdict"], text: RegExp): void {
   assert.equal(found.verdict, verdict, JSON.stringify(found));
   assert.match(found.found, text);
@@ -22,19 +22,19 @@ function says(found: CheckResult, verdict: CheckResult["verdict"], text: RegExp)
   );
 }
 
-Deno.test("doctor + /dev/shm is missing, is a file, is writable", async () => {
+Deno.test("doctor checks that /dev/shm is a writable tmpfs directory", async () => {
   await using here = machine();
   says(checkShmDir(here.service()), "ok", /dev\/shm is writable/);
   here.write("/proc/self/mountinfo", "31 23 0:28 / /dev/shm rw - ext4 disk rw\n");
   says(checkShmDir(here.service()), "warn", /on ext4/);
-  assert.deepEqual([...Deno.readDirSync(here.dir.at("dev/shm"))], [], "it leaves nothing behind");
+  assert.deepEqual([...Deno.readDirSync(here.dir.at("dev/shm"))], [], "the check must leave no files behind");
   Deno.removeSync(here.dir.at("dev/shm"));
   says(checkShmDir(here.service()), "fail", /does not exist/);
   here.write("/dev/shm", "");
   says(checkShmDir(here.service()), "fail", /not a directory/);
 });
 
-Deno.test("doctor + an update that the serving epoch rejected is a reason why the next handoff fails", async () => {
+Deno.test("doctor fails if the serving epoch has rejected an xDS update", async () => {
   await using here = machine();
   says(checkRejectedXdsUpdates(here.service()), "unknown", /no supervisor is running/);
   const by = (rejected: string[]) =>
@@ -43,7 +43,7 @@ Deno.test("doctor + an update that the serving epoch rejected is a reason why th
   says(checkRejectedXdsUpdates(by(["http.a.rds.b"])), "fail", /rejected the last update of http\.a\.rds\.b: /);
 });
 
-Deno.test("doctor + the segment is absent, healthy, poisoned, of another layout, or no segment", async () => {
+Deno.test("doctor detects a shared memory segment that is missing, stuck in INITIALIZING, of another layout or corrupt", async () => {
   await using here = machine();
   const path = "/dev/shm/envoy_shared_memory_70";
   says(await checkSegment(here.service()), "ok", /does not exist; epoch 0 will create it/);
@@ -64,7 +64,7 @@ Deno.test("doctor + the segment is absent, healthy, poisoned, of another layout,
   says(await checkSegment(here.service()), "fail", /not created by an Envoy/);
 });
 
-Deno.test("doctor + hot restart sockets as they are, and as they are asked for", async () => {
+Deno.test("doctor warns if the hot restart sockets in use differ from the configured kind", async () => {
   await using here = machine();
   says(checkHotRestartSockets(here.service()), "ok", /^socket files in .*, not accessible to other users$/);
   says(checkHotRestartSockets(here.service({}, { cross_pod: true })), "ok", /^socket files in /);
@@ -74,7 +74,7 @@ Deno.test("doctor + hot restart sockets as they are, and as they are asked for",
   says(checkHotRestartSockets(here.running({}, abstract)), "ok", /^abstract sockets/);
 });
 
-Deno.test("doctor + another mount at /dev/shm than Envoy's is found", async () => {
+Deno.test("doctor detects that epochd and Envoy see different /dev/shm mounts", async () => {
   await using here = machine();
   here.write("/dev/shm/envoy_shared_memory_70", segment());
   here.link(`/proc/${ENVOY}/root`, here.dir.at("elsewhere"));
@@ -83,7 +83,7 @@ Deno.test("doctor + another mount at /dev/shm than Envoy's is found", async () =
   says(await checkSegment(here.running()), "fail", /is not the file that epoch 4/);
 });
 
-Deno.test("doctor + the base id is free, this supervisor's, or another process's, which is named", async () => {
+Deno.test("doctor reports whether the base id is free, held by this supervisor or held by another process", async () => {
   await using here = machine();
   says(await checkBaseId(here.service()), "ok", /base id 7 is free/);
   says(await checkBaseId(here.running()), "fail", /epoch 4 is serving, but its hot restart sockets are not visible/);
@@ -98,7 +98,7 @@ Deno.test("doctor + the base id is free, this supervisor's, or another process's
   says(await checkBaseId(here.running()), "fail", /in addition to this supervisor's own epochs/);
 });
 
-Deno.test("doctor + epochd and Envoy in different network namespaces are found", async () => {
+Deno.test("doctor detects that epochd and Envoy are in different network namespaces", async () => {
   await using here = machine();
   says(checkNetworkNamespace(here.service()), "ok", /\[1\]/);
   says(checkNetworkNamespace(here.service({}, { cross_pod: true })), "warn", /cannot be checked until that pod runs/);
@@ -111,7 +111,7 @@ Deno.test("doctor + epochd and Envoy in different network namespaces are found",
   says(checkNetworkNamespace(here.running()), "ok", /share/);
 });
 
-Deno.test("doctor + times that do not fit into each other or into the grace period", async () => {
+Deno.test("doctor detects drain and shutdown times that conflict with each other or with the grace period", async () => {
   await using here = machine();
   const of = (config: Record<string, unknown>, inPod = false) => checkTiming(here.service({ inPod }, config));
   says(of({})[0]!, "ok", /drain_time 30s < parent_shutdown_time 45s, shutdown has no deadline/);
@@ -127,7 +127,7 @@ Deno.test("doctor + times that do not fit into each other or into the grace peri
   says(of({ min_gap: "0s" })[0]!, "warn", /min_gap is 0/);
 });
 
-Deno.test("doctor + workers are as many as the CPUs, more than a quota, or not those of the running epoch", async () => {
+Deno.test("doctor compares the worker count with the usable CPUs and with the serving epoch", async () => {
   await using here = machine();
   says(checkWorkers(here.service()), "ok", /4 workers on 4 usable CPUs/);
   says(
@@ -144,7 +144,7 @@ Deno.test("doctor + workers are as many as the CPUs, more than a quota, or not t
   says(checkWorkers(here.running()), "warn", /2 workers on 1 usable CPU: the workers are throttled/);
 });
 
-Deno.test("doctor + threads of two generations have room, or not", async () => {
+Deno.test("doctor checks that pids.max leaves room for the threads of a second Envoy", async () => {
   await using here = machine();
   says(checkThreads(here.service()), "unknown", /no serving Envoy was found/);
   here.write(`/proc/${ENVOY}/status`, "Threads:\t20\n");
@@ -158,7 +158,7 @@ Deno.test("doctor + threads of two generations have room, or not", async () => {
   says(checkThreads(here.running()), "fail", /50 of the 64/);
 });
 
-Deno.test("doctor + memory of two generations against the cgroup's limit, of version 1 and 2", async () => {
+Deno.test("doctor checks that two Envoys fit into the memory limit of cgroup v1 and v2", async () => {
   await using here = machine();
   says(checkMemory(here.service()), "unknown", /no serving Envoy was found/);
   here.write(`/proc/${ENVOY}/status`, "VmRSS:\t  102400 kB\n");
@@ -182,7 +182,7 @@ Deno.test("doctor + memory of two generations against the cgroup's limit, of ver
   says(checkMemory(here.running()), "fail", /of 200 MiB/);
 });
 
-Deno.test("doctor + open files: few for a proxy, nearly used up, more than the machine has", async () => {
+Deno.test("doctor checks the open file limits of the process and the system", async () => {
   await using here = machine();
   says(checkOpenFileLimits(here.service()), "ok", /20000 files/);
   const limit = (soft: number) =>
@@ -197,7 +197,7 @@ Deno.test("doctor + open files: few for a proxy, nearly used up, more than the m
   says(checkOpenFileLimits(here.running()), "fail", /950 of 1000 open/);
 });
 
-Deno.test("doctor + watched paths: a subPath mount never changes, a directory that is not there can't be watched", async () => {
+Deno.test("doctor warns if the watched bootstrap is a subPath mount or its directory is missing", async () => {
   await using here = machine();
   const bootstrap = here.dir.write("envoy.yaml", "{}");
   says(checkFileWatches(here.service({}, { envoy_config: bootstrap }))[0]!, "ok", /can be watched/);
@@ -215,7 +215,7 @@ Deno.test("doctor + watched paths: a subPath mount never changes, a directory th
   );
 });
 
-Deno.test("doctor + named files: which Envoy reads once, which never again, which by itself", async () => {
+Deno.test("doctor reports whether changes to the files that the bootstrap references take effect", async () => {
   await using here = machine();
   const { dir } = here;
   const found = (text: string, more = {}) =>
@@ -230,7 +230,7 @@ Deno.test("doctor + named files: which Envoy reads once, which never again, whic
   says(found(linked, { watch_files: true })[0]!, "ok", /epochd watches 1 file and hot restarts/);
 });
 
-Deno.test("doctor + state directory and marker: missing, wrong, writable; and nothing is left there", async () => {
+Deno.test("doctor checks that the state directory and ready marker are writable, and leaves no files behind", async () => {
   await using here = machine();
   const at = (path: string) => ({ state_dir: here.dir.at(path), ready_marker: here.dir.at(`${path}/ready`) });
   says(checkStateDir(here.service({}, at("new/state"))), "ok", /does not exist; epochd will create it/);
@@ -244,11 +244,11 @@ Deno.test("doctor + state directory and marker: missing, wrong, writable; and no
   here.link("/state/ready", "/etc/passwd");
   says(checkReadyMarker(here.service({}, at("state"))), "fail", /symbolic link/);
   says(checkReadyMarker(here.service({ inPod: true })), "warn", /no ready marker is configured in this pod/);
-  // A read-only file system.
+  // Nobody can create a directory under /proc, not even root.
   says(checkStateDir(here.service({}, { state_dir: "/proc/1/epochd" })), "fail", /cannot be created/);
 });
 
-Deno.test("doctor + what stands in for a dead predecessor is there, is missing, can't be executed", async () => {
+Deno.test("doctor warns if epochd-stand-in is missing or not executable", async () => {
   await using here = machine();
   const program = here.dir.write("epochd-stand-in", "");
   says(checkStandIn(program), "warn", /can't be executed/);
@@ -257,7 +257,7 @@ Deno.test("doctor + what stands in for a dead predecessor is there, is missing, 
   says(checkStandIn(`${program}-not`), "warn", /is not there: a predecessor that dies/);
 });
 
-Deno.test("doctor + whether Envoy outlives epochd is read from its parent, not from what was asked for", async () => {
+Deno.test("doctor uses Envoy's actual parent pid to check whether Envoy outlives epochd", async () => {
   await using here = machine();
   const serve = { on_supervisor_death: "serve" };
   says(checkSupervisorDeath(here.running()), "ok", /exits when epochd does/);

@@ -1,5 +1,10 @@
-// Owns: a machine's files under a directory of a test's own, and a service on it. Must not: look healthy by accident: what is not written
-// is not there.
+/**
+ * A fake root file system (/proc, /sys, /dev/shm) in a temporary directory, for the tests of `epochd doctor`.
+ *
+ * It contains only a few baseline files, so a check cannot pass by reading the real machine.
+ *
+ * @module
+ */
 
 import { dirname } from "node:path";
 import { type ServiceConfig, toServiceConfig } from "../../../lib/settings/service_config.ts";
@@ -16,7 +21,7 @@ export interface Machine extends AsyncDisposable {
   write(path: string, content: string | Uint8Array): void;
   link(path: string, target: string): void;
   service(more?: Partial<CheckedService>, config?: Record<string, unknown>): CheckedService;
-  /** The service runs: epoch 4 serves. */
+  /** Like `service`, but with a running supervisor whose epoch 4 is serving. */
   running(more?: Partial<CheckedService>, config?: Record<string, unknown>): CheckedService;
 }
 
@@ -79,7 +84,7 @@ export function epoch(number: number, role: EpochStatus["role"]): EpochStatus {
   };
 }
 
-/** What Envoy leaves in /dev/shm. */
+/** Returns the contents of Envoy's hot restart shared memory segment. */
 export function segment({ initializing = false, layout = 11 } = {}): Uint8Array {
   const bytes = new Uint8Array(104);
   const view = new DataView(bytes.buffer);
@@ -89,7 +94,7 @@ export function segment({ initializing = false, layout = 11 } = {}): Uint8Array 
   return bytes;
 }
 
-/** One line of /proc/net/unix for a hot restart socket. */
+/** Returns the line that /proc/net/unix shows for one of Envoy's hot restart sockets. */
 export function socketLine(baseId: number, slot: number, inode = 99): string {
   return `0000: 00000002 00000000 00000000 0002 01 ${inode} @envoy_domain_socket_parent_${baseId * 10 + slot}@@\n`;
 }

@@ -1,4 +1,8 @@
-// Owns: how a directory of the node is handed over. Must not: need root where the own user will do.
+/**
+ * Tests creating a host directory and setting its owner and mode. Only the chown test needs root.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { parseUidGid, prepareHostDir } from "../../../lib/install/host_dir.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -6,14 +10,14 @@ import { tempDir } from "../../support/tempdir.ts";
 const self = { uid: Deno.uid()!, gid: Deno.gid()! };
 const root = Deno.uid() === 0;
 
-Deno.test("an owner is two numbers", () => {
+Deno.test("an owner must be given as numeric UID:GID", () => {
   assert.deepEqual(parseUidGid("65532:101"), { uid: 65532, gid: 101 });
   for (const text of ["", "1", "a:b", "1:2:3", "-1:1", "4294967295:1", "99999999999:1", "1: 2"]) {
     assert.equal(parseUidGid(text), undefined, text);
   }
 });
 
-Deno.test("a directory is made, closed to others, and left alone the second time", async () => {
+Deno.test("a host directory is created with mode 0700 and changed only if its mode is wrong", async () => {
   await using directory = tempDir();
   const path = directory.at("run/state");
   assert.deepEqual(await prepareHostDir(path, self), { kind: "prepared", path, changed: false });
@@ -24,7 +28,7 @@ Deno.test("a directory is made, closed to others, and left alone the second time
 });
 
 Deno.test({
-  name: "a directory gets another owner, what lies in it does not",
+  name: "a host directory is chowned, but the files in it are not",
   ignore: !root,
   async fn() {
     await using directory = tempDir();
@@ -36,7 +40,7 @@ Deno.test({
   },
 });
 
-Deno.test("a link and a file are refused", async () => {
+Deno.test("a symlink or a regular file is rejected as a host directory", async () => {
   await using directory = tempDir();
   Deno.mkdirSync(directory.at("real"));
   Deno.symlinkSync(directory.at("real"), directory.at("link"));

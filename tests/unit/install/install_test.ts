@@ -1,4 +1,8 @@
-// Owns: what an installation leaves behind, on a real directory with small files. Must not: run what is installed.
+/**
+ * Tests `epochd install` on a real directory, with small text files in place of the executables.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { sha256 } from "../../../lib/base/content.ts";
 import { install } from "../../../lib/install/install.ts";
@@ -22,7 +26,7 @@ function actions(installation: Awaited<ReturnType<typeof install>>): string {
 const listed = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
 const modeOf = (path: string) => (Deno.statSync(path).mode! & 0o7777).toString(8);
 
-Deno.test("an installation copies every file with its mode", async () => {
+Deno.test("install copies every file and sets its mode", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const target = directory.at("some/where");
@@ -34,7 +38,7 @@ Deno.test("an installation copies every file with its mode", async () => {
   }
 });
 
-Deno.test("the modes are right whatever the umask is", async () => {
+Deno.test("install sets file modes regardless of the umask", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const before = Deno.umask(0o077);
@@ -42,7 +46,7 @@ Deno.test("the modes are right whatever the umask is", async () => {
   assert.equal(modeOf(directory.at("to/epochd")), "755");
 });
 
-Deno.test("the same again leaves every file untouched", async () => {
+Deno.test("installing the same version again leaves every file untouched", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const target = directory.at("to");
@@ -53,7 +57,7 @@ Deno.test("the same again leaves every file untouched", async () => {
   assert.deepEqual(after.map(({ ino, mtime }) => [ino, mtime]), before.map(({ ino, mtime }) => [ino, mtime]));
 });
 
-Deno.test("another version replaces by rename: who has the old file open keeps it", async () => {
+Deno.test("install replaces files by rename, so open file handles keep the old contents", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
   await install(writeSource(directory, "first"), target);
@@ -64,7 +68,7 @@ Deno.test("another version replaces by rename: who has the old file open keeps i
   assert.equal(Deno.readTextFileSync(`${target}/epochd`), "epochd of second");
 });
 
-Deno.test("a damaged file and a wrong mode are put right, the rest is left alone", async () => {
+Deno.test("install replaces only the files that are damaged or have the wrong mode", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const target = directory.at("to");
@@ -76,7 +80,7 @@ Deno.test("a damaged file and a wrong mode are put right, the rest is left alone
   assert.equal(modeOf(`${target}/epochd`), "755");
 });
 
-Deno.test("a link in the place of a file is replaced, what it points to is not written", async () => {
+Deno.test("install replaces a symlink without writing to its target", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
   const elsewhere = directory.write("elsewhere", "mine");
@@ -88,7 +92,7 @@ Deno.test("a link in the place of a file is replaced, what it points to is not w
 });
 
 for (const name of programFiles) {
-  Deno.test(`a source without ${name} installs nothing and names it`, async () => {
+  Deno.test(`install fails and copies nothing if the source lacks ${name}`, async () => {
     await using directory = tempDir();
     const source = writeSource(directory, "first");
     Deno.removeSync(`${source}/${name}`);
@@ -97,7 +101,7 @@ for (const name of programFiles) {
     assert.throws(() => Deno.statSync(directory.at("to")), Deno.errors.NotFound);
   });
 
-  Deno.test(`a source whose ${name} is cut short installs nothing and names it`, async () => {
+  Deno.test(`install fails and copies nothing if the source's ${name} is truncated`, async () => {
     await using directory = tempDir();
     const source = writeSource(directory, "second");
     const target = directory.at("to");
@@ -110,7 +114,7 @@ for (const name of programFiles) {
   });
 }
 
-Deno.test("a source without its list, or with a broken one, is refused", async () => {
+Deno.test("install rejects a source whose SHA256SUMS is missing or invalid", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const list = `${source}/${manifestName}`;
@@ -128,7 +132,7 @@ Deno.test("a source without its list, or with a broken one, is refused", async (
   }
 });
 
-Deno.test("what can't be written is refused with its path, and what is there stays", async () => {
+Deno.test("install reports the path that it cannot write and leaves existing files alone", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const file = directory.write("file", "");
@@ -143,7 +147,7 @@ Deno.test("what can't be written is refused with its path, and what is there sta
   assert.deepEqual(listed(target), ["epochd-probe"]);
 });
 
-Deno.test("what a killed installation left is removed, other files are not", async () => {
+Deno.test("install removes only the temporary files of an interrupted installation", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
   directory.write("to/epochd.epochd-install.tmp", "half");
@@ -152,7 +156,7 @@ Deno.test("what a killed installation left is removed, other files are not", asy
   assert.deepEqual(listed(target), [...NAMES, "notes.tmp"].sort());
 });
 
-Deno.test("two installations at once end with whole files of one of them", async () => {
+Deno.test("concurrent installations leave complete files from a single version", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
   const sources = ["first", "second"].map((release) => writeSource(directory, release));

@@ -5,7 +5,7 @@ import { describe } from "../../../lib/observe/log/describe.ts";
 import { supervisorCatalogue } from "../../../lib/observe/log/supervisor_catalogue.ts";
 import { version } from "../../../lib/base/version.ts";
 
-Deno.test("catalogue names every kind as the fact does, in one list without doubles", () => {
+Deno.test("log event names are unique and in snake_case", () => {
   const kinds = [...Object.keys(catalogue), ...Object.keys(supervisorCatalogue)];
   assert.equal(new Set(kinds).size, kinds.length);
   for (const kind of kinds) assert.match(kind, /^[a-z]+(_[a-z]+)*$/);
@@ -13,7 +13,7 @@ Deno.test("catalogue names every kind as the fact does, in one list without doub
 
 const refusal = { name: "bootstrap_invalid", detail: "envoy.yaml: no such field" } as const;
 
-Deno.test("describe flattens a refusal to its name and detail", () => {
+Deno.test("a log entry flattens a refusal into its name and detail", () => {
   const fact: Fact = { kind: "handoff_failed", handoff: 2, from: 1, to: 2, requests: ["r1"], refusal, tookMs: 80 };
   assert.deepEqual(describe(fact), {
     level: "error",
@@ -30,7 +30,7 @@ Deno.test("describe flattens a refusal to its name and detail", () => {
   });
 });
 
-Deno.test("describe flattens an exit to code and signal", () => {
+Deno.test("a log entry flattens an exit status into its code and signal", () => {
   const { fields } = describe({
     kind: "newest_died",
     epoch: 3,
@@ -40,7 +40,7 @@ Deno.test("describe flattens an exit to code and signal", () => {
   assert.deepEqual(fields, { epoch: 3, exitCode: 137, exitSignal: "SIGKILL", answer: "exit" });
 });
 
-Deno.test("describe rounds times to a tenth of a millisecond", () => {
+Deno.test("a log entry rounds times to a tenth of a millisecond", () => {
   assert.deepEqual(describe({ kind: "epoch_progress", epoch: 1, state: "INITIALIZING", tookMs: 17.7783309 }).fields, {
     epoch: 1,
     state: "INITIALIZING",
@@ -48,7 +48,7 @@ Deno.test("describe rounds times to a tenth of a millisecond", () => {
   });
 });
 
-Deno.test("describe gives a fact the level that its values deserve", () => {
+Deno.test("the log level of an event depends on its values, such as role and exit code", () => {
   const exited = (role: "child" | "newest" | "predecessor", code: number) =>
     describe({ kind: "epoch_exited", epoch: 1, attempt: 1, exit: { code }, role, livedMs: 5 }).level;
   assert.equal(exited("newest", 1), "error");
@@ -63,7 +63,7 @@ Deno.test("describe gives a fact the level that its values deserve", () => {
   assert.equal(describe({ kind: "supervisor_ended", exitCode: 3 }).level, "error");
 });
 
-Deno.test("describe says what happened in words that end without a full stop", () => {
+Deno.test("log messages include the event's values and have no final full stop", () => {
   const facts: readonly Fact[] = [
     { kind: "epoch_live", epoch: 1, pid: 42, version: "abc/1.40.0/Clean/RELEASE/BoringSSL", tookMs: 312.4 },
     { kind: "handoff_live", handoff: 1, from: 0, to: 1, requests: [], tookMs: 4_200 },
@@ -80,7 +80,7 @@ Deno.test("describe says what happened in words that end without a full stop", (
   ]);
 });
 
-Deno.test("version is the one of deno.json", () => {
+Deno.test("the built-in version matches deno.json", () => {
   const text = Deno.readTextFileSync(new URL("../../../deno.json", import.meta.url));
   assert.equal((JSON.parse(text) as { version: string }).version, version);
 });

@@ -1,11 +1,19 @@
-// What the model of tests/property/counters_test.ts does not have: texts as Envoy may write them, and many of them.
+/**
+ * Tests counter offsets with what the model in tests/property/counters_test.ts lacks: Envoy's real Prometheus text
+ * format, and many series.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { ContinuedScrape, firstScrape, lastScrape } from "../../../lib/observe/metrics/continued_scrape.ts";
 import { seriesKey, Sums } from "../../../lib/observe/metrics/sums.ts";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
-/** What is shown of `now`, after an epoch that ended with `before`, and whose successor began with `began`. */
+/**
+ * Returns the scrape `now` with counter offsets applied, given the predecessor's last scrape and the successor's first
+ * scrape.
+ */
 function shown(before: string, began: string, now = began): string {
   const sums = new Sums();
   lastScrape(sums).take(encode(before));
@@ -19,26 +27,26 @@ const histogram = (buckets: Readonly<Record<string, number>>, sum: number, count
   return `# TYPE h histogram\n${rows.join("")}h_sum{} ${sum}\nh_count{} ${count}\n`;
 };
 
-Deno.test("a continued scrape leaves gauges, comments and what is new as they are", () => {
+Deno.test("counter offsets leave gauges, summaries, comments and new counters unchanged", () => {
   const text =
     '# HELP a b\n# TYPE g gauge\ng{x="}{ 5"} 4\n\n# TYPE c counter\nc_new 3\n# TYPE s summary\ns{quantile="0.5"} 1\n';
   assert.equal(shown('# TYPE g gauge\ng{x="}{ 5"} 9\n# TYPE c counter\nc 4\n', text), text);
 });
 
-Deno.test("a counter goes on from where its epoch began, also past 2^32 and from a value in exponents", () => {
+Deno.test("a counter continues across a handoff, even above 2^32 or in exponent notation", () => {
   const counter = (value: string) => `# TYPE c counter\nc{x="a b"} ${value}\n`;
   assert.equal(shown(counter("7000000000"), counter("5"), counter("8")), counter("7000000003"));
   assert.equal(shown(counter("1.5e3"), counter("0"), counter("2")), counter("1502"));
 });
 
-Deno.test("buckets whose bounds have changed do not fall from one to the next", () => {
+Deno.test("histogram buckets stay cumulative when the bucket boundaries change across a handoff", () => {
   const before = histogram({ 1: 10, 5: 20, "+Inf": 30 }, 40, 30);
   const now = histogram({ 1: 1, 2: 1, 5: 2, 9: 2, "+Inf": 3 }, 4, 3);
   const none = histogram({ 1: 0, 2: 0, 5: 0, 9: 0, "+Inf": 0 }, 0, 0);
   assert.equal(shown(before, none, now), histogram({ 1: 11, 2: 11, 5: 22, 9: 22, "+Inf": 33 }, 44, 33));
 });
 
-Deno.test("a histogram that begins anew does so with all of its buckets", () => {
+Deno.test("a histogram reset drops the offsets of all its buckets", () => {
   const sums = new Sums();
   lastScrape(sums).take(encode(histogram({ 1: 10, "+Inf": 30 }, 40, 30)));
   sums.beginNext();
@@ -48,7 +56,7 @@ Deno.test("a histogram that begins anew does so with all of its buckets", () => 
   assert.equal(show(anew), anew);
 });
 
-Deno.test("50,000 series each have a sum of their own, and come back from their bytes", () => {
+Deno.test("50,000 series keep separate offsets that survive serialisation", () => {
   const key = (at: number) => {
     const name = encode(`envoy_cluster_upstream_rq_total{envoy_cluster_name="service-${at}"} `);
     return seriesKey(name, 0, name.length);
@@ -68,7 +76,7 @@ Deno.test("50,000 series each have a sum of their own, and come back from their 
   assert.equal(Sums.decode(sums.encode().subarray(1)), undefined);
 });
 
-/** As Envoy prints the clusters x.v-1 and x.v_1. */
+/** Returns counters with identical names and labels, as Envoy prints them for the clusters x.v-1 and x.v_1. */
 const duplicates = (...values: number[]) => values.map((value) => `# TYPE c counter\nc{x="x"} ${value}\n`).join("");
 
 Deno.test("series with the same name and labels each continue from their own count", () => {
@@ -77,7 +85,7 @@ Deno.test("series with the same name and labels each continue from their own cou
   assert.equal(shown(duplicates(100), duplicates(0), duplicates(5, 1)), duplicates(105, 1));
 });
 
-Deno.test("a partial scrape that shows one of two duplicates leaves the sums of both alone", () => {
+Deno.test("a partial scrape that contains one of two duplicate series changes neither offset", () => {
   const sums = new Sums();
   lastScrape(sums).take(encode(duplicates(100, 7)));
   sums.beginNext();

@@ -16,7 +16,7 @@ function entry(handoff: number): LedgerEntry {
   };
 }
 
-Deno.test("ledger file + newest first, rotated by size, a torn line is passed over", async () => {
+Deno.test("the handoff history file rotates by size, is read newest first and skips a truncated line", async () => {
   await using dir = tempDir();
   const problems: string[] = [];
   const file = new LedgerFile({ directory: dir.path, maxBytes: 400, problem: (problem) => problems.push(problem) });
@@ -27,7 +27,7 @@ Deno.test("ledger file + newest first, rotated by size, a torn line is passed ov
   assert.deepEqual(problems, []);
 });
 
-Deno.test("ledger file + a directory that can't be written is told once and costs only lines", async () => {
+Deno.test("an unwritable handoff history directory is reported once and does not throw", async () => {
   await using dir = tempDir();
   const problems: string[] = [];
   const file = new LedgerFile({ directory: dir.at("absent"), problem: (problem) => problems.push(problem) });
@@ -38,7 +38,7 @@ Deno.test("ledger file + a directory that can't be written is told once and cost
   assert.deepEqual(await file.read(5), []);
 });
 
-Deno.test("ledger file + a line after a torn one is whole", async () => {
+Deno.test("an entry appended after a truncated line of the handoff history is readable", async () => {
   await using dir = tempDir();
   const file = new LedgerFile({ directory: dir.path, problem: () => {} });
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed');
@@ -46,7 +46,7 @@ Deno.test("ledger file + a line after a torn one is whole", async () => {
   assert.deepEqual((await file.read(5)).map(({ handoff }) => handoff), [7]);
 });
 
-Deno.test("ledger file + is readable by its owner only", async () => {
+Deno.test("the handoff history file is readable only by its owner", async () => {
   await using dir = tempDir();
   await new LedgerFile({ directory: dir.path, problem: () => {} }).append(entry(1));
   assert.equal(Deno.statSync(dir.at("handoffs.jsonl")).mode! & 0o777, 0o600);

@@ -24,7 +24,7 @@ function keeperIn(directory: string, connectionCount: () => Promise<ConnectionCo
   return { keeper, happen, problems };
 }
 
-Deno.test("ledger keeper + a line tells who asked and what the predecessor held when its drain began and at its end", async () => {
+Deno.test("a handoff history entry records the caller and the predecessor's connections at the start and end of the drain", async () => {
   await using dir = tempDir();
   let draining = 9;
   let asked = 0;
@@ -34,10 +34,11 @@ Deno.test("ledger keeper + a line tells who asked and what the predecessor held 
   });
   keeper.credit("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
   happen(began, live);
-  await until("the first answer", () => asked >= 1);
+  await until("the connection count is polled", () => asked >= 1);
   draining = 3;
-  await until("it is asked again", () => asked >= 3);
-  // Envoy flushed after the parent's end: that 0 is no number of the parent's.
+  await until("the connection count is polled again", () => asked >= 3);
+  // After the parent has exited, Envoy's next stats flush reports 0, which must not be recorded as the parent's last
+  // count.
   draining = 0;
   happen(done);
   await keeper.close();
@@ -50,7 +51,7 @@ Deno.test("ledger keeper + a line tells who asked and what the predecessor held 
   assert.deepEqual([entry?.connectionsAtDrain, entry?.connectionsAtEnd, entry?.pid], [9, 3, 42]);
 });
 
-Deno.test("ledger keeper + Envoy that can't be asked costs the numbers, not the line; the source stands for an unnamed client", async () => {
+Deno.test("a handoff is recorded without connection counts if Envoy is unreachable, with its source as the caller", async () => {
   await using dir = tempDir();
   const { keeper, happen, problems } = keeperIn(dir.path, () => Promise.reject(new Error("gone")));
   happen({ ...began, source: "signal", requests: [] }, live, done);
@@ -60,11 +61,11 @@ Deno.test("ledger keeper + Envoy that can't be asked costs the numbers, not the 
   assert.deepEqual(problems, []);
 });
 
-Deno.test("ledger keeper + what is under way comes first, and is cut short at the end", async () => {
+Deno.test("a handoff in progress is listed first and recorded as cut_short on shutdown", async () => {
   await using dir = tempDir();
   const { keeper, happen } = keeperIn(dir.path, () => Promise.resolve(undefined));
   happen(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
-  await until("the first line", async () => (await keeper.recent(["edge"], 5)).length === 2);
+  await until("both handoffs are listed", async () => (await keeper.recent(["edge"], 5)).length === 2);
   assert.deepEqual((await keeper.recent(["edge"], 5)).map(({ outcome }) => outcome), ["under_way", "done"]);
   await keeper.close();
   assert.deepEqual((await keeper.recent(["edge"], 5)).map(({ outcome }) => outcome).sort(), ["cut_short", "done"]);

@@ -11,7 +11,7 @@ function entriesOf(...facts: Fact[]): { readonly book: LedgerBook; readonly entr
   return { book, entries: taken.filter(({ kind }) => kind === "ended").map(({ entry }) => entry) };
 }
 
-Deno.test("ledger + a handoff is one entry with its digests, versions and times", () => {
+Deno.test("a handoff becomes one history entry with its digests, versions and durations", () => {
   const { entries } = entriesOf(
     first,
     began,
@@ -40,7 +40,7 @@ Deno.test("ledger + a handoff is one entry with its digests, versions and times"
   }]);
 });
 
-Deno.test("ledger + a failed handoff keeps its refusal, an open one is under way and then cut short", () => {
+Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from under_way to cut_short", () => {
   const refusal = { name: "live_timeout", detail: "x" } as const;
   const failed = entriesOf(began, {
     kind: "handoff_failed",
@@ -60,13 +60,13 @@ Deno.test("ledger + a failed handoff keeps its refusal, an open one is under way
   assert.deepEqual(open.open(), []);
 });
 
-Deno.test("ledger + the end of a service cuts short what still drains", () => {
+Deno.test("a handoff that is still draining when its service exits is recorded as cut_short", () => {
   const live: Fact = { kind: "handoff_live", handoff: 1, from: 0, to: 1, requests: [], tookMs: 260 };
   const { entries } = entriesOf(began, live, { kind: "ended", exitCode: 0, reason: "stopped" });
   assert.deepEqual(entries.map(({ outcome, liveMs }) => [outcome, liveMs]), [["cut_short", 260]]);
 });
 
-Deno.test("ledger + joining another supervisor's epoch is a handoff too, from the start to the end of that epoch", () => {
+Deno.test("joining a peer's epoch is recorded as a handoff that ends when that epoch exits", () => {
   const { entries } = entriesOf(
     { kind: "start_began", epoch: 5, cause: "join" },
     { kind: "preflight_passed", cached: false, tookMs: 80, bootstrapDigest: "bd", binaryDigest: "ed" },
@@ -77,7 +77,7 @@ Deno.test("ledger + joining another supervisor's epoch is a handoff too, from th
   assert.deepEqual([from, to, source, outcome, drainMs, handoff], [4, 5, "join", "done", 9_000, undefined]);
 });
 
-Deno.test("ledger + a first start is no handoff, a join whose child dies is a failed one and the next try another", () => {
+Deno.test("a first start is not recorded as a handoff, and each join attempt gets its own entry", () => {
   const { entries, book } = entriesOf(
     { kind: "start_began", epoch: 0, cause: "first" },
     { kind: "start_began", epoch: 5, cause: "join" },
@@ -88,7 +88,7 @@ Deno.test("ledger + a first start is no handoff, a join whose child dies is a fa
   assert.equal(book.open().length, 1);
 });
 
-Deno.test("ledger + the way back after a bad verdict has the numbers as its reason", () => {
+Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {
   const why = "300 of 300 (100 %) requests failed";
   const { entries } = entriesOf(
     { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [], outcome: "bad", why, backInMs: 0 },

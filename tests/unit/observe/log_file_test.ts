@@ -4,7 +4,7 @@ import { tempDir } from "../../support/tempdir.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 
-Deno.test("log file + appends, goes on in a fresh file once it was rotated, and loses no line that was being written", async () => {
+Deno.test("the log file is reopened after rotation without losing a line that is being written", async () => {
   await using dir = tempDir();
   const path = dir.write("epochd.log", "before\n");
   const file = new LogFile(path);
@@ -21,7 +21,7 @@ Deno.test("log file + appends, goes on in a fresh file once it was rotated, and 
   assert.equal(Deno.readTextFileSync(path), "four\n");
 });
 
-Deno.test("log file + where the new one can't be opened the old one takes lines, until it can", async () => {
+Deno.test("the old log file stays in use until the new one can be opened", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("logs"));
   const path = dir.at("logs", "epochd.log");
@@ -36,7 +36,7 @@ Deno.test("log file + where the new one can't be opened the old one takes lines,
   assert.equal(Deno.readTextFileSync(path), "two\n");
 });
 
-Deno.test("log file + says why it can't be opened", async () => {
+Deno.test("opening the log file returns the reason if it fails", async () => {
   await using dir = tempDir();
   assert.equal(new LogFile(dir.at("none", "epochd.log")).open(), `${dir.at("none")} does not exist`);
   assert.equal(new LogFile(dir.path).open(), "is a directory");

@@ -9,10 +9,10 @@ function record(fact: Fact, seq = 1): RecordedFact {
   return { seq, service: "edge", wallMs: Date.UTC(2026, 0, 2, 3, 4, 5, 6), fact };
 }
 
-/** A stderr that takes what it is told to. */
+/** A fake stderr that can block, accept partial writes or fail. */
 class Sink {
   text = "";
-  /** Settled by hand: while it is pending, no process reads. */
+  /** Writes wait for this promise, which simulates a pipe that no process reads. */
   blocked: Promise<void> = Promise.resolve();
   most = Infinity;
   broken = false;
@@ -34,7 +34,7 @@ function open(sink: Sink, options: Partial<LogOptions> = {}) {
   return openLog({ form: "json", colour: false, level: "info", wallMs: () => 0, write: sink.write, ...options });
 }
 
-Deno.test("log writes one JSON object a line with time, level, event, service, msg and the fields", async () => {
+Deno.test("the JSON log has one object per line with time, level, event, service, msg and the event's fields", async () => {
   const sink = new Sink();
   const log = open(sink);
   log.fact(record(live));
@@ -53,7 +53,7 @@ Deno.test("log writes one JSON object a line with time, level, event, service, m
   assert.equal(sink.lines.length, 1);
 });
 
-Deno.test("log writes what happens to the supervisor without a service", async () => {
+Deno.test("supervisor-level log events have no service field", async () => {
   const sink = new Sink();
   const log = open(sink);
   log.supervisor({ kind: "signal_received", signal: "SIGHUP" });
@@ -64,7 +64,7 @@ Deno.test("log writes what happens to the supervisor without a service", async (
   assert.equal(line.time, "1970-01-01T00:00:00.000Z");
 });
 
-Deno.test("log writes readable text with time, level and service, coloured only when asked", async () => {
+Deno.test("the text log shows time, level and service, in colour only if colour is enabled", async () => {
   for (const colour of [false, true]) {
     const sink = new Sink();
     const log = open(sink, { form: "text", colour });
@@ -75,7 +75,7 @@ Deno.test("log writes readable text with time, level and service, coloured only 
   }
 });
 
-Deno.test("log keeps one line an event whatever the values hold", async () => {
+Deno.test("a log event stays on one line even if its values contain control characters", async () => {
   const nasty: Fact = { kind: "content_unusable", subject: "bootstrap", problem: "a\nb\x1b[2J\u2028c" };
   for (const form of ["json", "text"] as const) {
     const sink = new Sink();
@@ -87,7 +87,7 @@ Deno.test("log keeps one line an event whatever the values hold", async () => {
   }
 });
 
-Deno.test("log leaves out what is below its level", async () => {
+Deno.test("the log omits events below the configured level", async () => {
   const sink = new Sink();
   const log = open(sink, { level: "warn" });
   log.fact(record(live));
@@ -96,7 +96,7 @@ Deno.test("log leaves out what is below its level", async () => {
   assert.deepEqual(sink.lines.map((line) => (JSON.parse(line) as { event: string }).event), ["api_failed"]);
 });
 
-Deno.test("log keeps the order and every byte where stderr takes a few bytes at a time", async () => {
+Deno.test("the log keeps every byte in order when stderr accepts only partial writes", async () => {
   const sink = new Sink();
   sink.most = 7;
   const log = open(sink);
@@ -105,7 +105,7 @@ Deno.test("log keeps the order and every byte where stderr takes a few bytes at 
   assert.deepEqual(sink.lines.map((line) => (JSON.parse(line) as { epoch: number }).epoch), [...Array(20).keys()]);
 });
 
-Deno.test("log drops what does not fit while stderr is blocked, and tells how many lines", async () => {
+Deno.test("the log drops lines when its queue is full and reports how many", async () => {
   const sink = new Sink();
   const { promise, resolve } = Promise.withResolvers<void>();
   sink.blocked = promise;
@@ -121,10 +121,10 @@ Deno.test("log drops what does not fit while stderr is blocked, and tells how ma
   assert.ok(sink.text.length < 2 * 4_096);
   log.fact(record(live));
   await log.flush(1_000);
-  assert.equal(sink.lines.length, lines.length + 1, "it goes on afterwards");
+  assert.equal(sink.lines.length, lines.length + 1, "logging must resume afterwards");
 });
 
-Deno.test("log flush gives up after its bound on a stderr that is not read", async () => {
+Deno.test("flushing the log times out if nothing reads stderr", async () => {
   const sink = new Sink();
   const { promise, resolve } = Promise.withResolvers<void>();
   sink.blocked = promise;
@@ -137,7 +137,7 @@ Deno.test("log flush gives up after its bound on a stderr that is not read", asy
   assert.equal(sink.lines.length, 1);
 });
 
-Deno.test("log survives a stderr that is gone, and tells what it missed once it is back", async () => {
+Deno.test("the log survives a broken stderr and reports the dropped lines when it recovers", async () => {
   const sink = new Sink();
   sink.broken = true;
   const log = open(sink);

@@ -1,4 +1,8 @@
-// Owns: what the service manager is told by facts, without a socket.
+/**
+ * Tests which sd_notify messages epochd sends to systemd for each event. The socket is faked.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
@@ -39,7 +43,7 @@ function stage(more: Partial<ManagerOptions> = {}) {
       manager.observe({ seq: ++seq, service, wallMs: 0, fact });
       await Promise.resolve();
     },
-    /** What came since the last look, the status aside. */
+    /** Returns the sd_notify lines sent since the last call, except STATUS and EXTEND_TIMEOUT_USEC. */
     lines() {
       const lines = sent.splice(0).flatMap((text) => text.split("\n"));
       return lines.filter((line) => !line.startsWith("STATUS=") && !line.startsWith("EXTEND_TIMEOUT_USEC="));
@@ -51,7 +55,7 @@ function stage(more: Partial<ManagerOptions> = {}) {
 const live: Fact = { kind: "epoch_live", epoch: 0, pid: 1, version: "v", tookMs: 1 };
 const accepted: Fact = { kind: "trigger_accepted", source: "signal", requests: [] };
 
-Deno.test("READY=1 comes once, when the last service of the start is LIVE", async () => {
+Deno.test("READY=1 is sent once, when all services are LIVE", async () => {
   using here = stage({
     status: () => ({ version: "1", pid: 7, startedAtMs: 0, stopping: false, services: { a: serving, b: serving } }),
   });
@@ -63,14 +67,14 @@ Deno.test("READY=1 comes once, when the last service of the start is LIVE", asyn
   assert.deepEqual(here.lines(), []);
 });
 
-Deno.test("SIGHUP + RELOADING=1 with its time at once, READY=1 when no trigger waits and no child is on its way", async () => {
+Deno.test("SIGHUP sends RELOADING=1 immediately and READY=1 once no handoff is queued or starting", async () => {
   using here = stage();
   await here.fact(live);
   here.lines();
   here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
   assert.deepEqual(here.lines(), ["RELOADING=1", "MONOTONIC_USEC=17"]);
   await Promise.resolve();
-  assert.deepEqual(here.lines(), [], "the file is being read");
+  assert.deepEqual(here.lines(), [], "READY=1 must not be sent while epochd.yaml is being read");
   here.set({ edge: { ...serving, waiting: { sources: ["signal"], forMs: 1 } } });
   await here.fact(accepted);
   here.set({ edge: { ...serving, phase: "replacing" } });
@@ -81,7 +85,7 @@ Deno.test("SIGHUP + RELOADING=1 with its time at once, READY=1 when no trigger w
   assert.deepEqual(here.lines(), ["READY=1"]);
 });
 
-Deno.test("SIGHUP that is refused + READY=1, and the reason in the status until a handoff goes well", async () => {
+Deno.test("a refused SIGHUP reload still sends READY=1", async () => {
   using here = stage();
   await here.fact(live);
   here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
@@ -97,7 +101,7 @@ Deno.test("SIGHUP that is refused + READY=1, and the reason in the status until 
   assert.deepEqual(here.lines(), ["READY=1"]);
 });
 
-Deno.test("a stop + STOPPING=1 once, and no RELOADING or READY after it", async () => {
+Deno.test("a shutdown sends STOPPING=1 once and no RELOADING=1 or READY=1 afterwards", async () => {
   using here = stage();
   await here.fact(live);
   here.lines();
@@ -109,7 +113,7 @@ Deno.test("a stop + STOPPING=1 once, and no RELOADING or READY after it", async 
   assert.deepEqual(here.lines(), ["STOPPING=1"]);
 });
 
-Deno.test("handed over + MAINPID is the last word", async () => {
+Deno.test("MAINPID is the last message after handing over to a new epochd", async () => {
   using here = stage();
   await here.fact(live);
   here.lines();
@@ -119,21 +123,21 @@ Deno.test("handed over + MAINPID is the last word", async () => {
   assert.deepEqual(here.lines(), ["MAINPID=42"]);
 });
 
-Deno.test("mailboxes that do not move + the watchdog is not fed", () => {
+Deno.test("WATCHDOG=1 is not sent while an event queue is stuck", () => {
   using stuck = stage({ pulse: () => {}, watchdogMs: 60_000 });
   assert.deepEqual(stuck.lines(), []);
   using moving = stage({ watchdogMs: 60_000 });
   assert.deepEqual(moving.lines(), ["WATCHDOG=1"]);
 });
 
-Deno.test("beside the supervisor that it takes over from it is silent", async () => {
+Deno.test("a new epochd sends nothing to systemd until it is the main process", async () => {
   using here = stage({ isMain: () => false, watchdogMs: 60_000 });
   await here.fact(live);
   here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
   assert.deepEqual(here.lines(), []);
 });
 
-Deno.test("a manager that is away is told of once for each reason", async () => {
+Deno.test("a repeated sd_notify failure is logged only once", async () => {
   let problem: string | undefined = "nobody";
   using here = stage({ send: () => problem });
   await here.fact(live);
@@ -142,7 +146,7 @@ Deno.test("a manager that is away is told of once for each reason", async () => 
   problem = undefined;
 });
 
-Deno.test("WATCHDOG_USEC counts where it is a number and meant for this process", () => {
+Deno.test("WATCHDOG_USEC is used only if it is a positive integer and meant for this process", () => {
   const of = (env: Readonly<Record<string, string>>) => watchdogMsOf((name) => env[name], 7);
   assert.equal(of({ WATCHDOG_USEC: "30000000" }), 30_000);
   assert.equal(of({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "7" }), 30_000);
@@ -152,7 +156,7 @@ Deno.test("WATCHDOG_USEC counts where it is a number and meant for this process"
   }
 });
 
-Deno.test("the status line says who serves, what is under way and what was refused", () => {
+Deno.test("the systemd status line shows the serving epoch, any handoff in progress and the last refusal", () => {
   const line = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
     statusLine({ services }, refused);
   assert.equal(line({ edge: serving }), "epoch 3 (Envoy 1.40.0) serves");

@@ -48,7 +48,7 @@ function line(text: string, start: string): string {
   return text.split("\n").find((one) => one.startsWith(start)) ?? `no ${start} in\n${text}`;
 }
 
-Deno.test("metrics + a handoff counts with its source and its phases", async () => {
+Deno.test("a handoff is counted by source, with the duration of each phase", async () => {
   const { text } = await metricsOf(
     { kind: "handoff_began", handoff: 1, from: 3, to: 4, source: "bootstrap", requests: [] },
     { kind: "preflight_passed", cached: false, tookMs: 120, bootstrapDigest: "b", binaryDigest: "e" },
@@ -67,7 +67,7 @@ Deno.test("metrics + a handoff counts with its source and its phases", async () 
   assert.equal(line(text, "epochd_epochs_spawned_total"), 'epochd_epochs_spawned_total{service="edge"} 1');
 });
 
-Deno.test("metrics + a failed handoff counts its refusal by name", async () => {
+Deno.test("a failed handoff is counted, and so is its refusal by name", async () => {
   const { text } = await metricsOf(
     { kind: "handoff_began", handoff: 1, from: 3, to: 4, source: "api", requests: ["r1"] },
     {
@@ -87,7 +87,7 @@ Deno.test("metrics + a failed handoff counts its refusal by name", async () => {
   assert.equal(line(text, "epochd_refusals_total{"), 'epochd_refusals_total{service="edge",reason="child_died"} 1');
 });
 
-Deno.test("metrics + verdicts count by their outcome", async () => {
+Deno.test("verdicts are counted by outcome", async () => {
   const judged = (epoch: number, outcome: "good" | "bad" | "none"): Fact => {
     return { kind: "epoch_judged", epoch, handoff: epoch, requests: [], outcome, why: "x" };
   };
@@ -98,7 +98,7 @@ Deno.test("metrics + verdicts count by their outcome", async () => {
   }
 });
 
-Deno.test("metrics + what is so now is asked at the scrape", async () => {
+Deno.test("gauges are read from the current status at scrape time", async () => {
   const { text } = await metricsOf().text();
   assert.equal(line(text, "epochd_ready{"), 'epochd_ready{service="edge"} 1');
   assert.equal(line(text, "epochd_epoch{"), 'epochd_epoch{service="edge",envoy_version="1.40.0"} 4');
@@ -110,7 +110,7 @@ Deno.test("metrics + what is so now is asked at the scrape", async () => {
   assert.match(line(text, "process_open_fds"), / [1-9]\d*$/);
 });
 
-Deno.test("metrics + connections that drain and that were cut, and what runs by its digests", async () => {
+Deno.test("metrics show draining connections, cut connections and the digests of the serving epoch", async () => {
   const { text } = await metricsOf().text();
   assert.equal(line(text, "epochd_connections_cut_total{"), 'epochd_connections_cut_total{service="edge"} 2');
   assert.equal(line(text, "epochd_connections_draining{"), 'epochd_connections_draining{service="edge"} 5');
@@ -120,7 +120,7 @@ Deno.test("metrics + connections that drain and that were cut, and what runs by 
   );
 });
 
-Deno.test("metrics + child exits tell a clean end from a crash", async () => {
+Deno.test("the child exit counter distinguishes clean exits, signals and failures", async () => {
   const exited = (code: number, signal?: string): Fact => ({
     kind: "epoch_exited",
     epoch: 1,
@@ -136,7 +136,7 @@ Deno.test("metrics + child exits tell a clean end from a crash", async () => {
   }
 });
 
-Deno.test("metrics + what never happened is 0, so that the first time shows as an increase", async () => {
+Deno.test("counters start at 0, so that their first event shows as an increase", async () => {
   const { text } = await metricsOf().text();
   for (
     const labels of [
@@ -150,7 +150,7 @@ Deno.test("metrics + what never happened is 0, so that the first time shows as a
   ) assert.equal(line(text, labels), `${labels} 0`);
 });
 
-Deno.test("metrics + requests to the API count by the route's pattern, dropped log lines and the phase show", async () => {
+Deno.test("metrics show API requests by route pattern, dropped log lines and the current phase", async () => {
   const metrics = metricsOf();
   const request = { route: "/v1/services/{name}/restart", method: "POST", code: 202 };
   for (const _ of [1, 2]) metrics.countRequest(request);

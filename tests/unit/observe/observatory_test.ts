@@ -26,15 +26,15 @@ function watching(
   });
 }
 
-Deno.test("observatory + metrics count what happened before the first scrape, also what the ring no longer holds", async () => {
+Deno.test("metrics include events from before the first scrape, even those evicted from the event buffer", async () => {
   await using dir = tempDir();
   const control = new FakeControl(1_000);
   const observatory = watching(control, dir.path);
   observatory.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
     control.happen({ kind: "late_answer", of: "identity", attempt: i });
-    // The observatory itself is the first.
-    if (i === 550) await until("the metrics count", () => control.observers === 2);
+    // The first subscriber is the object under test. The second is its metrics registry, which is loaded lazily.
+    if (i === 550) await until("the metrics registry has subscribed", () => control.observers === 2);
   }
   for (let i = 0; i < 900; i++) control.happen({ kind: "late_answer", of: "identity", attempt: i });
   const { text } = await observatory.metrics();
@@ -43,7 +43,7 @@ Deno.test("observatory + metrics count what happened before the first scrape, al
   await observatory.close();
 });
 
-Deno.test("observatory + connections are asked at most once a second, and a parent's only while it drains", async () => {
+Deno.test("connection counts are cached for a second and include the predecessor's only while it drains", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
   let asked = 0;
@@ -61,7 +61,7 @@ Deno.test("observatory + connections are asked at most once a second, and a pare
   assert.equal(asked, 2);
 });
 
-Deno.test("observatory + a handoff is in the history while it is under way and afterwards, with its client", async () => {
+Deno.test("a handoff appears in the history with its caller, both while in progress and afterwards", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
   const observatory = watching(control, dir.path);
@@ -76,7 +76,7 @@ Deno.test("observatory + a handoff is in the history while it is under way and a
   assert.deepEqual((await observatory.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
 });
 
-Deno.test("observatory + what a predecessor still holds is a gauge while it drains, and counts as cut at its end", async () => {
+Deno.test("a predecessor's connections are a gauge while it drains and are counted as cut when it exits", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
   let draining = 3;

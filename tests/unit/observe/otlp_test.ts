@@ -36,7 +36,7 @@ function exporter(endpoint: string, more: Record<string, string> = {}, retryMs =
   return { problems, otlp: new OtlpExporter({ ...otel, retryMs, problem: (problem) => problems.push(problem) }) };
 }
 
-Deno.test("OTLP + a handoff is one trace: handoff, preflight, start, drain, with their times and attributes", async () => {
+Deno.test("a handoff is exported as one OTLP trace with preflight, start and drain spans", async () => {
   await using collector = startCollector();
   const { otlp, problems } = exporter(collector.endpoint, {
     OTEL_EXPORTER_OTLP_HEADERS: "authorization=Bearer%20x,x-team=edge",
@@ -71,7 +71,7 @@ Deno.test("OTLP + a handoff is one trace: handoff, preflight, start, drain, with
   assert.equal(root?.attributes["epochd.bootstrap.digest"], "bd");
 });
 
-Deno.test("OTLP + a refused handoff is an error with its reason, in the phase that refused it", async () => {
+Deno.test("a refused handoff sets an error status on the root span and on the span that failed", async () => {
   await using collector = startCollector();
   const { otlp } = exporter(collector.endpoint);
   const { bootstrapDigest: _b, startMs: _s, liveMs: _l, drainMs: _d, ...rest } = entry;
@@ -83,24 +83,24 @@ Deno.test("OTLP + a refused handoff is an error with its reason, in the phase th
   ]);
 });
 
-Deno.test("OTLP + a collector that is away is told once, and gets everything when it is back", async () => {
+Deno.test("an unavailable OTLP collector is logged once and receives the queued traces when it recovers", async () => {
   await using collector = startCollector();
   collector.respond = () => new Response("busy", { status: 503 });
   const { otlp, problems } = exporter(collector.endpoint);
   otlp.send(entry);
-  await until("it is tried again", () => collector.posts.length >= 3);
+  await until("the export is retried", () => collector.posts.length >= 3);
   otlp.send({ ...entry, handoff: 4 });
   assert.equal(problems.length, 1);
   assert.match(problems[0]!, /^send traces to http:\/\/127\.0\.0\.1:\d+\/v1\/traces: status 503$/);
   collector.respond = () => new Response("{}");
   const handoffs = () =>
     collector.spans().filter(({ name }) => name === "handoff").map(({ attributes }) => attributes["epochd.handoff"]);
-  await until("the one that came later is sent too", () => handoffs().includes("4"));
+  await until("the second handoff is exported", () => handoffs().includes("4"));
   await otlp.close();
   assert.ok(handoffs().includes("3"), handoffs().join());
 });
 
-Deno.test("OTLP + what a collector refuses for good is not sent again, and no collector or no answer ends within the bound", async () => {
+Deno.test("the OTLP exporter does not retry a 401, and closes promptly if the collector is down or hangs", async () => {
   await using collector = startCollector();
   collector.respond = () => new Response("", { status: 401 });
   const refused = exporter(collector.endpoint);
@@ -117,14 +117,14 @@ Deno.test("OTLP + what a collector refuses for good is not sent again, and no co
   const hangs = exporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
   hangs.otlp.send(entry);
   try {
-    await within("its end without an answer", hangs.otlp.close());
+    await within("the exporter to close despite the hung collector", hangs.otlp.close());
   } finally {
     resolve(new Response(""));
   }
   assert.match(hangs.problems[0]!, /no answer within 100 ms$/);
 });
 
-Deno.test("OTLP + a collector on this machine is asked without HTTP_PROXY", async () => {
+Deno.test("the OTLP exporter ignores HTTP_PROXY for a collector on localhost", async () => {
   await using collector = startCollector();
   const lib = (name: string) => import.meta.resolve(`../../../lib/observe/tracing/${name}`);
   const program = `
@@ -146,7 +146,7 @@ Deno.test("OTLP + a collector on this machine is asked without HTTP_PROXY", asyn
   assert.equal(collector.posts.length, 1);
 });
 
-Deno.test("OTEL settings + follow the standard's variables", () => {
+Deno.test("tracing is configured by the standard OTEL_* variables", () => {
   assert.equal(settings({}), undefined);
   assert.equal(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_SDK_DISABLED: "true" }), undefined);
   assert.equal(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_TRACES_EXPORTER: "none" }), undefined);

@@ -12,7 +12,7 @@ function ringOf(capacity: number, count: number): Ring {
   return ring;
 }
 
-Deno.test("ring keeps the newest records in order and no more than its capacity", () => {
+Deno.test("the ring buffer keeps the newest records in order, up to its capacity", () => {
   const seqs = (ring: Ring) => ring.all().map(({ seq }) => seq);
   assert.deepEqual(seqs(ringOf(3, 0)), []);
   assert.deepEqual(seqs(ringOf(3, 2)), [1, 2]);
@@ -21,12 +21,12 @@ Deno.test("ring keeps the newest records in order and no more than its capacity"
   assert.deepEqual(seqs(ringOf(1, 4)), [4]);
 });
 
-Deno.test("ring answers with what came after a record", () => {
+Deno.test("the ring buffer returns the records after a given sequence number", () => {
   assert.deepEqual(ringOf(4, 6).after(4).map(({ seq }) => seq), [5, 6]);
   assert.deepEqual(ringOf(4, 6).after(6), []);
   assert.deepEqual(ringOf(4, 6).after(0).map(({ seq }) => seq), [3, 4, 5, 6]);
 });
 
-Deno.test("ring refuses a capacity that holds nothing", () => {
+Deno.test("the ring buffer rejects a capacity of 0", () => {
   assert.throws(() => new Ring(0), /capacity/);
 });

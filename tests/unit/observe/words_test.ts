@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
 import { oneLine, plural, shortDigest, showMs } from "../../../lib/observe/words.ts";
 
-Deno.test("showMs keeps what a reader needs of a time", () => {
+Deno.test("durations are formatted with a unit and precision that suit their size", () => {
   const cases: readonly (readonly [number, string])[] = [
     [0, "0 ms"],
     [312.4, "312 ms"],
@@ -16,13 +16,13 @@ Deno.test("showMs keeps what a reader needs of a time", () => {
   for (const [ms, text] of cases) assert.equal(showMs(ms), text);
 });
 
-Deno.test("showMs never shows 60 seconds or 1000 milliseconds", () => {
+Deno.test("a formatted duration never rounds to 60 seconds or 1000 milliseconds", () => {
   assert.equal(showMs(999.7), "1 s");
   assert.equal(showMs(59_999), "1m0s");
   assert.equal(showMs(3_599_900), "1h0m");
 });
 
-Deno.test("words for versions, digests, exits and counts", () => {
+Deno.test("versions, digests, exit statuses and counts are formatted for display", () => {
   assert.equal(envoyVersion("abc/1.40.0/Clean/RELEASE/BoringSSL"), "1.40.0");
   assert.equal(envoyVersion("1.40.0"), "1.40.0");
   assert.equal(shortDigest("0123456789abcdef"), "0123456789ab");
@@ -33,7 +33,7 @@ Deno.test("words for versions, digests, exits and counts", () => {
   assert.equal(plural(0, "handoff"), "0 handoffs");
 });
 
-Deno.test("oneLine leaves nothing that a terminal obeys", () => {
+Deno.test("line breaks, terminal escapes and bidi controls are removed from single-line text", () => {
   assert.equal(oneLine("a\r\nb\x1b[31mc\u2028d\u009be"), "a b [31mc d e");
   assert.equal(oneLine("asked for\u202e txt.exe\u2066"), "asked for  txt.exe ");
 });

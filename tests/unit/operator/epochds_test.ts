@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import type { V1Pod } from "@kubernetes/client-node";
 import { PodStatusPoller } from "../../../lib/operator/status_poller.ts";
 
-/** Without an address it is silent at once, and says why; `host` is what it says instead. */
+/**
+ * Returns a pod with one Envoy container. Without `host` it has no IP, so the operator marks it unresponsive without
+ * sending a request.
+ */
 function pod(ready: boolean, host?: string): V1Pod {
   return {
     metadata: { uid: "1" },
@@ -11,7 +14,7 @@ function pod(ready: boolean, host?: string): V1Pod {
   };
 }
 
-Deno.test("Epochds + a pod that was asked before it was Ready is asked again once it is, and then no more often than others", async () => {
+Deno.test("the operator polls a pod again as soon as it becomes Ready, and then uses the cached result", async () => {
   const reads: string[] = [];
   const key = () => {
     throw new Error(`asked ${reads.length}`);
@@ -19,12 +22,12 @@ Deno.test("Epochds + a pod that was asked before it was Ready is asked again onc
   const epochds = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (const one of [pod(false), pod(false, "127.0.0.1"), pod(true, "127.0.0.1"), pod(true, "127.0.0.1")]) {
     const { a } = (await epochds.read([one], () => false))(one);
-    reads.push(a?.kind === "silent" ? a.problem : "no silence");
+    reads.push(a?.kind === "silent" ? a.problem : "the pod responded");
   }
   assert.deepEqual(reads, ["the pod has no IP address yet", "the pod has no IP address yet", "asked 2", "asked 2"]);
 });
 
-Deno.test("reading one fleet keeps the cached readings of another", async () => {
+Deno.test("polling one fleet keeps the cached results of another", async () => {
   let requests = 0;
   const key = () => {
     throw new Error(`request ${++requests}`);

@@ -1,4 +1,8 @@
-/** One leads at a time: by a Lease as the API server keeps it, and clocks that agree on nothing but seconds. */
+/**
+ * Tests the operator's leader election against an in-memory Kubernetes Lease and a fake clock.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { V1Lease } from "@kubernetes/client-node";
 import { LeaderElection, LEASE_SECONDS, type Leases } from "../../../lib/operator/leader.ts";
@@ -19,7 +23,7 @@ class Kept implements Leases {
   }
 }
 
-Deno.test("the first leads; the other one takes over when the Lease is not renewed, or at once when it is left", async () => {
+Deno.test("a standby operator becomes leader when the Lease expires, or immediately when it is released", async () => {
   const kept = new Kept();
   let nowMs = 0;
   const [one, two] = ["one", "two"].map((name) => new LeaderElection(kept, "lease", name, () => nowMs)) as [
@@ -32,14 +36,14 @@ Deno.test("the first leads; the other one takes over when the Lease is not renew
   };
   assert.deepEqual(await both(), [true, false]);
   nowMs += LEASE_SECONDS * 900;
-  assert.equal(one.isLeader, false, "who could not renew does nothing, before another one may lead");
+  assert.equal(one.isLeader, false, "a leader that has not renewed the Lease must stop before another can take over");
   assert.deepEqual(await both(), [true, false]);
   for (let second = 0; second < LEASE_SECONDS; second++) {
     nowMs += 1_000;
     await two.acquireOrRenew();
     assert.ok(!(one.isLeader && two.isLeader));
   }
-  // It saw the last renewal a second late.
+  // The second operator saw the last renewal one second late, so by its clock the Lease expires later.
   nowMs += 2_000;
   await two.acquireOrRenew();
   assert.deepEqual([one.isLeader, two.isLeader], [false, true]);

@@ -1,11 +1,15 @@
-/** What the operator answers, and to whom. */
+/**
+ * Tests the operator's HTTP endpoints and their access rules.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { OperatorServer } from "../../../lib/operator/server.ts";
 import { main } from "../../../lib/operator/main.ts";
 import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-Deno.test("metrics and health are for all, fleets for those who come from the pod itself by a name of its own", async () => {
+Deno.test("the operator serves metrics and health to everyone, and fleet status only to localhost", async () => {
   const listener = new OperatorServer({ host: "0.0.0.0", port: 0 });
   try {
     const ask = async (path: string, method = "GET", host = "localhost") => {
@@ -29,7 +33,8 @@ Deno.test("metrics and health are for all, fleets for those who come from the po
     const { body, headers } = await ask("/fleets");
     assert.deepEqual([JSON.parse(body), headers.get("age")], [fleets, "0"]);
     assert.equal(await statusOf("/fleets", "POST"), 405);
-    // A name that resolves to this machine makes another site's page one of this listener.
+    // DNS rebinding: if an attacker's host name resolves to this machine, the browser treats the request as
+    // same-origin.
     for (const path of ["/", "/fleets"]) assert.equal(await statusOf(path, "GET", "attacker.example"), 403);
 
     using elsewhere = Deno.createHttpClient({ localAddress: "127.0.0.6" });
@@ -46,7 +51,7 @@ Deno.test("metrics and health are for all, fleets for those who come from the po
   }
 });
 
-Deno.test("an address that is taken is named, and nothing is begun", async () => {
+Deno.test("the operator exits 2 if its listen address is in use", async () => {
   await using directory = tempDir();
   const listener = new OperatorServer({ host: "127.0.0.1", port: 0 });
   try {

@@ -1,4 +1,8 @@
-/** What Prometheus reads of fleets: nodes by what they run, told by the leader alone. */
+/**
+ * Tests the operator's Prometheus metrics for fleets.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { OperatorMetrics } from "../../../lib/operator/metrics.ts";
 import type { FleetStatus, Member } from "../../../lib/fleet/status.ts";
@@ -19,12 +23,12 @@ const members = [
 ];
 const status: FleetStatus = { phase: "Canary", nodes: 4, updated: 0, failed: 0, members };
 
-Deno.test("each node is counted once, by digest, version, phase and verdict; an operator that leads no more tells no fleet", async () => {
+Deno.test("only the leader exports fleet metrics, counting each node once by digest, version, phase and verdict", async () => {
   const metrics = new OperatorMetrics();
   const lines = async (name: string) =>
     (await metrics.registry.metrics()).split("\n").filter((line) => line.startsWith(`${name}{`)).toSorted();
   metrics.setLeader(true);
-  // A new one has no status yet.
+  // A newly created fleet has no status yet.
   metrics.setFleets([{ name: "edge", status }, { name: "new", status: {} }]);
   const nodes = (digest: string, version: string, phase: string, verdict: string, count: number) =>
     `epochd_fleet_nodes{fleet="edge",digest="${digest}",version="${version}",phase="${phase}",verdict="${verdict}"} ${count}`;
@@ -38,7 +42,11 @@ Deno.test("each node is counted once, by digest, version, phase and verdict; an 
   assert.deepEqual(phases, ['epochd_fleet_phase{fleet="edge",phase="Canary"} 1']);
 
   metrics.setFleets([{ name: "edge", status: { ...status, members: members.slice(1) } }]);
-  assert.deepEqual(await lines("epochd_fleet_nodes"), expected.slice(0, 2), "a node that has gone is forgotten");
+  assert.deepEqual(
+    await lines("epochd_fleet_nodes"),
+    expected.slice(0, 2),
+    "a removed node must disappear from the metrics",
+  );
   metrics.setLeader(false);
   assert.deepEqual([await lines("epochd_fleet_nodes"), await lines("epochd_fleet_phase")], [[], []]);
 });

@@ -1,4 +1,8 @@
-/** Objects of Kubernetes as the operator reads them, and the patches that it makes. */
+/**
+ * Tests how the operator parses Kubernetes objects and which patches it builds.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { V1PodSpec } from "@kubernetes/client-node";
 import {
@@ -23,7 +27,7 @@ const spec: V1PodSpec = {
   volumes: [{ name: "boot", configMap: { name: "edge-bootstrap" } }],
 };
 
-Deno.test("the bootstrap's ConfigMap and key are found by epochd's arguments, also where the volume renames the key", () => {
+Deno.test("the bootstrap's ConfigMap and key are derived from epochd's arguments, even if the volume renames the key", () => {
   assert.deepEqual(findBootstrapSource(spec), {
     configMap: "edge-bootstrap",
     key: "envoy.yaml",
@@ -43,7 +47,7 @@ Deno.test("the bootstrap's ConfigMap and key are found by epochd's arguments, al
   assert.equal(findBootstrapSource({ ...spec, volumes: [{ name: "boot", emptyDir: {} }] }), undefined);
 });
 
-Deno.test("what a patch leaves at a pod is read again by the next leader", () => {
+Deno.test("rollout state written to a pod's annotations can be read back by the next leader", () => {
   const mark = { aspect: "bootstrap", target: "bootstrap:ab", sinceMs: 1_700_000_000_123, arrived: false } as const;
   const patch = buildPodPatch({ kind: "change", pod: "p", action: { kind: "admit", digests: ["ab", "cd"] }, mark }, {});
   const { metadata } = patch as { metadata: { annotations: Record<string, string> } };
@@ -54,7 +58,7 @@ Deno.test("what a patch leaves at a pod is read again by the next leader", () =>
   assert.deepEqual([moves, admitted], [{ [aspect]: move }, ["ab", "cd"]]);
 });
 
-Deno.test("a container that ends for another image is not taken for the slot that is to stand by", () => {
+Deno.test("a container that is about to be restarted with a new image does not count as the standby slot", () => {
   const standby = { kind: "stands_by", able: "yes", refusals: [] } as const;
   const running = (containerID: string) => ({ containerStatuses: [{ name: "envoy-b", containerID }] as never });
   const before = { metadata: { name: "p" }, spec, status: running("old") };
@@ -69,7 +73,7 @@ Deno.test("a container that ends for another image is not taken for the slot tha
   assert.deepEqual([seen("old"), seen("new")], ["silent", "stands_by"]);
 });
 
-Deno.test("an image that was pulled for a change before is pulled again: the node may have removed it since", () => {
+Deno.test("an image pulled for an earlier rollout is pulled again, because the node may have removed it", () => {
   const mark = { aspect: "images", target: "images:envoy:2", sinceMs: 1_700_000_000_123, arrived: false } as const;
   const begun = (sinceMs: number) => {
     const action = { kind: "pull", image: "envoy:2" } as const;
@@ -86,7 +90,7 @@ Deno.test("an image that was pulled for a change before is pulled again: the nod
       spec: { ...spec, ephemeralContainers: [container] },
       status: { ephemeralContainerStatuses },
     };
-    // A leader that found the mark and no container makes the same one.
+    // A new leader that finds the rollout annotation but no pull container must choose the same container name.
     assert.equal(buildPullContainer("envoy:2", pod, undefined).name === container.name, sinceMs === mark.sinceMs);
     return toFleetPod(pod, { spec }, {}).pulls;
   };
@@ -94,7 +98,7 @@ Deno.test("an image that was pulled for a change before is pulled again: the nod
   assert.deepEqual(pulls(mark.sinceMs + 60_000), {});
 });
 
-Deno.test("a pod differs where the template says something else, and not by images of slots or by what others add", () => {
+Deno.test("comparing a pod with its template ignores slot images and injected containers and mounts", () => {
   const added = { name: "kube-api-access", mountPath: "/var/run/secrets" };
   const pod = structuredClone(spec);
   pod.containers[0]!.volumeMounts!.push(added);
@@ -107,7 +111,7 @@ Deno.test("a pod differs where the template says something else, and not by imag
   assert.deepEqual(listTemplateDifferences(wanted, pod), ["containers[envoy-a].args", "containers[ready].image"]);
 });
 
-Deno.test("a selector includes its matchExpressions", () => {
+Deno.test("a formatted label selector includes matchExpressions", () => {
   const matchExpressions = [
     { key: "a", operator: "In", values: ["1", "2"] },
     { key: "b", operator: "NotIn", values: ["3"] },

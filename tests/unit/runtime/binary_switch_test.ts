@@ -32,13 +32,13 @@ async function stage() {
   const links = new SwitchedLinks("envoy", slots, (fact) => void told.push(fact));
   const world = {
     binaryPath: "/envoy" as string | undefined,
-    /** What the core says. */
+    /** The state of the binary switch that the fake core reports. */
     switched: undefined as "asked" | "on_trial" | "settling" | undefined,
     notNow: undefined as string | undefined,
     verdict: { version: "1.40.0" } as Verdict | ((path: string) => Verdict),
     checks: 0,
     checking: Promise.resolve(),
-    /** What the core does within the asking. */
+    /** Runs synchronously when a hot restart is triggered, to simulate an immediate reaction of the core. */
     atOnce: () => {},
   };
   let requests = 0;
@@ -72,7 +72,7 @@ async function stage() {
     world,
     change,
     links,
-    /** Pushes and goes LIVE. */
+    /** Pushes a binary with the content `text`, simulates its epoch going LIVE and returns its digest. */
     async serve(text: string): Promise<string> {
       const switched = await change.push(upload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
@@ -82,7 +82,7 @@ async function stage() {
     },
     keep: () => settle(() => links.keep([])),
     undo: (path?: string) => settle(() => links.undo("it died", path)),
-    /** Holds the check until the result is called. */
+    /** Blocks the check of a pushed binary until the returned function is called. */
     hold(): () => void {
       const { promise, resolve } = Promise.withResolvers<void>();
       world.checking = promise;
@@ -98,7 +98,7 @@ async function stage() {
 
 const nameOf = (switched: Switched) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
 
-Deno.test("switch: one that has proved itself stays linked, and the next one goes on from there", async () => {
+Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   deepStrictEqual(await here.slots.links(), { current: one });
@@ -110,7 +110,7 @@ Deno.test("switch: one that has proved itself stays linked, and the next one goe
   deepStrictEqual(await here.slots.links(), { current: two, previous: one });
 });
 
-Deno.test("switch: one that fails goes back to what was linked before, on trial or not", async () => {
+Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   strictEqual((await here.change.push(upload("two"), options)).kind, "switched");
@@ -121,7 +121,7 @@ Deno.test("switch: one that fails goes back to what was linked before, on trial 
   strictEqual(await here.slots.take(), undefined);
 });
 
-Deno.test("switch: what the core does while a hot restart is asked for is not missed", async () => {
+Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
   await using here = await stage();
   let undone = Promise.resolve();
   here.world.atOnce = () => undone = here.links.undo("it was dropped", "/envoy");
@@ -131,12 +131,12 @@ Deno.test("switch: what the core does while a hot restart is asked for is not mi
   ok(here.toldKinds().includes("binary_undone"));
 });
 
-Deno.test("switch: one at a time, and not where no epoch serves", async () => {
+Deno.test("a push is refused while another switch is in progress or the service is stopping", async () => {
   await using here = await stage();
   const go = here.hold();
   const first = here.change.push(upload("one"), options);
   strictEqual(nameOf(await here.change.push(upload("two"), options)), "push_busy");
-  await until("it is checked", () => here.world.checks === 1);
+  await until("the first push is being checked", () => here.world.checks === 1);
   strictEqual(nameOf(await here.change.rollBack(undefined, options)), "push_busy");
   go();
   strictEqual((await first).kind, "switched");
@@ -149,12 +149,12 @@ Deno.test("switch: one at a time, and not where no epoch serves", async () => {
   strictEqual(nameOf(await other.change.push(upload("two"), options)), "push_not_now");
 });
 
-Deno.test("switch: an epoch on trial that dies while the next push is checked ends that push and is undone itself", async () => {
+Deno.test("if the epoch on probation dies while the next push is checked, both binaries are discarded", async () => {
   await using here = await stage();
   await here.serve("one");
   const go = here.hold();
   const second = here.change.push(upload("two"), options);
-  await until("it is checked", () => here.world.checks === 2);
+  await until("the second push is being checked", () => here.world.checks === 2);
   const undone = here.undo("/envoy");
   go();
   strictEqual(nameOf(await second), "push_not_now");
@@ -162,7 +162,7 @@ Deno.test("switch: an epoch on trial that dies while the next push is checked en
   deepStrictEqual(await here.slots.links(), {});
 });
 
-Deno.test("switch: an epoch that dies while the links are written ends that push: what it would go back to has died", async () => {
+Deno.test("a push is refused if the epoch on probation dies while the symlinks are being written", async () => {
   await using here = await stage();
   await here.serve("one");
   const { slots } = here;
@@ -178,7 +178,7 @@ Deno.test("switch: an epoch that dies while the links are written ends that push
   deepStrictEqual(await slots.links(), {});
 });
 
-Deno.test("switch: the end of a trial is told while the next push is taken in, which goes on", async () => {
+Deno.test("probation can end while the next push is being received, and that push continues", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   const go = here.hold();
@@ -191,7 +191,7 @@ Deno.test("switch: the end of a trial is told while the next push is taken in, w
   deepStrictEqual(await here.slots.links(), { current: switched.digest, previous: one });
 });
 
-Deno.test("switch: kept at the end of the supervisor, nothing is mended at the next start", async () => {
+Deno.test("a binary accepted just before shutdown needs no repair at the next start", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   void here.keep();
@@ -203,14 +203,14 @@ Deno.test("switch: kept at the end of the supervisor, nothing is mended at the n
   deepStrictEqual([await later.prepare(), await later.links()], [{ repairs: [] }, { current: one }]);
 });
 
-Deno.test("switch: what another handoff has brought already is not taken back", async () => {
+Deno.test("a binary that another handoff has already started is not rolled back", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   await here.undo(here.slots.pathOf(one));
   deepStrictEqual([await here.slots.links(), here.toldKinds()], [{ current: one }, ["binary_switched"]]);
 });
 
-Deno.test("switch: a check that says no leaves nothing, and what was before still stands", async () => {
+Deno.test("a binary that fails its check is not stored, and the store's lock is released", async () => {
   await using here = await stage();
   here.world.verdict = refusal("hot_restart_version_differs", "other");
   strictEqual(nameOf(await here.change.push(upload("one"), options)), "hot_restart_version_differs");
@@ -219,14 +219,14 @@ Deno.test("switch: a check that says no leaves nothing, and what was before stil
   here.slots.release();
 });
 
-Deno.test("switch: a refusal names the pushed executable, not the temporary file that it was", async () => {
+Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
   await using here = await stage();
   here.world.verdict = (path: string) => refusal("binary_not_elf", `run ${path}: not an ELF executable`);
   const pushed = await here.change.push(upload("one"), options);
   strictEqual(pushed.kind === "refused" && pushed.refusal.detail, "run the pushed executable: not an ELF executable");
 });
 
-Deno.test("switch: where the core goes back from what another tool has linked, current follows what serves", async () => {
+Deno.test("after a rollback from a binary that another tool linked, `current` points to the serving binary", async () => {
   await using here = await stage();
   const one = await here.serve("one");
   await here.keep();
@@ -239,7 +239,7 @@ Deno.test("switch: where the core goes back from what another tool has linked, c
   strictEqual((await here.slots.links()).current, one);
 });
 
-Deno.test("switch: a push that fails as the newest epoch dies + current follows what serves, but not from what another tool has linked", async () => {
+Deno.test("if a push fails as the serving epoch dies, `current` is rolled back unless another tool has changed it", async () => {
   for (const isNewer of [false, true]) {
     await using here = await stage();
     const { links, slots } = here;
@@ -250,7 +250,7 @@ Deno.test("switch: a push that fails as the newest epoch dies + current follows 
     ok(received.kind === "received");
     await slots.adopt(received, "1");
     if (isNewer) await slots.switchTo(received.digest);
-    // Both in one step of the core.
+    // The core requests both rollbacks in the same transition.
     await Promise.all([
       links.undo("superseded_by_crash", slots.pathOf(one)),
       links.undo("it died", "/envoy", slots.pathOf(one)),

@@ -1,4 +1,8 @@
-// Owns: a configuration at work over services by hand, with a real epochd.yaml, for a test. Must not: outlive the test.
+/**
+ * A test fixture that runs the real configuration manager on a temporary epochd.yaml, with fake services.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { ConfigHistory } from "../../../lib/config/file/history.ts";
@@ -15,16 +19,16 @@ import { FakeServices } from "./fake_services.ts";
 
 export interface ConfigScene extends AsyncDisposable {
   readonly dir: TempDir;
-  /** epochd.yaml. */
+  /** Path of epochd.yaml. */
   readonly path: string;
   readonly runningServices: FakeServices;
   readonly configuration: Configuration;
   readonly told: SupervisorFact[];
   readonly logs: LogConfig[];
   stopping: boolean;
-  /** What epochd.yaml holds. */
+  /** Returns the current contents of epochd.yaml. */
   text(): string;
-  /** Replaces a part of it. */
+  /** Replaces the first occurrence of `from` in epochd.yaml. Fails the test if there is none. */
   edit(from: string, to: string): void;
 }
 
@@ -32,7 +36,7 @@ export interface ConfigSceneOptions {
   readonly dir?: TempDir;
   readonly flags?: FlagValues;
   readonly environment?: Variables;
-  /** False: flags alone. */
+  /** If false, the service is configured by flags and there is no epochd.yaml. */
   readonly file?: boolean;
   readonly text?: (paths: { readonly bootstrap: string; readonly envoy: string; readonly dir: string }) => string;
 }
@@ -45,7 +49,7 @@ services:
     envoy_config: ${bootstrap}
     base_id: 1
     concurrency: 1
-    drain_time: 10s # as the runningServices has it
+    drain_time: 10s # an inline comment
     state_dir: ${dir}/state
   core:
     envoy_path: ${envoy}

@@ -27,7 +27,7 @@ function refused(outcome: ChangeOutcome | undefined): ConfigRefusal {
 
 const edge = (fields: Record<string, unknown>) => ({ services: { edge: fields } });
 
-Deno.test("a dynamic setting applies at once, without an epoch and without the other service noticing", async () => {
+Deno.test("a dynamic setting applies immediately, without a new epoch and without affecting other services", async () => {
   await using scene = await configScene();
   const outcome = done(await patch(scene, edge({ watchdog: "5s" })));
   assert.equal(outcome.verdict, "dynamic");
@@ -36,14 +36,14 @@ Deno.test("a dynamic setting applies at once, without an epoch and without the o
   assert.equal(scene.runningServices.configs.get("edge")?.watchdogMs, 5_000);
 });
 
-Deno.test("log.level and log.format apply at once", async () => {
+Deno.test("log.level and log.format apply immediately", async () => {
   await using scene = await configScene();
   done(await patch(scene, { log: { level: "debug", format: "json" } }));
   assert.deepEqual(scene.logs, [{ level: "debug", format: "json" }]);
   assert.deepEqual(scene.runningServices.done, []);
 });
 
-Deno.test("a hot-restart setting gets a new epoch of just the service that has it, after its preflight", async () => {
+Deno.test("a hot-restart setting runs the preflight and then restarts only the affected service", async () => {
   await using scene = await configScene();
   const outcome = done(await patch(scene, edge({ drain_time: "20s", watchdog: "5s" })));
   assert.equal(outcome.verdict, "hot_restart");
@@ -51,7 +51,7 @@ Deno.test("a hot-restart setting gets a new epoch of just the service that has i
   assert.deepEqual(scene.runningServices.done, ["preflight edge", "use edge", "trigger edge api"]);
 });
 
-Deno.test("a static setting refuses the whole change, with field, values, why and what to do", async () => {
+Deno.test("changing a static setting refuses the whole change, with the field, both values, the reason and a remedy", async () => {
   await using scene = await configScene();
   const before = scene.text();
   const refusal = refused(await patch(scene, { ...edge({ base_id: 9, watchdog: "5s" }), log: { level: "debug" } }));
@@ -68,7 +68,7 @@ Deno.test("a static setting refuses the whole change, with field, values, why an
   assert.equal(scene.text(), before);
 });
 
-Deno.test("what is no configuration is refused with everything that is to mend, and did you mean", async () => {
+Deno.test("an invalid configuration is refused with all its errors and spelling suggestions", async () => {
   await using scene = await configScene();
   const refusal = refused(await patch(scene, edge({ drain_tim: "5s", on_crash: "stop" })));
   assert.equal(refusal.name, "config_invalid");
@@ -91,7 +91,7 @@ Deno.test("a configuration whose preflight fails is refused, and nothing is chan
   assert.equal(scene.configuration.digest, before);
 });
 
-Deno.test("services come and go without the others noticing", async () => {
+Deno.test("services can be added and removed without affecting the others", async () => {
   await using scene = await configScene();
   const core = scene.configuration.running.written.services.core!;
   const fresh = { envoy_path: core.envoy_path, envoy_config: core.envoy_config, base_id: 3, concurrency: 1 };
@@ -111,7 +111,7 @@ Deno.test("services come and go without the others noticing", async () => {
   assert.equal(refused(await patch(scene, { services: null })).name, "config_invalid");
 });
 
-Deno.test("reload and SIGHUP read the file and give every service a new epoch, changed or not", async () => {
+Deno.test("reload and SIGHUP read epochd.yaml and restart every service, changed or not", async () => {
   await using scene = await configScene();
   scene.edit("level: info", "level: debug");
   const outcome = done(await scene.configuration.reload({ who: "SIGHUP", source: "signal" }));
@@ -122,7 +122,7 @@ Deno.test("reload and SIGHUP read the file and give every service a new epoch, c
   assert.deepEqual(scene.runningServices.done.slice(2), ["trigger edge api", "trigger core api"]);
 });
 
-Deno.test("reload of a file that is wrong, or changes what is static, restarts nothing and shows in the summary", async () => {
+Deno.test("reloading an invalid file or a static change restarts nothing and shows the refusal in the status", async () => {
   await using scene = await configScene();
   const good = scene.text();
   for (
@@ -150,9 +150,13 @@ Deno.test("reload of a file that is wrong, or changes what is static, restarts n
   );
 });
 
-Deno.test("a watched file that changed restarts just what needs it, and the same content is not tried twice", async () => {
+Deno.test("a change to the watched epochd.yaml restarts only the affected services, and the same content is not tried twice", async () => {
   await using scene = await configScene();
-  assert.equal(await scene.configuration.fileChanged(await digestOf(scene)), undefined, "what runs is no news");
+  assert.equal(
+    await scene.configuration.fileChanged(await digestOf(scene)),
+    undefined,
+    "an unchanged file must be ignored",
+  );
   scene.edit("drain_time: 10s", "drain_time: 11s");
   const outcome = done(await scene.configuration.fileChanged(await digestOf(scene)));
   assert.equal(outcome.services.core?.action, "none");
@@ -163,10 +167,10 @@ Deno.test("a watched file that changed restarts just what needs it, and the same
   assert.equal(scene.configuration.summary().refused?.name, "static_parameter");
   scene.edit("base_id: 5", "base_id: 2");
   assert.equal(await scene.configuration.fileChanged(await digestOf(scene)), undefined);
-  assert.equal(scene.configuration.summary().refused, undefined, "edited back to what runs");
+  assert.equal(scene.configuration.summary().refused, undefined, "reverting the edit must clear the refusal");
   Deno.writeTextFileSync(scene.path, "services: [");
   refused(await scene.configuration.reload({ who: "uid 0", source: "reload", dryRun: true }));
-  assert.equal(scene.configuration.summary().refused, undefined, "it was only asked about");
+  assert.equal(scene.configuration.summary().refused, undefined, "a refused dry run must not be recorded");
   refused(await scene.configuration.fileChanged(await digestOf(scene)));
   assert.equal(scene.configuration.summary().refused?.name, "config_invalid");
   scene.configuration.fileUnusable("read epochd.yaml: no such file");
@@ -178,18 +182,22 @@ async function digestOf(scene: ConfigScene): Promise<string> {
   return sha256(scene.text());
 }
 
-Deno.test("a change by the API is written back: only its place, comments and order stay", async () => {
+Deno.test("an API change is written back to epochd.yaml, preserving comments and order", async () => {
   await using scene = await configScene();
   const before = scene.text();
   assert.ok(done(await patch(scene, edge({ drain_time: "20s" }))).persisted);
-  assert.equal(scene.text(), before.replace("drain_time: 10s # as", "drain_time: 20s # as"));
-  assert.equal(await scene.configuration.fileChanged(await digestOf(scene)), undefined, "its own write is no news");
+  assert.equal(scene.text(), before.replace("drain_time: 10s # an", "drain_time: 20s # an"));
+  assert.equal(
+    await scene.configuration.fileChanged(await digestOf(scene)),
+    undefined,
+    "epochd must ignore its own write",
+  );
   done(await patch(scene, edge({ drain_time: null })));
   assert.equal(scene.text(), before.replace(/ {4}drain_time: .*\n/, ""));
   assert.equal(scene.configuration.running.written.services.edge?.drain_time, "30s");
 });
 
-Deno.test("a change is refused where the file was edited meanwhile, or is read-only, unless it is not to be kept", async () => {
+Deno.test("an API change is refused if epochd.yaml was edited or is read-only, unless persist is false", async () => {
   await using scene = await configScene();
   scene.edit("# what runs here", "# another program's edit");
   const theirs = scene.text();
@@ -209,12 +217,12 @@ Deno.test("a change is refused where the file was edited meanwhile, or is read-o
   assert.equal(scene.text(), theirs);
 });
 
-Deno.test("api.persist off keeps the file, until a change is to be kept: then the file says all that runs", async () => {
+Deno.test("with api.persist off epochd.yaml is untouched until a persisted change writes all running values", async () => {
   await using scene = await configScene();
   const before = scene.text();
   done(await patch(scene, { api: { persist: false } }));
   done(await patch(scene, edge({ watchdog: "5s" })));
-  assert.equal(scene.text(), before, "persistence is off from the change on that says so");
+  assert.equal(scene.text(), before, "the change that turns persistence off must not be written either");
   assert.equal(scene.configuration.summary().differences?.length, 2);
   done(await patch(scene, edge({ live_timeout: "9s" }), { persist: true }));
   assert.equal(scene.configuration.summary().differences, undefined);
@@ -223,7 +231,7 @@ Deno.test("api.persist off keeps the file, until a change is to be kept: then th
   }
 });
 
-Deno.test("without a file a change is refused unless it is not to be kept, and reload starts new epochs", async () => {
+Deno.test("without an epochd.yaml a change needs persist=false, and reload still restarts the service", async () => {
   await using scene = await configScene({ file: false });
   const change = { services: { envoy: { watchdog: "5s" } } };
   assert.equal(refused(await patch(scene, change)).name, "config_no_file");
@@ -234,7 +242,7 @@ Deno.test("without a file a change is refused unless it is not to be kept, and r
   assert.equal(scene.configuration.running.written.services.envoy?.watchdog, "5s");
 });
 
-Deno.test("what a flag sets can't be changed by the API, and a file that says otherwise is overruled as at start", async () => {
+Deno.test("a setting given by a flag cannot be changed by the API or by reloading epochd.yaml", async () => {
   await using scene = await configScene({ flags: { "log-level": "warn" } });
   const refusal = refused(await patch(scene, { log: { level: "debug" } }));
   assert.deepEqual([refusal.name, refusal.fields?.[0]?.field], ["static_parameter", "log.level"]);
@@ -245,7 +253,7 @@ Deno.test("what a flag sets can't be changed by the API, and a file that says ot
   done(await patch(scene, edge({ watchdog: "5s" })));
 });
 
-Deno.test("dry_run checks everything, says what would happen with the connections affected, and changes nothing", async () => {
+Deno.test("a dry run validates the change and reports the affected connections without applying it", async () => {
   await using scene = await configScene();
   const before = [scene.text(), scene.configuration.digest];
   const outcome = done(await patch(scene, edge({ drain_time: "20s" }), { dryRun: true }));
@@ -260,7 +268,7 @@ Deno.test("dry_run checks everything, says what would happen with the connection
   assert.deepEqual(scene.told, []);
 });
 
-Deno.test("history says who, why and what; rollback goes back to any, by number, digest or to the one before", async () => {
+Deno.test("the history records each change, and rollback restores one by id, by digest or the previous one", async () => {
   await using scene = await configScene();
   const { configuration } = scene;
   const first = configuration.digest;
@@ -278,14 +286,14 @@ Deno.test("history says who, why and what; rollback goes back to any, by number,
   assert.equal(configuration.digest, second);
   done(await configuration.rollback("1", back));
   assert.equal(configuration.digest, first);
-  assert.match(scene.text(), /drain_time: 10s # as the runningServices has it/);
+  assert.match(scene.text(), /drain_time: 10s # an inline comment/);
   done(await configuration.rollback(second.slice(0, 10), back));
   assert.equal(configuration.digest, second);
   assert.match((await configuration.history())[0]?.why ?? "", /^back to \d, services\.edge\.drain_time 10s to 20s$/);
   assert.equal(refused(await configuration.rollback("99", back)).name, "history_unknown");
 });
 
-Deno.test("rollback obeys the rules of every change: what is static refuses it as a whole", async () => {
+Deno.test("a rollback that would change a static setting is refused entirely", async () => {
   await using dir = tempDir();
   const before = await configScene({ dir });
   done(await patch(before, { log: { level: "debug" } }));
@@ -296,7 +304,7 @@ Deno.test("rollback obeys the rules of every change: what is static refuses it a
   assert.equal(refusal.name, "static_parameter");
 });
 
-Deno.test("changes come one at a time, each on what the one before made of it", async () => {
+Deno.test("concurrent changes are applied one at a time, each on top of the previous one", async () => {
   await using scene = await configScene();
   const outcomes = await Promise.all(
     Array.from(
@@ -304,7 +312,7 @@ Deno.test("changes come one at a time, each on what the one before made of it", 
       (_, i) => patch(scene, edge({ retry_limit: i, [i % 2 ? "watchdog" : "debounce"]: `${i}s` })),
     ),
   );
-  // Zero and one seconds are too little or too much for some: those are refused, and change nothing.
+  // Some of these values are out of range for watchdog or debounce. Those changes are refused and have no effect.
   assert.ok(outcomes.some(({ kind }) => kind === "done"));
   const written = scene.configuration.running.written.services.edge!;
   const last = outcomes.findLastIndex(({ kind }) => kind === "done");
@@ -312,7 +320,7 @@ Deno.test("changes come one at a time, each on what the one before made of it", 
   assert.match(scene.text(), new RegExp(`retry_limit: ${last}\\n`));
 });
 
-Deno.test("a condition on the state refuses a change that was made for another one", async () => {
+Deno.test("a conditional change is refused if the configuration digest does not match", async () => {
   await using scene = await configScene();
   const outcome = await patch(scene, edge({ watchdog: "5s" }), { ifMatch: () => false });
   assert.equal(refused(outcome).name, "etag_differs");
@@ -320,13 +328,13 @@ Deno.test("a condition on the state refuses a change that was made for another o
   done(await patch(scene, edge({ watchdog: "5s" }), { ifMatch: (runs) => runs === digest }));
 });
 
-Deno.test("a supervisor that stops takes no configuration any more", async () => {
+Deno.test("a supervisor that is shutting down refuses configuration changes", async () => {
   await using scene = await configScene();
   scene.stopping = true;
   assert.equal(refused(await patch(scene, edge({ watchdog: "5s" }))).name, "stopping");
 });
 
-Deno.test("a service that had ended is started again by reload, and by a change of its own", async () => {
+Deno.test("a service that has exited is started again only by a change to its own settings", async () => {
   await using scene = await configScene();
   scene.runningServices.states.set("core", "ended");
   done(await patch(scene, edge({ watchdog: "5s" })));

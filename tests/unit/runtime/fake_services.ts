@@ -1,12 +1,11 @@
-// Owns: services by hand: remembers what a configuration did to them, and says what the test says. Must not: decide anything.
-
 import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { TriggerSource } from "../../../lib/core/model/event.ts";
 import type { Refusal } from "../../../lib/core/model/refusal.ts";
 import type { RunningServices } from "../../../lib/runtime/configuration/running_services.ts";
 
+/** Fake running services that record the calls of the configuration manager and return results chosen by the test. */
 export class FakeServices implements RunningServices {
-  /** `use edge`, `trigger edge api`, in order. */
+  /** The calls received so far, in order, such as `use edge` or `trigger edge api`. */
   readonly done: string[] = [];
   readonly configs = new Map<string, ServiceConfig>();
   readonly states = new Map<string, "running" | "leaving" | "ended">();

@@ -6,7 +6,7 @@ import { Timers } from "../../../lib/runtime/service/timers.ts";
 import { SystemClock } from "../../../lib/adapters/system/clock.ts";
 
 for (const kind of ["ask_identity", "ask_inventory"] as const) {
-  Deno.test(`${kind} + questions by a clock don't pile up: one is under way, and one follows for all that came meanwhile`, async () => {
+  Deno.test(`periodic ${kind} requests are coalesced into one in flight and one queued per epoch`, async () => {
     const answers: (() => void)[] = [];
     const asked = () => new Promise<undefined>((resolve) => answers.push(() => resolve(undefined)));
     const heard: EventData[] = [];
@@ -22,14 +22,14 @@ for (const kind of ["ask_identity", "ask_inventory"] as const) {
     const turn = () => new Promise((resolve) => setTimeout(resolve));
     for (let i = 0; i < 10; i++) performer.perform(ask(1));
     performer.perform(ask(2));
-    assert.equal(answers.length, 2, "each epoch is asked once");
+    assert.equal(answers.length, 2, "each epoch must get one request");
     answers[0]!();
     await turn();
-    assert.equal(answers.length, 3, "and again, after its answer");
+    assert.equal(answers.length, 3, "the queued request must be sent after the first response");
     answers[2]!();
     await turn();
     assert.equal(answers.length, 3);
     const [first, second] = heard.map((one) => "askedAtMs" in one ? one.askedAtMs : NaN);
-    assert.ok(first! < second!, "it was asked when it was asked, not when it was wished for");
+    assert.ok(first! < second!, "the timestamp must be when the request was sent, not when it was queued");
   });
 }

@@ -5,7 +5,7 @@ import { servingStatus } from "../api/support/fake_control.ts";
 
 const show = (digest: string) => digest.replace("stat:1", "f00d");
 
-Deno.test("shown digests: of executables, wherever status and facts name one, and of nothing else", () => {
+Deno.test("stat-based binary ids are replaced by digests in the status and in facts, and other fields are untouched", () => {
   const epoch = { epoch: 0, attempt: 1, role: "newest", admin: "a", ageMs: 1, bootstrapDigest: "stat:1" } as const;
   const refusal = { name: "child_died", detail: "stat:1" } as const;
   const status = withDigests({

@@ -1,4 +1,8 @@
-// Owns: the change of epochd itself, step by step, against a successor that does what the test says.
+/**
+ * Tests upgrading epochd itself, against a fake new epochd process that the test controls.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
@@ -37,7 +41,7 @@ const config = (more: Partial<ServiceConfig> = {}) =>
   }) as ServiceConfig;
 const place = { pid: 7, inPod: false, isUnheardMain: false };
 
-/** Time goes on by `tick`. */
+/** Creates the upgrade manager with a fake new epochd and a fake clock, which only `tick` advances. */
 function stage(more: Partial<UpgradePorts> = {}) {
   const told: SupervisorFact[] = [];
   const done: string[] = [];
@@ -92,7 +96,7 @@ function stage(more: Partial<UpgradePorts> = {}) {
   };
 }
 
-Deno.test("an upgrade that goes well + told, and at the end the new one is named after it was let go", async () => {
+Deno.test("a successful upgrade logs each phase and finally hands over to the new epochd", async () => {
   const here = stage();
   assert.deepEqual(await here.begin(), { kind: "started", executable: "/new", version: "2", pid: 42 });
   here.says({ envoy: as("starting", { step: "preflight" }) });
@@ -108,7 +112,7 @@ Deno.test("an upgrade that goes well + told, and at the end the new one is named
   assert.deepEqual(here.done, ["released"]);
 });
 
-Deno.test("the new one ends before it serves + its orphans end, the reason is told, and another may begin", async () => {
+Deno.test("if the new epochd exits before it serves, its Envoys are terminated and another upgrade may start", async () => {
   const here = stage();
   await here.begin();
   here.end({ code: 3 });
@@ -124,7 +128,7 @@ Deno.test("the new one ends before it serves + its orphans end, the reason is to
   assert.equal((await here.begin()).kind, "started");
 });
 
-Deno.test("the new one ends after it has taken over + its Envoys are left alone", async () => {
+Deno.test("if the new epochd exits after taking over, its Envoys keep running", async () => {
   const here = stage();
   await here.begin();
   here.says({ envoy: serving });
@@ -135,7 +139,7 @@ Deno.test("the new one ends after it has taken over + its Envoys are left alone"
   assert.equal(here.upgrade.status?.detail, "it ended by SIGKILL");
 });
 
-Deno.test("the new one never answers + SIGTERM at the bound, SIGKILL after it, and failed", async () => {
+Deno.test("a new epochd that never responds gets SIGTERM at the deadline, then SIGKILL, and the upgrade fails", async () => {
   const here = stage();
   await here.begin();
   await here.tick(30_000);
@@ -147,7 +151,7 @@ Deno.test("the new one never answers + SIGTERM at the bound, SIGKILL after it, a
   assert.match(here.upgrade.status!.detail!, /^not all of its services were LIVE within 32 s, and it was ended$/);
 });
 
-Deno.test("a part is taken over and the rest has failed + the new one is left with its part, and the next upgrade may begin", async () => {
+Deno.test("after a partial takeover the new epochd keeps its services and another upgrade may start", async () => {
   const here = stage();
   await here.begin();
   here.says({ a: serving, b: as("ended", { note: "bootstrap_invalid: x", exitCode: 3 }) });
@@ -159,11 +163,11 @@ Deno.test("a part is taken over and the rest has failed + the new one is left wi
   );
   assert.equal((await here.begin()).kind, "started");
   here.upgrade.stop();
-  // Both that were begun here.
+  // One SIGTERM for each of the two upgrades that this test started.
   assert.deepEqual(here.done, ["SIGTERM", "SIGTERM"]);
 });
 
-Deno.test("a stop on the way + the new one is told too, and its end is waited for", async () => {
+Deno.test("a shutdown during an upgrade terminates the new epochd and waits for it to exit", async () => {
   const here = stage();
   await here.begin();
   here.upgrade.stop();
@@ -179,7 +183,7 @@ Deno.test("a stop on the way + the new one is told too, and its end is waited fo
   assert.equal(again.kind === "refused" && again.refusal.name, "stopping");
 });
 
-Deno.test("a second upgrade while one is checked or under way is refused as busy, whatever the file", async () => {
+Deno.test("a second upgrade is refused as busy while the first is being checked or in progress", async () => {
   let pass!: () => void;
   const gate = new Promise<undefined>((resolve) => pass = () => resolve(undefined));
   const here = stage({ checkAhead: () => gate });
@@ -192,7 +196,7 @@ Deno.test("a second upgrade while one is checked or under way is refused as busy
   assert.match(third.kind === "refused" ? third.refusal.detail : "", /to epochd 2 \(pid 42\) is under way/);
 });
 
-Deno.test("what stands in the way, each with what to do", () => {
+Deno.test("an upgrade is refused in a container, without cross_pod, or unless the services are serving", () => {
   const name = (...args: Parameters<typeof upgradeObstacle>) => upgradeObstacle(...args)?.name;
   const one = { envoy: config() };
   assert.equal(name(one, { envoy: serving }, place), undefined);

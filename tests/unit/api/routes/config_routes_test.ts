@@ -11,7 +11,7 @@ function patchEdge(api: Serving, body: unknown, query = "", headers = ""): Promi
   return request(api.path, "PATCH", `/v1/config/services/edge${query}`, headers, body);
 }
 
-Deno.test("GET of the configuration, its services and one of them carries an ETag, and 304 answers one that is known", async () => {
+Deno.test("GET of the configuration returns an ETag, and 304 if If-None-Match matches it", async () => {
   await using api = await serve();
   const config = await request(api.path, "GET", "/v1/config");
   const services = await request(api.path, "GET", "/v1/config/services");
@@ -36,7 +36,7 @@ Deno.test("GET of the configuration, its services and one of them carries an ETa
   assert.equal((await request(api.path, "GET", "/v1/config/services/nobody")).status, 404);
 });
 
-Deno.test("PATCH of a service is a merge patch: null gives a field its default", async () => {
+Deno.test("PATCH of a service is a merge patch in which null resets a field to its default", async () => {
   await using api = await serve();
   const set = await patchEdge(api, { watchdog: "5s", drain_time: null });
   assert.equal(set.status, 202);
@@ -50,7 +50,7 @@ Deno.test("PATCH of a service is a merge patch: null gives a field its default",
   assert.equal((await request(api.path, "PATCH", "/v1/config/services/nobody", "", {})).status, 404);
 });
 
-Deno.test("PUT takes back what GET gave, changed or not, and leaves defaults out of the file", async () => {
+Deno.test("PUT accepts the document that GET returned and does not write defaults to epochd.yaml", async () => {
   await using api = await serve();
   const got = await request(api.path, "GET", "/v1/config");
   const same = await request(api.path, "PUT", "/v1/config", "", got.body);
@@ -66,7 +66,7 @@ Deno.test("PUT takes back what GET gave, changed or not, and leaves defaults out
   assert.equal((json(removed).services as Record<string, { action: string }>).core?.action, "remove");
 });
 
-Deno.test("a static change answers 409 with field, both values, why and what to do", async () => {
+Deno.test("changing a static setting returns 409 with the field, both values, the reason and a remedy", async () => {
   await using api = await serve();
   const answer = await patchEdge(api, { base_id: 9 });
   assert.equal(answer.status, 409);
@@ -79,7 +79,7 @@ Deno.test("a static change answers 409 with field, both values, why and what to 
   assert.match(String(detail), /services\.edge\.base_id is 1 and cannot be changed to 9/);
 });
 
-Deno.test("what is no configuration answers 422 with each thing to mend, what is no JSON object 400, another type 415", async () => {
+Deno.test("an invalid configuration returns 422, a body that is not a JSON object 400, and another content type 415", async () => {
   await using api = await serve();
   const invalid = await patchEdge(api, { drain_tim: "5s", on_hang: "x" });
   assert.equal(invalid.status, 422);
@@ -95,7 +95,7 @@ Deno.test("what is no configuration answers 422 with each thing to mend, what is
   assert.deepEqual(api.told.filter(({ kind }) => kind === "bug"), []);
 });
 
-Deno.test("If-Match of another state answers 412 and changes nothing; a weak tag matches nothing, * everything", async () => {
+Deno.test("a stale or weak If-Match tag returns 412, and * always matches", async () => {
   await using api = await serve();
   const config = (await request(api.path, "GET", "/v1/config")).headers.get("etag")!;
   const edge = (await request(api.path, "GET", "/v1/config/services/edge")).headers.get("etag")!;
@@ -104,7 +104,7 @@ Deno.test("If-Match of another state answers 412 and changes nothing; a weak tag
     assert.deepEqual([answer.status, json(answer).title], [412, "etag differs"], tag);
   }
   const other = await request(api.path, "PATCH", "/v1/config", `if-match: ${edge}\r\n`, { log: { level: "warn" } });
-  assert.equal(other.status, 412, "one service's tag says nothing of the whole");
+  assert.equal(other.status, 412, "the ETag of one service must not match the whole configuration");
   assert.equal((await patchEdge(api, { watchdog: "5s" }, "", `if-match: "x", ${edge}\r\n`)).status, 200);
   assert.equal((await patchEdge(api, { watchdog: "6s" }, "", `if-match: ${config}\r\n`)).status, 412);
   const changed = await patchEdge(api, { watchdog: "6s" }, "", "if-match: *\r\n");
@@ -112,7 +112,7 @@ Deno.test("If-Match of another state answers 412 and changes nothing; a weak tag
   assert.equal(changed.headers.get("etag"), now);
 });
 
-Deno.test("dry_run says what would happen and what is affected, and changes nothing", async () => {
+Deno.test("dry_run reports the effect of a change without applying it", async () => {
   await using api = await serve();
   const answer = await patchEdge(api, { drain_time: "20s" }, "?dry_run=true&wait=live");
   assert.equal(answer.status, 200);
@@ -123,27 +123,27 @@ Deno.test("dry_run says what would happen and what is affected, and changes noth
   assert.deepEqual(api.control.asked, []);
 });
 
-Deno.test("wait=live holds the answer until the new epoch serves; one that fails answers 409, the configuration stays", async () => {
+Deno.test("wait=live responds when the new epoch serves, or with 409 if the handoff fails, keeping the new configuration", async () => {
   await using api = await serve();
   const waiting = patchEdge(api, { drain_time: "20s" }, "?wait=live");
-  await until("it is asked", () => api.control.asked.length === 1);
+  await until("the first restart is requested", () => api.control.asked.length === 1);
   api.control.happen(handoffFacts("r1").accepted);
   api.control.happen(handoffFacts("r1").live);
-  const answer = await within("the answer", waiting);
+  const answer = await within("the response", waiting);
   assert.equal(answer.status, 200);
   const { edge } = json(answer).services as Record<string, Record<string, unknown>>;
   assert.deepEqual([edge?.outcome, edge?.from, edge?.to], ["live", 0, 1]);
   const failing = patchEdge(api, { drain_time: "21s" }, "?wait=drained");
-  await until("it is asked", () => api.control.asked.length === 2);
+  await until("the second restart is requested", () => api.control.asked.length === 2);
   api.control.happen(handoffFacts("r2").failed);
-  const failed = await within("the answer", failing);
+  const failed = await within("the response", failing);
   assert.deepEqual([failed.status, json(failed).refusal], [409, "bootstrap_invalid"]);
   assert.match(String(json(failed).detail), /^the configuration is taken, the new epoch of service edge is not/);
   assert.equal(json(await request(api.path, "GET", "/v1/config/services/edge")).drain_time, "21s");
   assert.equal(api.control.observers, 0);
 });
 
-Deno.test("POST reload restarts every service, POST rollback goes back, GET history tells of it", async () => {
+Deno.test("POST reload restarts every service, and GET history lists patches, rollbacks and refusals", async () => {
   const control = new FakeControl();
   control.services = { edge: control.services.edge!, core: control.services.edge! };
   await using api = await serve({}, control);
@@ -170,11 +170,11 @@ Deno.test("POST reload restarts every service, POST rollback goes back, GET hist
   const [refused, ...others] = refusals as { who: string; source: string; refusal: { name: string } }[];
   assert.match(String(refused?.who), /^uid \d+, gid \d+, pid \d+/);
   assert.deepEqual([refused?.source, refused?.refusal.name], ["patch", "static_parameter"]);
-  assert.deepEqual(others, [], "what was only asked about was not refused");
+  assert.deepEqual(others, [], "a refused dry run must not be recorded");
   assert.deepEqual(json(await request(api.path, "GET", "/v1/history?kind=handoff")).refusals, []);
 });
 
-Deno.test("every write is in the audit log with who, what and outcome; no read is", async () => {
+Deno.test("the audit log records the caller, action and outcome of every write, and no reads", async () => {
   await using api = await serve();
   await request(api.path, "GET", "/v1/config");
   await patchEdge(api, { watchdog: "5s" });
@@ -191,7 +191,7 @@ Deno.test("every write is in the audit log with who, what and outcome; no read i
   ]);
 });
 
-Deno.test("Idempotency-Key asks once, and gets the outcome again; another request with it is refused", async () => {
+Deno.test("a repeated Idempotency-Key replays the outcome, and is rejected with a different request", async () => {
   await using api = await serve({ acceptMs: 20 });
   const key = "idempotency-key: deploy-17\r\n";
   const first = await request(api.path, "POST", "/v1/services/edge/restart", key);
@@ -210,7 +210,7 @@ Deno.test("Idempotency-Key asks once, and gets the outcome again; another reques
   assert.equal(api.control.asked.length, 2);
 });
 
-Deno.test("GET epochs shows the epochs of one service", async () => {
+Deno.test("GET epochs lists the epochs of one service", async () => {
   await using api = await serve();
   const answer = await request(api.path, "GET", "/v1/services/edge/epochs");
   assert.deepEqual(json(answer), { service: "edge", epochs: [] });

@@ -15,7 +15,7 @@ import { request, serve } from "../support/serving.ts";
 
 type Json = Record<string, Record<string, unknown>>;
 
-Deno.test("every operation has a handler, an id of its own and answers, and no handler is without an operation", () => {
+Deno.test("API operations and handlers correspond one to one", () => {
   const context = {} as ApiContext;
   const handlers = {
     ...serviceHandlers(context),
@@ -29,7 +29,7 @@ Deno.test("every operation has a handler, an id of its own and answers, and no h
   assert.deepEqual(operations.map(({ id }) => id).sort(), Object.keys(handlers).sort());
 });
 
-Deno.test("openapi.json is OpenAPI 3.1 whose references lead somewhere, and has every operation", () => {
+Deno.test("openapi.json is OpenAPI 3.1, contains every operation and has no dangling references", () => {
   const document = openApi() as unknown as Json & { openapi: string };
   assert.equal(document.openapi, "3.1.0");
   const schemas = Object.keys((document.components as unknown as Json).schemas!);
@@ -42,7 +42,7 @@ Deno.test("openapi.json is OpenAPI 3.1 whose references lead somewhere, and has 
   }
 });
 
-Deno.test("the schema of epochd.yaml says of every field how a change takes effect, and what its flag is", () => {
+Deno.test("the JSON schema of epochd.yaml gives the lifecycle, description and flag of every field", () => {
   const schema = configJsonSchema() as unknown as { properties: Json };
   const service = (schema.properties.services?.additionalProperties as { properties: Json }).properties;
   for (const { field, flag, lifecycle, description } of configFieldRows()) {
@@ -59,7 +59,7 @@ Deno.test("the schema of epochd.yaml says of every field how a change takes effe
   assert.ok(!JSON.stringify(schema).includes("placeholder"));
 });
 
-Deno.test("GET openapi.json, the schema and the reference page, which needs nothing from elsewhere", async () => {
+Deno.test("the API serves openapi.json, the configuration schema and a self-contained reference page", async () => {
   await using api = await serve();
   const openapi = await request(api.path, "GET", "/openapi.json");
   assert.deepEqual(JSON.parse(openapi.body), openApi());

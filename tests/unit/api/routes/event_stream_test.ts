@@ -23,7 +23,7 @@ async function take(stream: EventStream, count: number): Promise<readonly number
   return seqs;
 }
 
-Deno.test("event stream brings what happens from now on, to every reader", async () => {
+Deno.test("the event stream delivers new events to every subscriber", async () => {
   await using api = await serve();
   api.control.happen(back);
   const streams = [await subscribe(api.path), await subscribe(api.path)];
@@ -32,7 +32,7 @@ Deno.test("event stream brings what happens from now on, to every reader", async
   await until("no client is subscribed", () => api.control.observers === 0);
 });
 
-Deno.test("event stream resumes after Last-Event-ID without a gap or a double", async () => {
+Deno.test("the event stream resumes after Last-Event-ID without gaps or duplicates", async () => {
   await using api = await serve();
   for (let n = 0; n < 5; n++) api.control.happen(back);
   const stream = await subscribe(api.path, 2);
@@ -40,7 +40,7 @@ Deno.test("event stream resumes after Last-Event-ID without a gap or a double", 
   assert.deepEqual(await take(stream, 4), [3, 4, 5, 6]);
 });
 
-Deno.test("event stream gives all it holds to a reader that knew an earlier supervisor", () => {
+Deno.test("the event stream replays all buffered events if Last-Event-ID is from an earlier supervisor", () => {
   const control = new FakeControl();
   control.happen(back);
   control.happen(back);
@@ -53,14 +53,14 @@ Deno.test("event stream gives all it holds to a reader that knew an earlier supe
   }
 });
 
-Deno.test("event stream says that it is alive while nothing happens", async () => {
+Deno.test("the event stream sends heartbeats while it is idle", async () => {
   await using api = await serve({ heartbeatMs: 10 });
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode("GET /v1/events HTTP/1.1\r\n\r\n"));
   const decoder = new TextDecoder();
   const buffer = new Uint8Array(4_096);
   let text = "";
-  await until("three heartbeats", async () => {
+  await until("three heartbeats have arrived", async () => {
     text += decoder.decode(buffer.subarray(0, await connection.read(buffer) ?? 0));
     return text.split(": alive\n\n").length > 3;
   });
@@ -69,7 +69,7 @@ Deno.test("event stream says that it is alive while nothing happens", async () =
   assert.match(text, /content-type: text\/event-stream/);
 });
 
-Deno.test("event stream cuts off a reader that does not read, and the supervisor never waits for it", async () => {
+Deno.test("the event stream drops a subscriber that does not read instead of blocking the supervisor", async () => {
   const control = new FakeControl();
   const gone = new AbortController();
   const options = { heartbeatMs: 60_000, backlogEvents: 10, signal: gone.signal };
@@ -81,16 +81,16 @@ Deno.test("event stream cuts off a reader that does not read, and the supervisor
   gone.abort();
 });
 
-Deno.test("event stream ends with its client", async () => {
+Deno.test("the event stream unsubscribes when its client disconnects", async () => {
   await using api = await serve();
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode("GET /v1/events HTTP/1.1\r\n\r\n"));
-  await until("it is subscribed", () => api.control.observers === 1);
+  await until("the client is subscribed", () => api.control.observers === 1);
   connection.close();
-  await until("it is not subscribed any more", () => api.control.observers === 0);
+  await until("the client is unsubscribed", () => api.control.observers === 0);
 });
 
-Deno.test("event stream refuses more readers than its limit, and takes new ones when some have gone", async () => {
+Deno.test("the event stream rejects subscribers over the limit until one disconnects", async () => {
   await using api = await serve({ eventStreams: 1 });
   const first = await subscribe(api.path);
   const { status, body } = await request(api.path, "GET", "/v1/events");
@@ -99,11 +99,11 @@ Deno.test("event stream refuses more readers than its limit, and takes new ones 
   const refused = await createApiClient(api.path).events();
   assert.equal(refused.kind, "problem");
   first.close();
-  await until("there is room", () => api.control.observers === 0);
+  await until("the first client is unsubscribed", () => api.control.observers === 0);
   (await subscribe(api.path)).close();
 });
 
-Deno.test("event stream does not leak a subscription for HEAD", async () => {
+Deno.test("a HEAD request for the event stream does not leak a subscription", async () => {
   await using api = await serve();
   await sendRaw(api.path, "HEAD /v1/events HTTP/1.1\r\n\r\n");
   await until("no client is subscribed", () => api.control.observers === 0);

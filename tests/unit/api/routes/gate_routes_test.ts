@@ -1,4 +1,8 @@
-// What a person hears who gives a node's place in its fleet back.
+/**
+ * Tests the API route with which a user releases a node's fleet lock by hand.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { FakeControl, servingStatus } from "../support/fake_control.ts";
@@ -13,7 +17,7 @@ function atGate(onRelease: (control: FakeControl) => void): FakeControl {
   return control;
 }
 
-Deno.test("POST gate/release + answers when the gate has taken the place back", async () => {
+Deno.test("POST gate/release responds once the gate has released the lock", async () => {
   const control = atGate((control) => control.happen({ kind: "gate_left", heldMs: 1 }));
   await using api = await serve({}, control);
   const { status, body } = await request(api.path, "POST", PATH);
@@ -21,7 +25,7 @@ Deno.test("POST gate/release + answers when the gate has taken the place back", 
   assert.equal(control.observers, 0);
 });
 
-Deno.test("POST gate/release + 503 with the reason where the gate does not answer", async () => {
+Deno.test("POST gate/release returns 503 with the reason if the gate is unreachable", async () => {
   const away = { kind: "gate_away", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
   await using api = await serve({}, atGate((control) => control.happen(away)));
   const { status, body } = await request(api.path, "POST", PATH);
@@ -29,7 +33,7 @@ Deno.test("POST gate/release + 503 with the reason where the gate does not answe
   assert.match(JSON.parse(body).detail, /connection refused/);
 });
 
-Deno.test("POST gate/release + 409 without a gate, 404 without a service", async () => {
+Deno.test("POST gate/release returns 409 if the service has no gate and 404 for an unknown service", async () => {
   await using api = await serve();
   const { status, body } = await request(api.path, "POST", PATH);
   assert.deepEqual([status, JSON.parse(body).type], [409, "urn:epochd:problem:no_gate"]);

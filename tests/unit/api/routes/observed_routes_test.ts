@@ -15,7 +15,7 @@ const entry: LedgerEntry = {
   outcome: "done",
 };
 
-Deno.test("GET /metrics answers in Prometheus' type, uncached", async () => {
+Deno.test("GET /metrics returns the Prometheus content type and forbids caching", async () => {
   await using api = await serve();
   const { status, headers, body } = await request(api.path, "GET", "/metrics");
   assert.equal(status, 200);
@@ -38,7 +38,7 @@ Deno.test("Envoy's metrics are compressed only for a client that accepts gzip", 
   }
 });
 
-Deno.test("a scrape passes usedonly and filter on, and refuses other parameters", async () => {
+Deno.test("a scrape forwards usedonly and filter to Envoy and rejects other parameters", async () => {
   await using api = await serve();
   for (const query of ["", "?usedonly", "?usedonly=&filter=%5Ea%26b"]) await request(api.path, "GET", SCRAPE + query);
   for (const query of ["?usedonly=false", "?hidden=only", "?filter=a%0d%0a"]) {
@@ -51,7 +51,7 @@ Deno.test("a scrape passes usedonly and filter on, and refuses other parameters"
   ]);
 });
 
-Deno.test("a filter that would keep Envoy busy is refused", async () => {
+Deno.test("a stats filter that would be expensive for Envoy to evaluate is rejected", async () => {
   await using api = await serve();
   const statusOf = async (filter: string) =>
     (await request(api.path, "GET", `${SCRAPE}?filter=${encodeURIComponent(filter)}`)).status;
@@ -63,7 +63,7 @@ Deno.test("a filter that would keep Envoy busy is refused", async () => {
   }
 });
 
-Deno.test("a scrape that fails is a 503, and one of an unknown service a 404", async () => {
+Deno.test("a scrape returns 503 if Envoy is unreachable and 404 for an unknown service", async () => {
   await using api = await serve();
   api.observed.envoyScrape = { kind: "unavailable", problem: "connection refused" };
   const silent = await request(api.path, "GET", SCRAPE);
@@ -77,7 +77,7 @@ Deno.test("a header with bytes from 0x80 to 0x9f is accepted", async () => {
   assert.equal((await request(api.path, "GET", "/v1/status", "user-agent: ß Ä €\r\n")).status, 200);
 });
 
-Deno.test("every request counts once, by the pattern of its route and its status, whatever the client sends", async () => {
+Deno.test("every API request is counted once, labelled by route pattern, known method and status", async () => {
   await using api = await serve();
   await request(api.path, "GET", "/v1/services/edge/epochs");
   await request(api.path, "GET", "/v1/services/nobody/epochs");
@@ -93,7 +93,7 @@ Deno.test("every request counts once, by the pattern of its route and its status
   ]);
 });
 
-Deno.test("GET /v1/history has both kinds, each saying which it is; kind asks for one", async () => {
+Deno.test("GET /v1/history returns handoffs and configurations, and can be filtered by kind", async () => {
   await using api = await serve();
   api.observed.ledger = [entry];
   const history = async (query: string) => JSON.parse((await request(api.path, "GET", `/v1/history${query}`)).body);
@@ -108,7 +108,7 @@ Deno.test("GET /v1/history has both kinds, each saying which it is; kind asks fo
   assert.equal((await request(api.path, "GET", "/v1/history?kind=rumour")).status, 400);
 });
 
-Deno.test("GET /v1/status asks Envoy for its connections only where that is asked for", async () => {
+Deno.test("GET /v1/status includes Envoy's connection counts only with connections=true", async () => {
   await using api = await serve();
   api.observed.connectionCount = { edge: { active: 5, draining: 2 } };
   const status = async (query: string) => JSON.parse((await request(api.path, "GET", `/v1/status${query}`)).body);
@@ -116,7 +116,7 @@ Deno.test("GET /v1/status asks Envoy for its connections only where that is aske
   assert.deepEqual((await status("?connections=true")).connections, { edge: { active: 5, draining: 2 } });
 });
 
-Deno.test("GET /v1/events with follow=false ends after what is held", async () => {
+Deno.test("GET /v1/events with follow=false ends after the buffered events", async () => {
   await using api = await serve();
   api.control.happen(handoffFacts("r1").began);
   api.control.happen(handoffFacts("r1").live);
@@ -125,7 +125,7 @@ Deno.test("GET /v1/events with follow=false ends after what is held", async () =
   assert.equal(api.control.observers, 0);
 });
 
-Deno.test("a restart and a change are credited to who asked", async () => {
+Deno.test("restarts and reloads are attributed to the API caller", async () => {
   await using api = await serve({ acceptMs: 1 });
   await request(api.path, "POST", "/v1/services/edge/restart");
   assert.deepEqual([...api.observed.credits], [["r1", "unix socket"]]);
@@ -134,7 +134,7 @@ Deno.test("a restart and a change are credited to who asked", async () => {
   assert.ok(api.observed.credits.size > 1);
 });
 
-Deno.test("GET / is one page that runs nothing but its own script, and is not sent again", async () => {
+Deno.test("GET / serves a cacheable page whose Content-Security-Policy allows only its own script", async () => {
   await using api = await serve();
   const { status, headers, body } = await request(api.path, "GET", "/");
   assert.equal(status, 200);
@@ -156,13 +156,13 @@ Deno.test("GET / is one page that runs nothing but its own script, and is not se
   const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(script)));
   assert.ok(
     policy.includes(`'sha256-${btoa(String.fromCharCode(...digest))}'`),
-    "the policy names the script that is sent",
+    "the policy must contain the hash of the page's script",
   );
   const again = await request(api.path, "GET", "/", `if-none-match: ${headers.get("etag")}\r\n`);
   assert.equal(again.status, 304);
 });
 
-Deno.test("what a browser sends for a page of elsewhere is refused and written down; curl, the own page and a link are let in", async () => {
+Deno.test("cross-site browser requests are rejected and audited, except for following a link to the status page", async () => {
   await using api = await serve();
   const of = async (method: string, target: string, headers: string) => {
     const lines = headers.split("|").filter((line) => line !== "").map((line) => `${line}\r\n`).join("");
@@ -177,7 +177,7 @@ Deno.test("what a browser sends for a page of elsewhere is refused and written d
     403,
   );
   assert.equal(await of("GET", "/v1/status", "sec-fetch-site: cross-site"), 403);
-  // A name of another owner that leads here: to its page this listener is its own site.
+  // DNS rebinding: if an attacker's host name resolves to this listener, the browser treats the request as same-origin.
   assert.match(await sendRaw(api.path, "GET /v1/status HTTP/1.1\r\nhost: evil.example:9902\r\n\r\n"), /^HTTP\/1.1 403/);
   assert.equal(api.control.asked.length, 0);
   assert.deepEqual(
@@ -188,6 +188,6 @@ Deno.test("what a browser sends for a page of elsewhere is refused and written d
   assert.equal(
     await of("GET", "/", "sec-fetch-site: cross-site|sec-fetch-mode: navigate|sec-fetch-dest: document"),
     200,
-    "a link from elsewhere may open the page",
+    "a link from another site may open the status page",
   );
 });

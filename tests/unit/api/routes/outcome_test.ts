@@ -12,7 +12,7 @@ function outcomes(until: Until, happened: readonly Fact[], service = "edge"): re
 
 const whole = [facts.accepted, facts.began, facts.passed, facts.spawned, facts.live, facts.done];
 
-Deno.test("outcome comes with the fact that is waited for, and not before", () => {
+Deno.test("a restart request has no outcome until the awaited handoff stage is reached", () => {
   assert.deepEqual(outcomes("accepted", whole)[0], { kind: "accepted" });
   assert.deepEqual(outcomes("live", whole.slice(0, 5)), [
     ...Array(4).fill(undefined),
@@ -24,7 +24,7 @@ Deno.test("outcome comes with the fact that is waited for, and not before", () =
   ]);
 });
 
-Deno.test("outcome of --wait=verdict is what the traffic says, also after the predecessor has ended", () => {
+Deno.test("with --wait=verdict the outcome is the traffic verdict, even after the predecessor has exited", () => {
   const judged = (outcome: "good" | "bad" | "none"): Fact => (
     { kind: "epoch_judged", epoch: 1, handoff: 1, requests: ["r1"], outcome, why: "3 of 900" }
   );
@@ -41,17 +41,17 @@ Deno.test("outcome of --wait=verdict is what the traffic says, also after the pr
   }
   assert.deepEqual(said("bad").at(-1), { kind: "refused", refusal: { name: "verdict_bad", detail: "3 of 900" } });
   assert.deepEqual(outcomes("live", [live]), [{ kind: "live", from: 0, to: 1, tookMs: 300 }]);
-  // Without a window no word would ever come.
+  // Without a verdict window no verdict would ever be reported, so the outcome is returned at LIVE.
   assert.equal(outcomes("verdict", [facts.live])[0]?.kind, "verdict");
 });
 
-Deno.test("outcome of a request that joined others is accepted too", () => {
+Deno.test("a restart request that was coalesced with others counts as accepted", () => {
   const joined: Fact = { kind: "trigger_coalesced", source: "api", requests: ["r0", "r1"], waiting: 2 };
   assert.deepEqual(outcomes("accepted", [joined]), [{ kind: "accepted" }]);
   assert.deepEqual(outcomes("live", [joined]), [undefined]);
 });
 
-Deno.test("outcome is the refusal wherever it comes from", () => {
+Deno.test("a dropped trigger or a failed handoff gives a refusal as the outcome", () => {
   for (const until of ["accepted", "live", "drained"] as const) {
     assert.deepEqual(outcomes(until, [facts.dropped]), [
       { kind: "refused", refusal: { name: "stopping", detail: "epochd stops" } },
@@ -63,7 +63,7 @@ Deno.test("outcome is the refusal wherever it comes from", () => {
   });
 });
 
-Deno.test("outcome of a service that ends is a refusal, so that no client waits for ever", () => {
+Deno.test("a service that exits refuses pending requests, so that no client waits forever", () => {
   const [outcome] = outcomes("drained", [{ kind: "ended", exitCode: 1, reason: "newest died" }]);
   assert.deepEqual(outcome, {
     kind: "refused",
@@ -71,7 +71,7 @@ Deno.test("outcome of a service that ends is a refusal, so that no client waits 
   });
 });
 
-Deno.test("outcome ignores other requests and other services", () => {
+Deno.test("the outcome of a request ignores events of other requests and other services", () => {
   const other = handoffFacts("r2");
   assert.deepEqual(outcomes("accepted", [other.accepted, other.dropped, other.live, other.failed]), [
     ...Array(4).fill(undefined),

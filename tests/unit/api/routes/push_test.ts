@@ -1,4 +1,8 @@
-// Pushes over a real socket: the body as it comes, and what becomes of one that breaks.
+/**
+ * Tests binary uploads over a real socket, including streamed and interrupted bodies.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { serve, type Serving } from "../support/serving.ts";
 import { until } from "../../../support/until.ts";
@@ -9,7 +13,9 @@ const path = "/v1/services/envoy/binary";
 const bodyOf = (answer: string) => JSON.parse(answer.slice(answer.indexOf("\r\n\r\n") + 4));
 const statusOf = (answer: string) => Number(/^HTTP\/1\.1 (\d+)/.exec(answer)?.[1]);
 
-/** Writes all of it while it reads, and leaves once it has the answer, as clients do. */
+/**
+ * Sends a raw request while reading the response, and disconnects once the response is complete, as real clients do.
+ */
 async function sendRaw(socket: string, request: string): Promise<string> {
   const connection = await Deno.connect({ transport: "unix", path: socket });
   const bytes = new TextEncoder().encode(request);
@@ -42,7 +48,7 @@ function pushedText({ binaries }: Serving, at = -1): string {
   return new TextDecoder().decode(binaries.pushed.at(at)?.bytes);
 }
 
-Deno.test("push: a body of any length goes through, larger than other bodies may be, with what was said of it", async () => {
+Deno.test("push: an upload may exceed the normal body limit and is passed on with its size, digest and signature", async () => {
   await using api = await serve({ bodyBytes: 100 });
   const content = "x".repeat(1_000_000);
   const signature = btoa("untrusted comment: hello\n");
@@ -67,7 +73,7 @@ Deno.test("push: a body of any length goes through, larger than other bodies may
   ]);
 });
 
-Deno.test("push: chunks, with extensions and a trailer, are the body", async () => {
+Deno.test("push: a chunked body with extensions and a trailer is decoded", async () => {
   await using api = await serve();
   const answer = await sendRaw(
     api.path,
@@ -78,7 +84,7 @@ Deno.test("push: chunks, with extensions and a trailer, are the body", async () 
   assert.equal(api.binaries.pushed[0]!.upload.sizeBytes, undefined);
 });
 
-Deno.test("push: what is no chunk breaks the body, and is told", async () => {
+Deno.test("push: a malformed chunk fails the upload with an error", async () => {
   await using api = await serve();
   const broken = [
     "hello\r\n",
@@ -90,29 +96,29 @@ Deno.test("push: what is no chunk breaks the body, and is told", async () => {
   ];
   for (const [at, body] of broken.entries()) {
     await sendRaw(api.path, put("", ["transfer-encoding: chunked"], body));
-    await until("it is told", () => api.binaries.pushed.length === at + 1);
+    await until("the upload is recorded", () => api.binaries.pushed.length === at + 1);
     assert.match(String(api.binaries.pushed[at]!.broken), /chunk|connection ended/, body.slice(0, 20));
   }
 });
 
-Deno.test("push: a client that goes in the middle breaks the body", async () => {
+Deno.test("push: the upload fails if the client disconnects in the middle of the body", async () => {
   await using api = await serve();
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode(put("", ["content-length: 1000"], "hello")));
   connection.close();
-  await until("it is told", () => api.binaries.pushed.length === 1);
+  await until("the upload is recorded", () => api.binaries.pushed.length === 1);
   assert.match(String(api.binaries.pushed[0]!.broken), /ended in the middle of the body/);
   assert.equal(pushedText(api), "hello");
 });
 
-Deno.test("push: a client that falls silent in the middle is given up", async () => {
+Deno.test("push: the upload times out if the client stalls in the middle of the body", async () => {
   await using api = await serve({ stallMs: 100 });
   await sendRaw(api.path, put("", ["content-length: 1000"], "hello"));
-  await until("it is told", () => api.binaries.pushed.length === 1);
+  await until("the upload is recorded", () => api.binaries.pushed.length === 1);
   assert.match(String(api.binaries.pushed[0]!.broken), /timed out after 100 ms/);
 });
 
-Deno.test("push: 100-continue is answered when the body is wanted, and not before", async () => {
+Deno.test("push: 100 Continue is sent only if the server is going to read the body", async () => {
   await using api = await serve();
   const head = ["content-length: 5", "expect: 100-continue"];
   const wanted = await sendRaw(api.path, put("", head, "hello"));
@@ -127,7 +133,7 @@ Deno.test("push: 100-continue is answered when the body is wanted, and not befor
   assert.deepEqual(bodyOf(answer), { service: "envoy", outcome: "unchanged", digest });
 });
 
-Deno.test("push: an answer that comes early arrives although the client still sends", async () => {
+Deno.test("push: an early response reaches a client that is still sending", async () => {
   await using api = await serve();
   api.binaries.readsNothing = true;
   api.binaries.answer = { kind: "refused", refusal: { name: "push_busy", detail: "busy" } };
@@ -137,7 +143,7 @@ Deno.test("push: an answer that comes early arrives although the client still se
   assert.equal(bodyOf(answer).refusal, "push_busy");
 });
 
-Deno.test("push: wrong parameters and heads are refused before the body is read", async () => {
+Deno.test("push: invalid parameters and headers are rejected before the body is read", async () => {
   await using api = await serve();
   const cases: readonly (readonly [number, string])[] = [
     [400, put("?sha256=ABC", ["content-length: 1"], "x")],
@@ -158,7 +164,7 @@ Deno.test("push: wrong parameters and heads are refused before the body is read"
   assert.deepEqual(api.binaries.pushed, []);
 });
 
-Deno.test("push: refusals have the status of their kind, and their name", async () => {
+Deno.test("push: each refusal is returned with its name and the matching HTTP status", async () => {
   await using api = await serve();
   const cases = [
     ["binary_too_large", 413],
@@ -180,7 +186,7 @@ Deno.test("push: refusals have the status of their kind, and their name", async 
   );
 });
 
-Deno.test("rollback of an executable: to what is asked for, which must look like a digest", async () => {
+Deno.test("a binary rollback accepts only `installed` or a digest prefix as its target", async () => {
   await using api = await serve();
   const ask = (query: string) => sendRaw(api.path, `POST ${path}/rollback${query} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
   for (const query of ["", "?to=installed", "?to=abcd"]) assert.equal(statusOf(await ask(query)), 202);

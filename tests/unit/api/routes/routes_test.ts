@@ -7,7 +7,7 @@ function json(body: string): Record<string, unknown> {
   return JSON.parse(body) as Record<string, unknown>;
 }
 
-Deno.test("GET /v1/status answers with what the supervisor says", async () => {
+Deno.test("GET /v1/status returns the supervisor's status and a configuration summary", async () => {
   await using api = await serve();
   const { status, headers, body } = await request(api.path, "GET", "/v1/status");
   assert.equal(status, 200);
@@ -23,7 +23,7 @@ Deno.test("GET /v1/status rounds times to a tenth of a millisecond", async () =>
   assert.match(body, /"forMs":48\.4}/);
 });
 
-Deno.test("GET /healthz answers while the supervisor works, GET /readyz only while every service is ready", async () => {
+Deno.test("GET /readyz fails while any service is not ready, and GET /healthz still succeeds", async () => {
   await using api = await serve();
   assert.equal((await request(api.path, "GET", "/healthz")).status, 200);
   assert.equal((await request(api.path, "GET", "/readyz")).status, 200);
@@ -36,7 +36,7 @@ Deno.test("GET /healthz answers while the supervisor works, GET /readyz only whi
   assert.equal((await request(api.path, "GET", "/healthz")).status, 200);
 });
 
-Deno.test("POST restart answers 202 once the supervisor took it, even when it takes it at once", async () => {
+Deno.test("POST restart returns 202 even if the supervisor accepts the request synchronously", async () => {
   const control = new FakeControl();
   control.onTrigger = ({ request }) => control.happen(handoffFacts(request).accepted);
   await using api = await serve({}, control);
@@ -47,17 +47,17 @@ Deno.test("POST restart answers 202 once the supervisor took it, even when it ta
   assert.equal(control.observers, 0);
 });
 
-Deno.test("POST restart passes force on", async () => {
+Deno.test("POST restart forwards the force parameter", async () => {
   await using api = await serve({ acceptMs: 1 });
   await request(api.path, "POST", "/v1/services/edge/restart?force=true");
   assert.equal(api.control.asked[0]?.force, true);
 });
 
-Deno.test("POST restart with wait answers when the new epoch is LIVE, or its predecessor has ended", async () => {
+Deno.test("POST restart with wait responds when the new epoch is LIVE or the predecessor has exited", async () => {
   for (const wait of ["live", "drained"] as const) {
     await using api = await serve();
     const answer = request(api.path, "POST", `/v1/services/edge/restart?wait=${wait}`);
-    await until("it is asked", () => api.control.asked.length === 1);
+    await until("the restart is requested", () => api.control.asked.length === 1);
     const facts = handoffFacts("r1");
     let answered = false;
     void answer.then(() => answered = true);
@@ -66,7 +66,7 @@ Deno.test("POST restart with wait answers when the new epoch is LIVE, or its pre
     await request(api.path, "GET", "/healthz");
     assert.equal(answered, false);
     api.control.happen(wait === "live" ? facts.live : facts.done);
-    const { status, body } = await within("the answer", answer);
+    const { status, body } = await within("the response", answer);
     assert.equal(status, 200);
     const common = { service: "edge", request: "r1", outcome: wait, from: 0, to: 1, tookMs: 300 };
     assert.deepEqual(json(body), wait === "live" ? common : { ...common, drainedMs: 900 });
@@ -74,7 +74,7 @@ Deno.test("POST restart with wait answers when the new epoch is LIVE, or its pre
   }
 });
 
-Deno.test("POST restart that is refused answers 409 with the refusal's name", async () => {
+Deno.test("a refused POST restart returns 409 with the name of the refusal", async () => {
   const control = new FakeControl();
   await using api = await serve({}, control);
   for (
@@ -94,7 +94,7 @@ Deno.test("POST restart that is refused answers 409 with the refusal's name", as
   }
 });
 
-Deno.test("POST restart refuses unknown services and wrong parameters before anything is asked", async () => {
+Deno.test("POST restart rejects unknown services and invalid parameters without triggering a restart", async () => {
   await using api = await serve();
   const cases = [
     ["/v1/services/nobody/restart", 404, "no service nobody, expected one of: edge"],
@@ -115,7 +115,7 @@ Deno.test("POST restart refuses unknown services and wrong parameters before any
   assert.equal(api.control.observers, 0);
 });
 
-Deno.test("POST restart whose outcome does not come in time answers 504, and the request goes on", async () => {
+Deno.test("POST restart returns 504 with the request id if the wait times out", async () => {
   await using api = await serve({ waitMs: 30 });
   const { status, body } = await request(api.path, "POST", "/v1/services/edge/restart?wait=live");
   assert.equal(status, 504);
@@ -123,16 +123,16 @@ Deno.test("POST restart whose outcome does not come in time answers 504, and the
   assert.equal(api.control.observers, 0);
 });
 
-Deno.test("POST restart whose client leaves is no longer waited for", async () => {
+Deno.test("POST restart stops waiting when its client disconnects", async () => {
   await using api = await serve();
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode("POST /v1/services/edge/restart?wait=live HTTP/1.1\r\n\r\n"));
-  await until("it is asked", () => api.control.observers === 1);
+  await until("the request is waiting for its outcome", () => api.control.observers === 1);
   connection.close();
-  await until("the wait is over", () => api.control.observers === 0);
+  await until("the request has unsubscribed", () => api.control.observers === 0);
 });
 
-Deno.test("API answers 404 for what it does not have, and 405 with what it takes for another method", async () => {
+Deno.test("the API returns 404 for an unknown path and 405 with an Allow header for a wrong method", async () => {
   await using api = await serve();
   const nothing = await request(api.path, "GET", "/v2");
   assert.deepEqual([nothing.status, json(nothing.body).title], [404, "not found"]);
@@ -148,7 +148,7 @@ Deno.test("API answers 404 for what it does not have, and 405 with what it takes
   }
 });
 
-Deno.test("API tells a bug in the log and to the client without its details", async () => {
+Deno.test("the API logs an internal error and hides its details from the client", async () => {
   const control = new FakeControl();
   control.status = () => {
     throw new Error("secret state");

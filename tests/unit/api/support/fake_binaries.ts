@@ -1,13 +1,12 @@
-// Owns: executables as data that a test decides about. Must not: keep files.
-
 import type { Binaries, Listed, Switched, SwitchOptions, Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 
+/** An in-memory binary store that records uploads and rollbacks and returns a result chosen by the test. */
 export class FakeBinaries implements Binaries {
-  /** What came, whole; or why it broke. */
+  /** The uploads received so far. `error` is set if reading the body failed. */
   readonly pushed: { readonly upload: Upload; readonly bytes: Uint8Array; readonly broken?: string }[] = [];
   readonly rolledBack: (string | undefined)[] = [];
   answer: Switched = { kind: "switched", digest: "ab".repeat(32), version: "1.40.0", request: "r1" };
-  /** Answers without reading, as for a digest that runs. */
+  /** If true, `push` returns without reading the body, as the real store does when that digest is already running. */
   readsNothing = false;
 
   async push(service: string, upload: Upload, _options: SwitchOptions): Promise<Switched | undefined> {

@@ -1,5 +1,3 @@
-// Owns: a supervisor by hand: what it answers and when is up to the test. Must not: decide anything itself.
-
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../../lib/core/status/status.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
@@ -26,6 +24,7 @@ export interface Asked {
   readonly request: string;
 }
 
+/** A fake supervisor for API tests. It records restart requests and emits only the facts that the test gives it. */
 export class FakeControl implements Control {
   readonly asked: Asked[] = [];
   readonly #observers = new Set<Observer>();
@@ -33,7 +32,10 @@ export class FakeControl implements Control {
   #seq = 0;
 
   services: Record<string, ServiceStatus> = { edge: servingStatus };
-  /** Called within `trigger`, as a mailbox may that is empty. */
+  /**
+   * Called synchronously from `trigger`, because the real supervisor may handle a trigger immediately if its event
+   * queue is empty.
+   */
   onTrigger: (asked: Asked) => void = () => {};
 
   constructor(capacity = 100) {
@@ -56,7 +58,7 @@ export class FakeControl implements Control {
     return { request: asked.request };
   }
 
-  /** What drains, by service. */
+  /** The number of the draining epoch, by service name. */
   readonly drains = new Map<string, number>();
 
   finishDrain(service: string) {
@@ -65,7 +67,7 @@ export class FakeControl implements Control {
     return epoch === undefined ? { refusal: refusal("drain_not_finished", "no epoch drains") } : { epoch };
   }
 
-  /** Called within `releasePlace`. */
+  /** Called synchronously when the API asks to release a service's fleet lock. */
   onRelease: (service: string) => void = () => {};
 
   releasePlace(service: string): boolean {
@@ -90,7 +92,7 @@ export class FakeControl implements Control {
   }
 }
 
-/** The facts of one handoff, as the core tells them. */
+/** Returns the facts that the core emits at each stage of one handoff, for the given request id. */
 export function handoffFacts(request: string): {
   readonly accepted: Fact;
   readonly began: Fact;

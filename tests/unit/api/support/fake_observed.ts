@@ -1,5 +1,3 @@
-// Owns: what was seen, by hand: says what the test says, and remembers what it was told. Must not: decide anything.
-
 import { gzipSync } from "node:zlib";
 import type { LedgerEntry } from "../../../../lib/observe/ledger/ledger.ts";
 import type {
@@ -10,6 +8,10 @@ import type {
   ScrapeRequest,
 } from "../../../../lib/observe/observed.ts";
 
+/**
+ * A fake source of metrics and handoff history. It returns the values that the test sets and records the calls it
+ * receives.
+ */
 export class FakeObserved implements Observed {
   readonly requests: ApiRequest[] = [];
   readonly credits = new Map<string, string>();
@@ -37,7 +39,7 @@ export class FakeObserved implements Observed {
     return Promise.resolve(this.ledger.slice(0, limit));
   }
 
-  /** By request. */
+  /** The `--reason` text of each request, by request id. */
   readonly reasons = new Map<string, string>();
 
   credit(request: string, who: string, reason?: string): void {

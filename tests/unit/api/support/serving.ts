@@ -1,4 +1,8 @@
-// Owns: an API server on a socket of its own, for a test, and raw questions to it. Must not: outlive the test.
+/**
+ * Starts an API server with fake backends on a temporary unix socket, and sends raw HTTP requests to it.
+ *
+ * @module
+ */
 
 import { type ApiLimits, startApi } from "../../../../lib/api/server.ts";
 import type { SupervisorFact } from "../../../../lib/observe/log/supervisor_fact.ts";
@@ -12,7 +16,7 @@ export interface Serving extends AsyncDisposable {
   readonly path: string;
   readonly directory: string;
   readonly control: FakeControl;
-  /** Of its configuration. */
+  /** The fixture that holds the server's epochd.yaml and running configuration. */
   readonly scene: ConfigScene;
   readonly told: readonly SupervisorFact[];
   readonly observed: FakeObserved;
@@ -35,7 +39,9 @@ export async function serve(
   const log = { supervisor: (fact: SupervisorFact) => void told.push(fact) };
   const binaries = new FakeBinaries();
   const api = await startApi({ path, control, configuration, observed, binaries, limits, log });
-  if (told.some(({ kind }) => kind === "api_failed")) throw new Error(`no API: ${JSON.stringify(told)}`);
+  if (told.some(({ kind }) => kind === "api_failed")) {
+    throw new Error(`the API server did not start: ${JSON.stringify(told)}`);
+  }
   let closed: Promise<void> | undefined;
   const close = () => closed ??= api.close();
   return {
@@ -55,20 +61,23 @@ export async function serve(
   };
 }
 
-/** Sends bytes as they are and reads until the server closes. */
+/**
+ * Sends `text` unmodified to the unix socket at `path` and returns everything received until the server closes the
+ * connection.
+ */
 export async function sendRaw(path: string, text: string): Promise<string> {
   const connection = await Deno.connect({ transport: "unix", path });
   try {
     await connection.write(new TextEncoder().encode(text));
     return await new Response(connection.readable).text();
   } catch (error) {
-    // What was already sent when the server closed may come back as a reset.
+    // If the server closes the connection without reading the whole request, the client may get a reset.
     if (error instanceof Deno.errors.ConnectionReset || error instanceof Deno.errors.BrokenPipe) return "";
     throw error;
   } finally {
     try {
       connection.close();
-    } catch { /* The stream has closed it. */ }
+    } catch { /* Already closed by the stream. */ }
   }
 }
 
