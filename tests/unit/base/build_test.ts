@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { buildFile, readBuild } from "../../../lib/base/build.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-Deno.test("readBuild reads what compile.ts wrote down, and is undefined where epochd runs from source", async () => {
+Deno.test("build information is read from the file that compile.ts writes, and is undefined when running from source", async () => {
   await using dir = tempDir();
   assert.equal(readBuild(), undefined);
   assert.equal(readBuild(dir.path), undefined);

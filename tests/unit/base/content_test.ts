@@ -3,7 +3,7 @@ import { readContent, sha256, statKey } from "../../../lib/base/content.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { reason } from "../../../lib/base/errors.ts";
 
-Deno.test("readContent: the bytes and their sha256", async () => {
+Deno.test("reading a file returns its bytes and their SHA-256", async () => {
   await using dir = tempDir();
   const read = await readContent(dir.write("a", "abc"));
   if (read.kind !== "read") throw new Error(read.problem);
@@ -12,7 +12,7 @@ Deno.test("readContent: the bytes and their sha256", async () => {
   strictEqual(sha256("abc"), read.digest);
 });
 
-Deno.test("readContent: tells missing, directory, empty and special files apart", async () => {
+Deno.test("reading a file distinguishes missing files, directories, empty files and special files", async () => {
   await using dir = tempDir();
   const why = async (path: string) => {
     const read = await readContent(path);
@@ -31,7 +31,7 @@ Deno.test("readContent: tells missing, directory, empty and special files apart"
   match(await why(dir.at("loop")), /^unreadable: .*too many levels of symbolic links/);
 });
 
-Deno.test("statKey: another mode is another state, also within the second of the one before", async () => {
+Deno.test("a file's stat key changes with its mode, even within the same second", async () => {
   await using dir = tempDir();
   const path = dir.write("file", "x");
   const before = statKey(Deno.statSync(path));
@@ -40,7 +40,7 @@ Deno.test("statKey: another mode is another state, also within the second of the
   notStrictEqual(statKey(Deno.statSync(path)), before);
 });
 
-Deno.test("reason: the operating system's words alone", async () => {
+Deno.test("an OS error is reduced to the operating system's message", async () => {
   const error = await Deno.stat("/nowhere/at/all").catch((error) => error);
   strictEqual(reason(error), "no such file or directory");
   strictEqual(reason(new Error("plain: words")), "plain: words");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { formatDuration, parseDurationMs } from "../../../lib/base/duration.ts";
 
-Deno.test("duration reads units alone and together", () => {
+Deno.test("durations are parsed with single and combined units", () => {
   const cases: Record<string, number> = {
     "500ms": 500,
     "10s": 10_000,
@@ -16,7 +16,7 @@ Deno.test("duration reads units alone and together", () => {
   for (const [text, ms] of Object.entries(cases)) assert.equal(parseDurationMs(text), ms, text);
 });
 
-Deno.test("duration refuses what has no unit, no order, no whole milliseconds or is no duration", () => {
+Deno.test("durations without a unit, with units out of order or with fractions of a millisecond are rejected", () => {
   const wrong = [
     "",
     "10",
@@ -37,7 +37,7 @@ Deno.test("duration refuses what has no unit, no order, no whole milliseconds or
   for (const text of wrong) assert.equal(parseDurationMs(text), undefined, JSON.stringify(text));
 });
 
-Deno.test("duration is formatted so that it parses to the same", () => {
+Deno.test("a formatted duration parses back to the same value", () => {
   for (const ms of [0, 1, 500, 1_000, 1_500, 45_000, 60_000, 90_000, 3_600_000, 86_400_000, 3_661_001]) {
     assert.equal(parseDurationMs(formatDuration(ms)), ms);
   }

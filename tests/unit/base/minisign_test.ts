@@ -3,7 +3,8 @@ import { createHash } from "node:crypto";
 import { parsePublicKey, parseSignature, verifySignature } from "../../../lib/base/minisign.ts";
 import { createSigner } from "../../support/minisign.ts";
 
-// Made by minisign 0.11 (Debian): `minisign -G -W`, `minisign -S` and `minisign -S -l` over this content.
+// The keys and signatures below were made for this content by minisign 0.11 (Debian), with `minisign -G -W`, `minisign
+// -S` and `minisign -S -l`.
 const content = new TextEncoder().encode("an executable, so to speak\n");
 const publicKey = "RWQl0i6zeJTMUH1/Juo3cotq6R2n/xJZKAuXGC74Wmb3x0PDNCpQVqpa";
 const keyFile = `untrusted comment: minisign public key 50CC9478B32ED225\n${publicKey}\n`;
@@ -34,28 +35,28 @@ async function problemOf(
   });
 }
 
-Deno.test("minisign: takes what minisign 0.11 signed, prehashed and legacy, by base64 and by key file", async () => {
+Deno.test("prehashed and legacy signatures from minisign 0.11 verify with a base64 key or a key file", async () => {
   for (const signature of [prehashed, legacy]) {
     for (const key of [publicKey, keyFile]) strictEqual(await problemOf(signature, [otherKey, key]), undefined);
   }
   strictEqual(parsePublicKey(keyFile)?.id, "50CC9478B32ED225");
 });
 
-Deno.test("minisign: refuses another content, and names what is wrong", async () => {
+Deno.test("a signature is rejected for different content", async () => {
   const other = new TextEncoder().encode("an executable, so to speak!\n");
   for (const signature of [prehashed, legacy]) {
     strictEqual(await problemOf(signature, [publicKey], other), "does not match the content");
   }
 });
 
-Deno.test("minisign: refuses a signature by another key, with both ids", async () => {
+Deno.test("a signature by another key is rejected with both key ids", async () => {
   strictEqual(
     await problemOf(prehashed, [otherKey]),
     "was made with key 50CC9478B32ED225, expected one of 40E98031EB27C260",
   );
 });
 
-Deno.test("minisign: refuses a trusted comment that was changed or taken from another signature", async () => {
+Deno.test("a signature is rejected if its trusted comment was changed or taken from another signature", async () => {
   const changed = prehashed.replace("1.40.0", "1.41.0");
   strictEqual(await problemOf(changed, [publicKey]), "has a trusted comment that was not signed with it");
   const [first, second] = prehashed.split("\n");
@@ -64,15 +65,15 @@ Deno.test("minisign: refuses a trusted comment that was changed or taken from an
   strictEqual(await problemOf(mixed, [publicKey]), "has a trusted comment that was not signed with it");
 });
 
-Deno.test("minisign: every byte of the signature counts", async () => {
+Deno.test("a signature is rejected if one of its characters is changed", async () => {
   const line = prehashed.split("\n")[1]!;
   for (const at of [20, 45, 70, 95]) {
     const swapped = line.slice(0, at) + (line[at] === "A" ? "B" : "A") + line.slice(at + 1);
-    ok(await problemOf(prehashed.replace(line, swapped), [publicKey]) !== undefined, `at ${at}`);
+    ok(await problemOf(prehashed.replace(line, swapped), [publicKey]) !== undefined, `changed at offset ${at}`);
   }
 });
 
-Deno.test("minisign: garbage is no key and no signature", () => {
+Deno.test("malformed minisign keys and signatures are not parsed", () => {
   for (const text of ["", "RWQ", publicKey.slice(0, -4), `${publicKey}!`, `RUQ${publicKey.slice(3)}`, "a\nb\nc"]) {
     strictEqual(parsePublicKey(text), undefined, text);
   }
@@ -89,14 +90,14 @@ Deno.test("minisign: garbage is no key and no signature", () => {
   for (const text of broken) strictEqual(parseSignature(text), undefined, text);
 });
 
-Deno.test("minisign: takes what the tests' own signer makes", async () => {
+Deno.test("signatures from the test suite's own signer verify", async () => {
   const mine = createSigner();
   for (const legacy of [false, true]) {
     strictEqual(await problemOf(mine.sign(content, { legacy }), [mine.publicKey]), undefined);
   }
 });
 
-Deno.test("minisign: what is too large to be read whole needs a signature over its digest", async () => {
+Deno.test("content that is too large to read into memory needs a prehashed signature", async () => {
   const large = 300_000_000;
   strictEqual(await problemOf(prehashed, [publicKey], content, large), undefined);
   ok(

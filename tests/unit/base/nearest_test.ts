@@ -3,7 +3,7 @@ import { findClosestMatch } from "../../../lib/base/closest_match.ts";
 
 const known = ["drain_time", "debounce", "base_id", "poll", "jitter"];
 
-Deno.test("nearest finds one letter missing, added, replaced or swapped", () => {
+Deno.test("a spelling suggestion is found for one missing, added, replaced or swapped letter", () => {
   assert.equal(findClosestMatch("drain_tim", known), "drain_time");
   assert.equal(findClosestMatch("debouncee", known), "debounce");
   assert.equal(findClosestMatch("base-id", known), "base_id");
@@ -11,7 +11,7 @@ Deno.test("nearest finds one letter missing, added, replaced or swapped", () => 
   assert.equal(findClosestMatch("JITTER", known), "jitter");
 });
 
-Deno.test("nearest says nothing about words that are far from all", () => {
+Deno.test("no spelling suggestion is made if no known word is close", () => {
   assert.equal(findClosestMatch("retry_limit", known), undefined);
   assert.equal(findClosestMatch("x", known), undefined);
   assert.equal(findClosestMatch("", known), undefined);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { writeNewFile } from "../../../lib/base/new_file.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-Deno.test("writeNewFile does not change the mode of a link that replaces the file while it is written", async () => {
+Deno.test("writing a new file does not chmod the target of a symlink that replaces it during the write", async () => {
   await using dir = tempDir();
   const victim = dir.write("victim", "secret");
   Deno.chmodSync(victim, 0o600);

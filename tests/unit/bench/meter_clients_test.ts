@@ -1,5 +1,11 @@
-// Owns: that the meter's clients tell what befalls them by its right name: told to go, idle closed, reset, refused, unanswered, wrong.
-// The servers are sockets with a script; real Envoys are in integration/meter_test.ts.
+/**
+ * Tests that the drop meter's clients classify each outcome correctly: graceful close, idle close, reset, refused,
+ * unanswered or wrong response.
+ *
+ * The servers are scripted sockets. The integration suite runs the meter against real Envoys.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { runTcpClient, runUdpClient, runWebSocketClient } from "../../../bench/meter/clients/echo.ts";
 import { runKeepAliveClient, runNewConnectionClient } from "../../../bench/meter/clients/http1.ts";
@@ -14,7 +20,7 @@ const encoder = new TextEncoder();
 const OK = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nok\n");
 const OK_AND_GO = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nok\n");
 
-/** What the server does to the connection of this number (from 0), once it has read something. */
+/** The fake server's reaction after each read. `connection` and `reads` count from 0. */
 type Script = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
 
 async function meet(
@@ -32,10 +38,10 @@ async function meet(
         if (await conn.read(bytes) === null) break;
         await script?.(conn, connection, reads);
       }
-    } catch { /* closed by the script */ }
+    } catch { /* Already closed by the script. */ }
     try {
       conn.close();
-    } catch { /* closed by the script */ }
+    } catch { /* Already closed by the script. */ }
   };
   const accepting = (async () => {
     let connections = 0;
@@ -56,10 +62,10 @@ async function meet(
   const runState = { stopping: false, signal: over.signal };
   const running = client({ endpoints, tally, runState, everyMs: 5, sessionMs: 200 });
   try {
-    await until("enough was met", () => enough(tally), { everyMs: 5 });
+    await until("the client has recorded the expected outcomes", () => enough(tally), { everyMs: 5 });
   } finally {
     over.abort();
-    // Not before: what is under way would be reset by the listener's end.
+    // Stop the client before closing the listener, or its requests in flight would be reset.
     await running;
     listener?.close();
     await accepting;
@@ -73,13 +79,13 @@ const kindsOf = (counts: Counts) => [...new Set(counts.losses.map(({ kind }) => 
 const hasLoss = (tally: Tally) => tally.counts().losses.length > 0;
 const answered = (count: number) => (tally: Tally) => tally.counts().answered >= count;
 
-Deno.test("HTTP/1.1 client + connection: close is told to go, and nothing is lost", async () => {
+Deno.test("HTTP/1.1 meter client: `connection: close` is a graceful close, not a loss", async () => {
   const counts = await meet(runKeepAliveClient, (conn) => write(conn, OK_AND_GO), answered(5));
   assert.deepEqual(counts.losses, []);
   assert.ok(counts.toldToGo >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
 });
 
-Deno.test("HTTP/1.1 client + an idle connection that ends without a word is counted apart, and nothing is lost", async () => {
+Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is counted separately, not as a loss", async () => {
   const script: Script = async (conn) => {
     await write(conn, OK);
     conn.close();
@@ -88,11 +94,11 @@ Deno.test("HTTP/1.1 client + an idle connection that ends without a word is coun
   assert.deepEqual([counts.losses, counts.toldToGo], [[], 0]);
 });
 
-Deno.test("HTTP/1.1 client + a connection that ends before the answer is a reset", async () => {
+Deno.test("HTTP/1.1 meter client: a connection closed before the response is a reset", async () => {
   assert.deepEqual(kindsOf(await meet(runKeepAliveClient, (conn) => conn.close(), hasLoss)), ["reset"]);
 });
 
-Deno.test("HTTP/1.1 client + a 503 and a body of something else are wrong answers", async () => {
+Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong response", async () => {
   const bad = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 3\r\n\r\nno\n";
   const other = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nno\n";
   for (const text of [bad, other]) {
@@ -112,7 +118,7 @@ for (
     upload: runUploadClient,
   })
 ) {
-  Deno.test(`client ${name} + a port where no process listens is refused`, async () => {
+  Deno.test(`meter client ${name}: a port without a listener counts as refused`, async () => {
     const counts = await meet(client, undefined, hasLoss);
     assert.deepEqual([kindsOf(counts), counts.answered], [["refused"], 0]);
   });
@@ -126,16 +132,16 @@ for (
     upload: runUploadClient,
   })
 ) {
-  Deno.test(`client ${name} + a connection that ends in the middle is a reset`, async () => {
+  Deno.test(`meter client ${name}: a connection closed mid-request is a reset`, async () => {
     assert.deepEqual(kindsOf(await meet(client, (conn) => conn.close(), hasLoss)), ["reset"]);
   });
 }
 
-Deno.test("UDP client + a datagram without an answer is unanswered", async () => {
+Deno.test("UDP meter client: a datagram without a reply counts as unanswered", async () => {
   assert.deepEqual(kindsOf(await meet(runUdpClient, undefined, hasLoss)), ["unanswered"]);
 });
 
-Deno.test("TCP client + an echo of something else is a wrong answer", async () => {
+Deno.test("TCP meter client: an echo with other content is a wrong response", async () => {
   const counts = await meet(runTcpClient, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
   assert.deepEqual(kindsOf(counts), ["wrong"]);
 });
@@ -146,10 +152,10 @@ const SETTINGS = frame(4, 0, 0);
 const headers = (id: number) => frame(1, 4, id, 0x20, 0x88);
 const body = (id: number) => frame(0, 1, id, ...encoder.encode("ok\n"));
 const goAway = (lastId: number) => frame(7, 0, 0, 0, 0, 0, lastId, 0, 0, 0, 0);
-/** What answers the first question of a connection, and takes no second one. */
+/** HTTP/2 frames that respond to a connection's first request and then send GOAWAY. */
 const ONE_ANSWER = [...headers(1), ...body(1), ...goAway(1)];
 
-Deno.test("HTTP/2 client + a GOAWAY after the answer is told to go, and nothing is lost", async () => {
+Deno.test("HTTP/2 meter client: a GOAWAY after the response is a graceful close, not a loss", async () => {
   const counts = await meet(runHttp2Client, async (conn, _, reads) => {
     if (reads > 0) return;
     await write(conn, Uint8Array.of(...SETTINGS, ...ONE_ANSWER));
@@ -158,7 +164,7 @@ Deno.test("HTTP/2 client + a GOAWAY after the answer is told to go, and nothing 
   assert.ok(counts.toldToGo >= 3, JSON.stringify(counts));
 });
 
-Deno.test("HTTP/2 client + a GOAWAY that says the request was not processed is told to go, and the request is asked again", async () => {
+Deno.test("HTTP/2 meter client: a request that a GOAWAY marks as unprocessed is retried", async () => {
   const counts = await meet(runHttp2Client, async (conn, connection, reads) => {
     if (reads > 0) return;
     const answer = connection === 0 ? goAway(0) : ONE_ANSWER;
@@ -168,7 +174,7 @@ Deno.test("HTTP/2 client + a GOAWAY that says the request was not processed is t
   assert.ok(counts.toldToGo >= 1, JSON.stringify(counts));
 });
 
-Deno.test("HTTP/2 client + a refused stream is told to go, any other reset of a stream is a reset", async () => {
+Deno.test("HTTP/2 meter client: REFUSED_STREAM is a graceful close, and any other RST_STREAM is a reset", async () => {
   const reset = (code: number): Script => async (conn, connection, reads) => {
     if (reads > 0) return;
     const answer = connection === 0 ? frame(3, 0, 1, 0, 0, 0, code) : ONE_ANSWER;
@@ -180,7 +186,7 @@ Deno.test("HTTP/2 client + a refused stream is told to go, any other reset of a 
   assert.deepEqual(kindsOf(await meet(runHttp2Client, reset(2), hasLoss)), ["reset"]);
 });
 
-Deno.test("HTTP/2 client + a status that is not 200 is a wrong answer", async () => {
+Deno.test("HTTP/2 meter client: a status other than 200 is a wrong response", async () => {
   const notFound = frame(1, 5, 1, 0x8d);
   const counts = await meet(runHttp2Client, async (conn, _, reads) => {
     if (reads === 0) await write(conn, Uint8Array.of(...SETTINGS, ...notFound));

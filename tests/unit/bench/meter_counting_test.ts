@@ -1,4 +1,8 @@
-// Owns: how the drop meter counts, and whose fault a loss is: drops, Envoy's own limits, clients told to go. No process, no clock.
+/**
+ * Tests how the drop meter counts losses and decides whether each is a drop or a known limitation of Envoy.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import {
   type EnvoyLimitation,
@@ -29,55 +33,55 @@ const REPLACED: RestartRecord = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050
 const STOP: RestartRecord = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
 function loss(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
-  return { kind, atMs, sentAtMs, detail: "as told" };
+  return { kind, atMs, sentAtMs, detail: "test loss" };
 }
 
 const CASES: readonly [string, Protocol | "load", Loss, RestartRecord, EnvoyLimitation | undefined][] = [
-  ["a reset in the middle of a handoff", "h1-keep-alive", loss("reset", 12_000), HANDOFF, undefined],
-  ["a refused connection in a handoff", "h1-new", loss("refused", 10_210), HANDOFF, undefined],
+  ["a reset during a handoff", "h1-keep-alive", loss("reset", 12_000), HANDOFF, undefined],
+  ["a refused connection during a handoff", "h1-new", loss("refused", 10_210), HANDOFF, undefined],
   [
-    "a session cut at parent-shutdown, though it should have ended before",
+    "a finite TCP session cut at parent shutdown",
     "tcp",
     loss("reset", 15_210),
     HANDOFF,
     undefined,
   ],
-  ["what is never closed, cut at parent-shutdown", "tcp-for-ever", loss("reset", 15_210), HANDOFF, "parent_shutdown"],
-  ["the same, when the meter saw LIVE late", "tcp-for-ever", loss("reset", 15_210), SEEN_LATE, "parent_shutdown"],
-  ["the same, cut while the parent drains", "tcp-for-ever", loss("reset", 12_000), HANDOFF, undefined],
-  ["the same, refused", "tcp-for-ever", loss("refused", 15_210), HANDOFF, undefined],
-  ["the same where the parent had been killed", "tcp-for-ever", loss("reset", 10_050), REPLACED, undefined],
-  ["a datagram in the dark of an old parent", "udp", loss("unanswered", 12_700, 12_000), OLD, "udp_dark"],
-  ["a datagram right after that parent's end", "udp", loss("unanswered", 16_000, 15_300), OLD, "udp_dark"],
-  ["a datagram long after it", "udp", loss("unanswered", 18_000, 17_300), OLD, undefined],
-  ["a datagram while Envoy 1.40 drains", "udp", loss("unanswered", 12_700, 12_000), HANDOFF, undefined],
-  ["a datagram that Envoy 1.40 is at when it ends", "udp", loss("unanswered", 15_900, 15_190), HANDOFF, "udp_end"],
-  ["a datagram at the shutdown of a slow parent", "udp", loss("unanswered", 17_190, 15_190), SLOW_EXIT, "udp_end"],
-  ["a datagram before the shutdown of a slow parent", "udp", loss("unanswered", 16_500, 14_500), SLOW_EXIT, undefined],
-  ["a datagram after the end of Envoy 1.40", "udp", loss("unanswered", 16_000, 15_290), HANDOFF, undefined],
-  ["a datagram at the end of a parent that was killed", "udp", loss("unanswered", 10_740, 10_040), REPLACED, undefined],
-  ["an HTTP/3 request while an old Envoy drains", "h3", loss("unanswered", 15_000, 12_000), OLD, undefined],
-  ["a connection refused after a stop", "h1-new", loss("refused", 13_050), STOP, "stopped"],
-  ["a connection that is reset as the listener closes", "h1-new", loss("reset", 13_010, 13_009), STOP, "stopped"],
-  ["a request that is reset while a stop drains", "h1-keep-alive", loss("reset", 10_020), STOP, undefined],
-  ["what is never closed, cut when the drain time is over", "tcp-for-ever", loss("reset", 13_010), STOP, "stopped"],
-  ["the same, cut at the signal", "tcp-for-ever", loss("reset", 10_010), STOP, undefined],
-  ["an answer of the wrong kind", "load", loss("wrong", 12_000), OLD, undefined],
+  ["an endless TCP session cut at parent shutdown", "tcp-for-ever", loss("reset", 15_210), HANDOFF, "parent_shutdown"],
+  ["an endless TCP session cut at parent shutdown after LIVE was observed late", "tcp-for-ever", loss("reset", 15_210), SEEN_LATE, "parent_shutdown"],
+  ["an endless TCP session cut while the parent drains", "tcp-for-ever", loss("reset", 12_000), HANDOFF, undefined],
+  ["an endless TCP session refused at parent shutdown", "tcp-for-ever", loss("refused", 15_210), HANDOFF, undefined],
+  ["an endless TCP session cut because the parent was killed", "tcp-for-ever", loss("reset", 10_050), REPLACED, undefined],
+  ["a datagram lost while an Envoy 1.39 parent drains", "udp", loss("unanswered", 12_700, 12_000), OLD, "udp_dark"],
+  ["a datagram lost just after an Envoy 1.39 parent exits", "udp", loss("unanswered", 16_000, 15_300), OLD, "udp_dark"],
+  ["a datagram lost long after an Envoy 1.39 parent exits", "udp", loss("unanswered", 18_000, 17_300), OLD, undefined],
+  ["a datagram lost while an Envoy 1.40 parent drains", "udp", loss("unanswered", 12_700, 12_000), HANDOFF, undefined],
+  ["a datagram in flight when an Envoy 1.40 parent exits", "udp", loss("unanswered", 15_900, 15_190), HANDOFF, "udp_end"],
+  ["a datagram lost during the shutdown of a parent that exits slowly", "udp", loss("unanswered", 17_190, 15_190), SLOW_EXIT, "udp_end"],
+  ["a datagram lost before the shutdown of a parent that exits slowly", "udp", loss("unanswered", 16_500, 14_500), SLOW_EXIT, undefined],
+  ["a datagram lost after an Envoy 1.40 parent has exited", "udp", loss("unanswered", 16_000, 15_290), HANDOFF, undefined],
+  ["a datagram lost when the parent was killed", "udp", loss("unanswered", 10_740, 10_040), REPLACED, undefined],
+  ["an HTTP/3 request lost while an Envoy 1.39 parent drains", "h3", loss("unanswered", 15_000, 12_000), OLD, undefined],
+  ["a connection refused after a shutdown", "h1-new", loss("refused", 13_050), STOP, "stopped"],
+  ["a connection reset as the listener closes at shutdown", "h1-new", loss("reset", 13_010, 13_009), STOP, "stopped"],
+  ["a request reset while Envoy drains for a shutdown", "h1-keep-alive", loss("reset", 10_020), STOP, undefined],
+  ["an endless TCP session cut when the shutdown's drain time ends", "tcp-for-ever", loss("reset", 13_010), STOP, "stopped"],
+  ["an endless TCP session cut at the shutdown signal", "tcp-for-ever", loss("reset", 10_010), STOP, undefined],
+  ["a wrong response", "load", loss("wrong", 12_000), OLD, undefined],
 ];
 
 for (const [what, protocol, seen, mark, limit] of CASES) {
-  Deno.test(`drop meter + ${what} is ${limit === undefined ? "a drop" : `Envoy's own (${limit})`}`, () => {
+  Deno.test(`drop meter: ${what} is ${limit === undefined ? "a drop" : `an Envoy limitation (${limit})`}`, () => {
     assert.equal(explainLoss(protocol, seen, [mark], BOUNDS)?.limit, limit);
   });
 }
 
-Deno.test("drop meter + what two handoffs could explain belongs to the later one", () => {
+Deno.test("drop meter: a loss that two handoffs could explain is attributed to the later one", () => {
   const next: RestartRecord = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
   const excuse = explainLoss("udp", loss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
   assert.deepEqual([excuse?.limit, excuse?.mark.number], ["udp_dark", 2]);
 });
 
-Deno.test("tally + told to go and idle closes are no losses; what is taken back was never sent", () => {
+Deno.test("graceful and idle closes are not losses, and a withdrawn request does not count as sent", () => {
   const tally = new Tally();
   for (const atMs of [100, 200, 450]) {
     tally.recordSent();
@@ -92,10 +96,10 @@ Deno.test("tally + told to go and idle closes are no losses; what is taken back 
   tally.finish(900);
   const { sent, answered, toldToGo, idleClosed, losses, longestGapMs } = tally.counts();
   assert.deepEqual([sent, answered, toldToGo, idleClosed, losses.length], [4, 3, 1, 1, 1]);
-  assert.equal(longestGapMs, 450, "from the last answer to the end");
+  assert.equal(longestGapMs, 450, "the gap runs from the last response to the end of the run");
 });
 
-Deno.test("tally + the wait for the first answer is no gap, and pieces of a stream end one", () => {
+Deno.test("the wait for the first response is not a gap, and each chunk of a stream ends a gap", () => {
   const tally = new Tally();
   tally.recordSent();
   tally.recordChunk(90, 5_000);
@@ -134,7 +138,7 @@ function reportOf(
   return scenarioReport({ ...about, marks, bounds: BOUNDS, counts, load });
 }
 
-Deno.test("scenario report + drops and Envoy's own are counted apart, and the latter by version", () => {
+Deno.test("the scenario report counts drops separately from Envoy limitations, which it groups by version", () => {
   const quiet = { ...LOAD, wrong: [], errors: { refused: 0, reset: 0, unanswered: 0 } };
   const report = reportOf([OLD], [loss("unanswered", 12_700, 12_000), loss("unanswered", 19_000, 18_300)], quiet);
   assert.equal(report.drops, 1);
@@ -144,14 +148,14 @@ Deno.test("scenario report + drops and Envoy's own are counted apart, and the la
   assert.deepEqual(report.dropsAtMs, [10_000]);
 });
 
-Deno.test("scenario report + connections held across a handoff, and through its whole drain", () => {
+Deno.test("the scenario report counts connections held across a handoff and through its whole drain", () => {
   const sessions = [[9_000, 10_100], [9_000, 12_000], [9_500, 13_300], [10_300, 14_000]] as const;
   const [row] =
     reportOf([HANDOFF], [], LOAD, sessions.map(([openedAtMs, lastAtMs]) => ({ openedAtMs, lastAtMs }))).rows;
   assert.deepEqual([row?.heldAcross, row?.wholeDrains], [2, 1]);
 });
 
-Deno.test("scenario report + each kind of the load's errors counts, wrk's tight tries once a connection and change", () => {
+Deno.test("the scenario report counts each kind of load error, and wrk's reconnect attempts once per connection and handoff", () => {
   const report = reportOf([REPLACED], []);
   assert.deepEqual(report.rows[1]?.drops, { refused: 16, reset: 2, wrong: 1 });
   assert.equal(report.rows[1]?.sent, 1_100 + 19);
@@ -163,20 +167,20 @@ Deno.test("scenario report + each kind of the load's errors counts, wrk's tight 
   ]);
 });
 
-Deno.test("scenario report + connections that the load finds refused after a stop are no drops", () => {
+Deno.test("the scenario report does not count connections refused after a shutdown as drops", () => {
   const load = { ...LOAD, wrong: [], errors: { refused: 500, reset: 1, unanswered: 0 } };
   const report = reportOf([STOP], [], load);
   assert.deepEqual([report.rows[1]?.limits, report.rows[1]?.drops], [{ stopped: 16 }, { reset: 1 }]);
 });
 
-Deno.test("load log + answers, wrong ones and those told to go are read; a line cut in the middle is not counted", () => {
+Deno.test("the load log is parsed into responses, wrong responses and graceful closes, skipping a truncated line", () => {
   const log = parseLog("1000000\t200\t1500\t0\n1002000\t503\t700\t0\n1003000\t200\t100\t1\n1004000\t20");
   assert.deepEqual(log.responses, [{ atMs: 1_001.5, tookMs: 1.5 }, { atMs: 1_003.1, tookMs: 0.1 }]);
   assert.deepEqual(log.wrong, [{ sentAtMs: 1_002, atMs: 1_002.7, status: 503 }]);
   assert.equal(log.toldToGo, 1);
 });
 
-Deno.test("wrk's last words + socket errors by kind, none where it says nothing", () => {
+Deno.test("socket errors are parsed from wrk's summary, and are zero if it lists none", () => {
   const words = "  17994 requests in 12.14s\n  Socket errors: connect 3, read 113, write 4, timeout 2\n";
   assert.deepEqual(parseWrkErrors(words), { refused: 7, reset: 113, unanswered: 2 });
   assert.deepEqual(parseWrkErrors("17994 requests in 12.14s"), { refused: 0, reset: 0, unanswered: 0 });

@@ -1,4 +1,8 @@
-// Owns: the drop meter's command line: what it takes, and that bad input gets one message.
+/**
+ * Tests the command line of the drop meter, `epochd-bench`.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { parseCommandLine } from "../../../bench/meter/options.ts";
 import { expandPeerCommand, validatePeerCommand } from "../../../bench/meter/peer_command.ts";
@@ -19,7 +23,7 @@ const REFUSED: readonly [string, RegExp][] = [
 ];
 
 for (const [line, message] of REFUSED) {
-  Deno.test(`epochd-bench ${line} + refused with one line`, () => {
+  Deno.test(`epochd-bench ${line} is rejected with a one-line error`, () => {
     const asked = parseCommandLine(line.split(" "));
     assert.ok(typeof asked === "object" && "error" in asked, JSON.stringify(asked));
     assert.match(asked.error, message);
@@ -27,7 +31,7 @@ for (const [line, message] of REFUSED) {
   });
 }
 
-Deno.test("epochd-bench + a peer with an unknown placeholder is refused, an empty one too", () => {
+Deno.test("epochd-bench rejects a --peer command that is empty or has an unknown placeholder", () => {
   assert.equal(validatePeerCommand("restarter {envoy} {config}"), "unknown placeholder {config}");
   assert.equal(validatePeerCommand("  "), "an empty command");
   const asked = parseCommandLine(["--peer", "restarter {config}"]);
@@ -35,7 +39,7 @@ Deno.test("epochd-bench + a peer with an unknown placeholder is refused, an empt
   assert.match(asked.error, /^--peer 'restarter \{config\}': unknown placeholder \{config\}, known are \{envoy\}, /);
 });
 
-Deno.test("epochd-bench + scenarios in their own order, defaults for the rest", () => {
+Deno.test("epochd-bench runs scenarios in a fixed order and uses defaults for unset flags", () => {
   const asked = parseCommandLine(["stop", "restart", "--handoffs", "3", "--drain", "2", "--json", "x.json"]);
   assert.ok(typeof asked === "object" && !("error" in asked));
   assert.deepEqual(asked.scenarios, ["restart", "stop"]);
@@ -43,7 +47,7 @@ Deno.test("epochd-bench + scenarios in their own order, defaults for the rest", 
   assert.equal(asked.json, "x.json");
 });
 
-Deno.test("peer command + placeholders are quoted for the shell, and stand in the environment", () => {
+Deno.test("placeholders in a --peer command are shell-quoted and also exported as environment variables", () => {
   const { line, environment } = expandPeerCommand(
     "run {envoy} -c {bootstrap} --base-id {base_id} {drain_s} {parent_shutdown_s}",
     {

@@ -1,16 +1,20 @@
-// Owns: the drop meter's arithmetic over time, and the form of its plots. What a plot looks like is for eyes.
+/**
+ * Tests the drop meter's time series calculations and the structure of its SVG plots.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { plotSvg } from "../../../bench/meter/results/plot.ts";
 import { longestGap, percentile, timeline } from "../../../bench/meter/results/timeline.ts";
 
-Deno.test("percentile + the least value that so many do not exceed", () => {
+Deno.test("percentiles use the nearest-rank method", () => {
   const values = Array.from({ length: 100 }, (_, at) => at + 1);
   assert.deepEqual([0, 0.5, 0.99, 0.995, 1].map((share) => percentile(values, share)), [1, 50, 99, 100, 100]);
   assert.equal(percentile([7], 0.5), 7);
   assert.ok(Number.isNaN(percentile([], 0.5)));
 });
 
-Deno.test("timeline + windows of one length, empty ones without latency, the incomplete last one left out", () => {
+Deno.test("the timeline has fixed windows, no latency for empty ones, and omits an incomplete last window", () => {
   const answers = [{ atMs: 1_010, tookMs: 3 }, { atMs: 1_020, tookMs: 1 }, { atMs: 1_510, tookMs: 2 }, {
     atMs: 1_760,
     tookMs: 9,
@@ -23,7 +27,7 @@ Deno.test("timeline + windows of one length, empty ones without latency, the inc
   assert.deepEqual(timeline([], 1_000, 1_000, 250), []);
 });
 
-Deno.test("longest gap + begin and end included, whatever the order", () => {
+Deno.test("the longest gap includes the start and end of the run and accepts unsorted responses", () => {
   assert.equal(longestGap([{ atMs: 300, tookMs: 1 }, { atMs: 100, tookMs: 1 }], 0, 350), 200);
   assert.equal(longestGap([], 0, 500), 500);
 });
@@ -34,7 +38,7 @@ const WINDOWS = [
   { fromMs: 500, perSecond: 1_900, p50Ms: 0.1, p99Ms: 1, maxMs: 3 },
 ];
 
-Deno.test("plot + lines break where nothing was answered, changes and drops are marked, both themes have colours", () => {
+Deno.test("the plot breaks lines at gaps, marks handoffs and drops, and supports a dark theme", () => {
   const svg = plotSvg({
     title: `a <peer> & "another"`,
     durationMs: 750,
@@ -45,15 +49,15 @@ Deno.test("plot + lines break where nothing was answered, changes and drops are 
     }],
   });
   const count = (pattern: RegExp) => [...svg.matchAll(pattern)].length;
-  assert.equal(/class="p50" d="(M[^M]+M[^"]+)"\/>\s*<line class="drop"/.test(svg), true, "two pieces of a line");
-  // One of each is in the legend; drops in one place are one tick.
+  assert.equal(/class="p50" d="(M[^M]+M[^"]+)"\/>\s*<line class="drop"/.test(svg), true, "the line must have two segments");
+  // The legend has one mark of each kind, and drops at the same position share one tick.
   assert.deepEqual([count(/class="live"/g), count(/class="gone"/g), count(/class="drop"/g)], [2, 2, 2]);
   assert.match(svg, /a &lt;peer&gt; &amp; &quot;another&quot;/);
   assert.match(svg, /prefers-color-scheme: dark/);
   assert.doesNotMatch(svg, /NaN|Infinity|undefined/);
 });
 
-Deno.test("plot + nothing measured at all is still a picture", () => {
+Deno.test("a plot without data contains no invalid numbers", () => {
   const svg = plotSvg({ title: "nothing", durationMs: 0, windows: [], marks: [] });
   assert.doesNotMatch(svg, /NaN|Infinity|undefined/);
 });

@@ -1,4 +1,8 @@
-// Owns: that the phases of a handoff are read right from the words of epochd and Envoy, and tables are written whole. Must not: run any.
+/**
+ * Tests how the benchmark derives handoff phases from the logs of epochd and Envoy, and how it renders tables.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { toMarkdown } from "../../../bench/support/report.ts";
 import { envoyStartupTimes, readHandoffPhases } from "../../../bench/scale/measurements.ts";
@@ -6,7 +10,7 @@ import type { Epochd } from "../../support/epochd.ts";
 import { LogLines } from "../../support/log_lines.ts";
 
 const DAY = "2026-01-02";
-/** Envoy writes local time. */
+/** Parses a time of day in the local time zone, which Envoy uses in its log. */
 const local = (time: string) => new Date(`${DAY}T${time}`);
 const envoy = (epoch: number, time: string, text: string) =>
   `[${DAY} ${time}][epoch ${epoch}][1][info][main] [server.cc:1] ${text}`;
@@ -30,7 +34,7 @@ const LINES = [
   own("10:00:02.070", "epoch_exited", { epoch: 1 }),
 ];
 
-Deno.test("phases of a handoff follow one another, from the trigger to the end", async () => {
+Deno.test("handoff phases are consecutive from the trigger to the predecessor's exit", async () => {
   const phases = readHandoffPhases(await logged(LINES), 2, local("10:00:00.000").getTime());
   assert.deepEqual(phases, {
     turn: 5,
@@ -44,13 +48,13 @@ Deno.test("phases of a handoff follow one another, from the trigger to the end",
   });
 });
 
-Deno.test("phases of a handoff that lacks a word are none", async () => {
+Deno.test("handoff phases are undefined if any log line is missing", async () => {
   for (const at of LINES.keys()) {
     assert.equal(readHandoffPhases(await logged(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
   }
 });
 
-Deno.test("a bare Envoy's words: that it initialises, and its main loop", () => {
+Deno.test("the start of initialisation and of the main loop are read from Envoy's log", () => {
   const words = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
   assert.deepEqual(words, {
     firstAtMs: local("10:00:00.030").getTime(),
@@ -59,7 +63,7 @@ Deno.test("a bare Envoy's words: that it initialises, and its main loop", () => 
   assert.ok(Number.isNaN(envoyStartupTimes([]).firstAtMs));
 });
 
-Deno.test("a figure's table comes after all figures, head first", () => {
+Deno.test("the benchmark report prints tables after all figures, with a header row", () => {
   const figure = { name: "x", how: "so", unit: "ms", value: 1, bound: "<= 2", limit: 2, passed: true };
   const environment = {
     date: "",

@@ -1,4 +1,8 @@
-// Owns: that the soak counts what it should, and nothing else. Must not: run one.
+/**
+ * Tests the options, statistics and report of the soak test without running it.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { requestExemption, streamExemption } from "../../../bench/soak/exemptions.ts";
 import { readOptions } from "../../../bench/soak/options.ts";
@@ -91,7 +95,7 @@ function soak(more: Partial<Soak> = {}): Soak {
   };
 }
 
-Deno.test("soak's flags: the defaults, and a requests' number that follows the handoffs", () => {
+Deno.test("the soak's default request count scales with the number of handoffs", () => {
   const all = readOptions([]);
   assert.ok(typeof all === "object" && !("problem" in all));
   assert.deepEqual([all.handoffs, all.requests, all.requestsPerSecond], [1_000, 1_000_000, 500]);
@@ -101,7 +105,7 @@ Deno.test("soak's flags: the defaults, and a requests' number that follows the h
   assert.equal(readOptions(["--help"]), "help");
 });
 
-Deno.test("soak's flags: what is wrong is told with flag, value and what is expected", () => {
+Deno.test("an invalid soak flag is reported with its value and what is expected", () => {
   for (
     const [args, problem] of [
       [["--handoffs", "x"], '--handoffs is "x", expected a whole number from 1 to 1000000'],
@@ -119,7 +123,7 @@ Deno.test("soak's flags: what is wrong is told with flag, value and what is expe
   }
 });
 
-Deno.test("a failure is excused only where the bench itself, or the promise, explains it", () => {
+Deno.test("a soak failure is excused only if a stall of the benchmark itself or a documented limit explains it", () => {
   const failed = {
     atMs: 0,
     kind: "closed_early",
@@ -139,7 +143,7 @@ Deno.test("a failure is excused only where the bench itself, or the promise, exp
   assert.equal(streamExemption("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
 });
 
-Deno.test("a standstill is seen in the moment in which it ends, and forgotten soon", () => {
+Deno.test("a stall of the soak process is detected as soon as it ends, and soon forgotten", () => {
   let nowMs = 0;
   using standstills = monitorStalls(() => nowMs);
   nowMs = 1_500;
@@ -151,7 +155,7 @@ Deno.test("a standstill is seen in the moment in which it ends, and forgotten so
   assert.equal(standstills.longestMs(), 1_500);
 });
 
-Deno.test("handoffs are counted by trigger and outcome", () => {
+Deno.test("soak handoffs are counted by trigger and outcome", () => {
   const records: HandoffRecord[] = [
     { number: 1, trigger: "edit", atMs: 0, outcome: "done", liveMs: 50, preflightMs: NaN },
     { number: 2, trigger: "edit", atMs: 0, outcome: "done", liveMs: 70, preflightMs: 2 },
@@ -166,7 +170,7 @@ Deno.test("handoffs are counted by trigger and outcome", () => {
   assert.deepEqual(quantiles([]), { p50: 0, p99: 0, max: 0 });
 });
 
-Deno.test("a leak shows in the slope, a steady saw-tooth does not", () => {
+Deno.test("a memory leak shows in the trend, but a steady sawtooth does not", () => {
   const leaking = Array.from({ length: 1_000 }, (_, at) => sample(at, { rssAnonKb: 24_000 + at + 500 * (at % 7) }));
   const found = trend(leaking, ({ rssAnonKb }) => rssAnonKb);
   assert.ok(Math.abs(found.perThousandHandoffs! - 1_000) < 20, String(found.perThousandHandoffs));
@@ -178,14 +182,14 @@ Deno.test("a leak shows in the slope, a steady saw-tooth does not", () => {
   assert.equal(slope([[1, 5], [1, 7]]), 0);
 });
 
-Deno.test("thinning keeps the peaks", () => {
+Deno.test("downsampling keeps the peaks", () => {
   const items = Array.from({ length: 1_000 }, (_, at) => at === 501 ? 99 : 1);
   const kept = downsample(items, 100, (item) => item);
   assert.ok(kept.length <= 100 && kept.includes(99));
   assert.deepEqual(downsample([1, 2], 100, (item) => item), [1, 2]);
 });
 
-Deno.test("each kind of failure makes the soak fail, by name", () => {
+Deno.test("each kind of failure fails the soak with its own message", () => {
   assert.deepEqual(failureReasons(soak()), []);
   assert.deepEqual(failureReasons(soak({ load: { ...LOAD, requestsFailed: 2 } })), ["2 requests failed"]);
   assert.deepEqual(failureReasons(soak({ load: { ...LOAD, streamsBroken: 1 } })), ["1 streams broke"]);
@@ -199,7 +203,7 @@ Deno.test("each kind of failure makes the soak fail, by name", () => {
   ]);
 });
 
-Deno.test("the report says first what it is: whole or partial, failed or not", () => {
+Deno.test("the soak report starts by stating whether the run was complete and whether it failed", () => {
   assert.match(
     toMarkdown(soak()),
     /^# Soak\n\nNothing failed\.\n\n1 handoffs of 1, 1000 requests of 1000, in 1 minutes\./,
@@ -211,7 +215,7 @@ Deno.test("the report says first what it is: whole or partial, failed or not", (
   assert.match(text, /## Failures\n\n```\nnew-1: reset\n```/);
 });
 
-Deno.test("a plot is well-formed whatever it is given", () => {
+Deno.test("a soak plot is well-formed even for empty data and special characters", () => {
   assert.deepEqual([0.3, 1, 1.2, 24, 51, 5_000].map(roundUp), [0.5, 1, 2, 50, 100, 5_000]);
   const nothing = plot([{ title: "a < b", unit: "ms", lines: [{ name: "", points: [] }] }], "min");
   assert.ok(!nothing.includes("NaN") && nothing.includes("a &lt; b"));

@@ -7,7 +7,7 @@ function exit(attempt: number): Event {
   return { kind: "child_exited", attempt, exit: { code: 0 }, atMs: 1 };
 }
 
-Deno.test("isAwaited + the newest, who drains, and who was ended by a third generation", () => {
+Deno.test("an exit event is expected from the serving epoch, its predecessor and older epochs that are still exiting", () => {
   const draining = { predecessor: predecessor(3, 1), thirdGenerations: [predecessor(2, 0)] };
   const state = serving({ epoch: epoch(4, 2) }, draining);
   assert.deepEqual([...awaitedAttempts(state)].sort(), [2, 3, 4]);
@@ -15,12 +15,12 @@ Deno.test("isAwaited + the newest, who drains, and who was ended by a third gene
   assert.equal(isAwaited(state, exit(1)), false);
 });
 
-Deno.test("isAwaited + what is no answer, always", () => {
+Deno.test("events that are not replies, such as signals and timers, are never discarded as late", () => {
   assert.equal(isAwaited(at({ kind: "idle" }), { kind: "stop", source: "SIGTERM", atMs: 1 }), true);
   assert.equal(isAwaited(at({ kind: "idle" }), { kind: "timer", name: "kill", atMs: 1 }), true);
 });
 
-Deno.test("isAwaited + the child that is put away after the serving epoch died, and its repair", () => {
+Deno.test("the exit and segment repair of a child that is cleaned up after a crash are expected", () => {
   const goal = {
     cause: "crash",
     number: 0,
@@ -37,7 +37,7 @@ Deno.test("isAwaited + the child that is put away after the serving epoch died, 
   }
 });
 
-Deno.test("isAwaited + a repair that outlives its attempt, only while stopping", () => {
+Deno.test("a segment repair result from an earlier attempt is expected only during shutdown", () => {
   const repaired: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" }, atMs: 1 };
   const stopping = at({
     kind: "stopping",

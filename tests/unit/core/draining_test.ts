@@ -1,4 +1,8 @@
-// The bound of a predecessor: told and armed by the plan of its successor, whatever the settings say by now.
+/**
+ * Tests that a predecessor's exit deadline comes from its successor's plan, even if the settings have changed since.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { EventData, TimerName } from "../../../lib/core/model/event.ts";
@@ -35,7 +39,7 @@ const initialising = at({
   },
 });
 
-Deno.test("an overdue predecessor + the bound that is told is the one that was armed", () => {
+Deno.test("an overdue predecessor is logged with the deadline that its timer was set to", () => {
   const identity = { epoch: 1, state: "LIVE", version: "v/1.40.0", hotRestartVersion: "11.104" } as const;
   const live = step(initialising, {
     kind: "identity",
@@ -48,20 +52,20 @@ Deno.test("an overdue predecessor + the bound that is told is the one that was a
   assert.deepEqual(overdue.told, [BOUND_MS]);
 });
 
-Deno.test("the parent of a successor that was LIVE unseen + the bound of that successor's plan", () => {
+Deno.test("the parent of a successor that went LIVE unobserved gets the deadline from that successor's plan", () => {
   const { next } = step(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
   const died = step(next, { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" } });
   assert.equal(died.armed("predecessor"), BOUND_MS);
 });
 
-Deno.test("an overdue third generation + the bound of its own handoff is told", () => {
+Deno.test("an overdue third generation is logged with the deadline of its own handoff", () => {
   const old = { ...predecessor(2, 0), overdueAfterMs: BOUND_MS };
   const state = serving({ epoch: epoch(4, 2) }, { thirdGenerations: [old] });
   const { told } = step(state, { kind: "timer", name: "third_generation" }, old.drainsSinceMs + BOUND_MS);
   assert.deepEqual(told, [BOUND_MS]);
 });
 
-Deno.test("a supervisor that exits when it is superseded + waits for its third generation, and kills it", () => {
+Deno.test("a superseded supervisor kills its third generation and waits for it before exiting", () => {
   const exits = { ...settings, crossPod: true, whenSuperseded: "exit" } as const;
   const observation = { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [2] } as const;
   const superseded: State = {

@@ -39,21 +39,21 @@ function factsAfter(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals[
   return facts.map(({ kind }) => kind);
 }
 
-Deno.test("a successor that left INITIALIZING set died after LIVE if its parent has closed its listeners", () => {
+Deno.test("a successor that left INITIALIZING set counts as having died after LIVE if its parent has closed its listeners", () => {
   for (const tookAdmin of [false, true]) {
     const facts = factsAfter(tookAdmin, LISTENING, CLOSED);
     assert.ok(facts.includes("newest_died") && !facts.includes("handoff_failed"), facts.join());
   }
 });
 
-Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin", () => {
+Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin interface", () => {
   for (const listens of [{ admin: false, traffic: true }, undefined]) {
     const facts = factsAfter(true, LISTENING, listens);
     assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
   }
 });
 
-Deno.test("a parent that did not listen before the handoff is no evidence that its successor was LIVE", () => {
+Deno.test("closed listeners are no evidence that the successor was LIVE if the parent was not listening before the handoff", () => {
   for (const intake of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
     const facts = factsAfter(true, intake, CLOSED);
     assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());

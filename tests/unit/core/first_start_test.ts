@@ -1,4 +1,8 @@
-/** What the first epoch of a node gets: what is admitted before what is configured, and never nothing. */
+/**
+ * Tests which bootstrap a node's first epoch uses: an approved one if possible, otherwise the configured one.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { chooseFirstBootstrap } from "../../../lib/core/gate/first_start.ts";
 
@@ -9,7 +13,7 @@ const text = (choices: Omit<Parameters<typeof chooseFirstBootstrap>[0], "starts"
 const turns = (choices: Parameters<typeof text>[0], count: number) =>
   Array.from({ length: count }, (_, starts) => text(choices, starts));
 
-Deno.test("what has proved itself here comes first, then what the fleet had, then what is configured, then all again", () => {
+Deno.test("repeated starts cycle through the node's last good bootstrap, the fleet's and the configured one", () => {
   assert.deepEqual(turns({ own: "a", fleet: "b" }, 7), [
     "own",
     "own",

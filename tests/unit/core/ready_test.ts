@@ -13,7 +13,7 @@ const healths: readonly (readonly [Health, boolean])[] = [
 ];
 
 for (const [health, expected] of healths) {
-  Deno.test(`readyEpoch + ${expected ? "there" : "none"} while the health is ${JSON.stringify(health)}`, () => {
+  Deno.test(`the serving epoch is ${expected ? "ready" : "not ready"} while its health is ${JSON.stringify(health)}`, () => {
     const replacing: Replacing = {
       kind: "replacing",
       from: epoch(2, 0),
@@ -27,7 +27,7 @@ for (const [health, expected] of healths) {
   });
 }
 
-Deno.test("readyEpoch + none before the first LIVE, while stopping, and at the end", () => {
+Deno.test("no epoch is ready before the first LIVE, during shutdown or after exit", () => {
   assert.equal(readyEpoch(at({ kind: "idle" })), undefined);
   assert.equal(readyEpoch(at({ kind: "ended", exitCode: 0, reason: "" })), undefined);
   const stopping = {
@@ -40,7 +40,7 @@ Deno.test("readyEpoch + none before the first LIVE, while stopping, and at the e
   assert.equal(readyEpoch(at({ ...stopping, newest: epoch(2, 0), step: { kind: "terminating" } })), undefined);
 });
 
-Deno.test("isReady + only with a marker that can be written", () => {
+Deno.test("a service is not ready if its ready marker cannot be written", () => {
   assert.equal(isReady(serving()), true);
   assert.equal(isReady({ ...serving(), markerProblem: "read-only file system" }), false);
 });

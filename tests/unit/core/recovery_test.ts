@@ -30,7 +30,7 @@ function initialising(): Replacing {
 
 const exitOfTheParent = { kind: "child_exited", attempt: 2 } as const;
 
-Deno.test("a parent ended by protocol + its unseen successor serves on, judged without admin", () => {
+Deno.test("if the parent exits at parent shutdown time, its unobserved successor keeps serving without an admin interface", () => {
   const atMs = 1_000 + settings.parentShutdownTimeMs + 10;
   const { state, effects, facts } = transition(
     at(initialising(), { attempts: 3 }),
@@ -44,7 +44,7 @@ Deno.test("a parent ended by protocol + its unseen successor serves on, judged w
   assert.equal(failed?.kind === "handoff_failed" && failed.refusal.name, "admin_address_differs");
 });
 
-Deno.test("a parent that crashed, or ended too soon for the protocol + its child is only waited for", () => {
+Deno.test("if the parent crashes or exits before parent shutdown time, its child is not assumed to be LIVE", () => {
   for (
     const [exit, ageMs] of [
       [{ code: 137, signal: "SIGKILL" }, settings.parentShutdownTimeMs + 10],
@@ -57,7 +57,7 @@ Deno.test("a parent that crashed, or ended too soon for the protocol + its child
   }
 });
 
-Deno.test("a question that epochd itself could not ask + says nothing about Envoy", () => {
+Deno.test("an admin request that epochd itself failed to send does not affect Envoy's health", () => {
   let state = serving();
   for (let atMs = 10_000; atMs < 60_000; atMs += 1_000) {
     const answer = { kind: "silent", why: "unasked", detail: "Too many open files" } as const;

@@ -44,11 +44,11 @@ function timers(state: State, happening: EventData, change: Partial<Settings> = 
   return { set: Object.fromEntries(set), next };
 }
 
-Deno.test("new settings hold for timers that run: the watchdog asks by the new bound", () => {
+Deno.test("a changed watchdog setting reschedules the running watchdog timer", () => {
   assert.equal(timers(serving, { kind: "settings" }, { watchdogMs: 900 }).set.watchdog, 300);
 });
 
-Deno.test("new settings hold for a change that rests, and for one that waits its jitter", () => {
+Deno.test("changed debounce and min_gap settings apply to a trigger that is already waiting", () => {
   const resting: State = { ...serving, debouncing: { jitter: 0, subject: "bootstrap" } };
   assert.equal(timers(resting, { kind: "settings" }, { debounceMs: 50 }).set.debounce, 50);
   const pending = {
@@ -64,7 +64,7 @@ Deno.test("new settings hold for a change that rests, and for one that waits its
   assert.equal(timers(waiting, { kind: "settings" }, { minGapMs: 500 }).next.phase.kind, "replacing");
 });
 
-Deno.test("new settings move the deadline of a child that starts, counted from its spawn", () => {
+Deno.test("a changed live_timeout moves the deadline of a starting child, counted from its spawn", () => {
   const { attempt, number, plan, spawnedAtMs } = epoch;
   const child = { attempt, number, plan, spawnedAtMs };
   const goal = { cause: "first", number: 0, plan, gapSinceMs: undefined, tries: 0 } as const;
@@ -75,7 +75,7 @@ Deno.test("new settings move the deadline of a child that starts, counted from i
   assert.equal(timers(starting, { kind: "settings" }, { liveTimeoutMs: 500 }).set.deadline, 0);
 });
 
-Deno.test("content that is not watched any more is forgotten, and asks for nothing", () => {
+Deno.test("the last seen content of a file is forgotten when it is no longer watched", () => {
   const seen: State = {
     ...serving,
     seen: { bootstrap: { kind: "usable", digest: "other" }, binary: { kind: "usable", digest: "c" } },
@@ -85,7 +85,7 @@ Deno.test("content that is not watched any more is forgotten, and asks for nothi
   assert.deepEqual([next.seen, next.watch], [{ binary: { kind: "usable", digest: "c" } }, { binary: "events" }]);
 });
 
-Deno.test("an epoch that ends its predecessor by an old parent shutdown time is not overtaken by a new, shorter one", () => {
+Deno.test("shortening parent_shutdown_time does not shorten the deadline of a handoff in progress", () => {
   const successor: Epoch = { ...epoch, attempt: 2, number: 1, plan: { ...epoch.plan, parentShutdownTimeMs: 600_000 } };
   const { attempt, number, plan, spawnedAtMs } = successor;
   const replacing: State = {

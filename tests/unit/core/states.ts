@@ -1,4 +1,8 @@
-// Owns: small states to start a test from. Must not: run transitions.
+/**
+ * Builders for minimal core states to start tests from.
+ *
+ * @module
+ */
 
 import type { Child, Epoch, Plan } from "../../../lib/core/model/epoch.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";

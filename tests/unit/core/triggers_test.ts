@@ -17,17 +17,17 @@ function trigger(patch: Partial<Trigger>): Event {
   return { kind: "trigger", trigger: { ...base, ...patch }, atMs: 2_000 };
 }
 
-/** Something drains, so triggers wait. */
+/** A state with a draining predecessor, in which new triggers are queued. */
 const waiting = serving({ epoch: epoch(3, 1) }, { predecessor: predecessor(2, 0) });
 
-Deno.test("unchanged + true only when something is watched and all of it is what runs", () => {
+Deno.test("content counts as unchanged only if something is watched and all of it matches the running plan", () => {
   assert.equal(isContentUnchanged(serving()), false);
   assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0") } }), true);
   assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0"), binary: usable("x1") } }), false);
   assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
 });
 
-Deno.test("targetPlan + what is about to run counts before what runs", () => {
+Deno.test("the target plan is that of the starting child if there is one, otherwise that of the serving epoch", () => {
   const handoff = predecessor(1, 0).handoff;
   const phase = {
     kind: "replacing",
@@ -48,14 +48,14 @@ Deno.test("targetPlan + what is about to run counts before what runs", () => {
   assert.equal(targetPlan(at({ kind: "idle" })), undefined);
 });
 
-Deno.test("refusedBefore + bootstrap and binary together", () => {
+Deno.test("an earlier refusal matches only if both bootstrap and binary are the same", () => {
   const entry = { refusal: refusal("child_died", ""), bootstrapDigest: "b1", binaryDigest: "x0", atMs: 1, tries: 0 };
   const state = { ...serving(), refused: [entry] };
   assert.equal(findEarlierRefusal(state, "b1", "x0"), entry);
   assert.equal(findEarlierRefusal(state, "b1", "x1"), undefined);
 });
 
-Deno.test("triggers that meet + all requests kept, always and force win, the first time counts", () => {
+Deno.test("coalesced triggers keep all request ids, the strongest options and the earliest time", () => {
   const first = step(waiting, trigger({ source: "bootstrap", when: "changed" })).state;
   const { state } = step(first, { ...trigger({ source: "api", requests: ["r1"], force: true }), atMs: 3_000 });
   const { pending } = step(state, trigger({ source: "bootstrap", requests: ["r2"], when: "changed" })).state;
@@ -64,7 +64,7 @@ Deno.test("triggers that meet + all requests kept, always and force win, the fir
   assert.deepEqual([pending?.when, pending?.force, pending?.sinceMs], ["always", true, 2_000]);
 });
 
-Deno.test("epochd's own retry + gives way to every other trigger", () => {
+Deno.test("an automatic retry is replaced by any other trigger", () => {
   const retry = { when: "changed", tries: 1 } as const;
   const asked = step({ ...waiting, retry }, trigger({ source: "signal" }));
   assert.equal(asked.state.retry, undefined);
@@ -77,7 +77,7 @@ Deno.test("epochd's own retry + gives way to every other trigger", () => {
   assert.deepEqual(both.pending?.sources, ["signal"]);
 });
 
-Deno.test("content + of an edit seen while one subject is refused, the other one is still wanted", () => {
+Deno.test("reverting a refused bootstrap still triggers a handoff for a changed binary", () => {
   const seen = { bootstrap: usable("b1"), binary: usable("x1") };
   const refused = [{
     refusal: refusal("bootstrap_invalid", ""),
@@ -90,7 +90,7 @@ Deno.test("content + of an edit seen while one subject is refused, the other one
   assert.notEqual(step({ ...serving(), seen, refused }, event).state.debouncing, undefined);
 });
 
-Deno.test("debounce over + told why nothing follows", () => {
+Deno.test("a debounced change that needs no handoff is dropped with the reason", () => {
   const debouncing = { jitter: 0, subject: "binary" } as const;
   const over: Event = { kind: "timer", name: "debounce", atMs: 2_000 };
   const put = step({ ...serving(), debouncing, seen: { binary: usable("x0") } }, over).facts[0];

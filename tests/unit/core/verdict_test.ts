@@ -1,4 +1,8 @@
-// What the numbers of two windows say, and what of an Envoy's counters belongs to it.
+/**
+ * Tests comparing the traffic before and after a handoff, and attributing Envoy's counters to an epoch.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -35,62 +39,62 @@ const slow = (bad: number, all: number, boundMs = 250): Traffic => ({
   ...requests(0, all),
   slowRequests: { ...of(bad, all), boundMs },
 });
-/** The same in both halves of its window. */
+/** Returns traffic that is the same in both halves of the verdict window. */
 const even = (all: Traffic): JudgedTraffic => ({ ...all, halves: [all, all] });
 
 const TABLE: readonly [string, Traffic | undefined, Traffic, "good" | "bad" | "none", RegExp][] = [
   ["every request fails", requests(0, 900), requests(300, 300), "bad", /^300 of 300 \(100 %\) requests failed/],
-  ["nothing fails", requests(0, 900), requests(0, 900), "good", /^0 of 900 \(0 %\).*before 0 of 900/],
-  ["twice the load", requests(9, 900), requests(18, 1_800), "good", /18 of 1800 \(1 %\)/],
-  ["half the load", requests(18, 1_800), requests(9, 900), "good", /9 of 900/],
-  ["upstream that failed before", requests(300, 900), requests(310, 900), "good", /310 of 900/],
-  ["upstream that has recovered", requests(900, 900), requests(0, 900), "good", /0 of 900/],
-  ["one more of a hundred", requests(0, 10_000), requests(100, 10_000), "good", /1 %/],
-  ["three more of a hundred", requests(0, 10_000), requests(300, 10_000), "bad", /3 %/],
-  ["worse, perhaps by chance", requests(0, 900), requests(4, 100), "none", /4 of 100/],
-  ["too few", requests(0, 900), requests(99, 99), "none", /^99 requests, expected at least 100$/],
-  ["no request at all", requests(0, 900), requests(0, 0), "none", /^0 requests/],
-  ["nothing known of before, all well", undefined, requests(1, 900), "good", /1 of 900/],
-  ["nothing known of before, all fails", undefined, requests(900, 900), "none", /before 0 of 0/],
-  ["one request before says nothing", requests(0, 1), requests(100, 100), "none", /before 0 of 1/],
-  ["a handful before does", requests(0, 8), requests(100, 100), "bad", /before 0 of 8/],
+  ["no request fails", requests(0, 900), requests(0, 900), "good", /^0 of 900 \(0 %\).*before 0 of 900/],
+  ["the load doubles at the same error rate", requests(9, 900), requests(18, 1_800), "good", /18 of 1800 \(1 %\)/],
+  ["the load halves at the same error rate", requests(18, 1_800), requests(9, 900), "good", /9 of 900/],
+  ["an upstream was already failing", requests(300, 900), requests(310, 900), "good", /310 of 900/],
+  ["an upstream has recovered", requests(900, 900), requests(0, 900), "good", /0 of 900/],
+  ["the error rate rises by 1 percentage point", requests(0, 10_000), requests(100, 10_000), "good", /1 %/],
+  ["the error rate rises by 3 percentage points", requests(0, 10_000), requests(300, 10_000), "bad", /3 %/],
+  ["the error rate rises, but not significantly", requests(0, 900), requests(4, 100), "none", /4 of 100/],
+  ["there are too few requests", requests(0, 900), requests(99, 99), "none", /^99 requests, expected at least 100$/],
+  ["there are no requests", requests(0, 900), requests(0, 0), "none", /^0 requests/],
+  ["there is no baseline and few requests fail", undefined, requests(1, 900), "good", /1 of 900/],
+  ["there is no baseline and every request fails", undefined, requests(900, 900), "none", /before 0 of 0/],
+  ["the baseline has only one request", requests(0, 1), requests(100, 100), "none", /before 0 of 1/],
+  ["the baseline has eight requests and now every request fails", requests(0, 8), requests(100, 100), "bad", /before 0 of 8/],
   [
-    "a certificate that no client takes",
+    "every TLS handshake fails",
     traffic({ requests: of(0, 500), handshakes: of(0, 500) }),
     traffic({ handshakes: of(400, 400) }),
     "bad",
     /400 of 400 \(100 %\) TLS handshakes failed/,
   ],
   [
-    "TCP to an address where nothing listens",
+    "every upstream connection fails",
     traffic({ upstreamConnections: of(0, 500) }),
     traffic({ upstreamConnections: of(400, 400) }),
     "bad",
     /connections to upstreams failed/,
   ],
   [
-    "retries hide the answers of a new upstream",
+    "retries hide an upstream's 5xx responses",
     traffic({ requests: of(0, 500), upstreamRequests: of(0, 500) }),
     traffic({ requests: of(0, 500), upstreamRequests: of(500, 1_000) }),
     "bad",
     /answers of upstreams were 5xx/,
   ],
-  ["a listener that could not be created", requests(0, 0), traffic({}, 1), "bad", /^1 listener could not/],
-  ["one that its predecessor had neither", traffic({}, 1), traffic({ requests: of(0, 900) }, 1), "good", /0 of 900/],
+  ["a listener could not be created", requests(0, 0), traffic({}, 1), "bad", /^1 listener could not/],
+  ["a listener also failed in the predecessor", traffic({}, 1), traffic({ requests: of(0, 900) }, 1), "good", /0 of 900/],
   [
-    "slower than before",
+    "requests are slower than before",
     slow(9, 900),
     slow(300, 900),
     "bad",
     /^300 of 900 \(33.3 %\) requests took 250ms or longer, before 9 of 900/,
   ],
-  ["slow as before", slow(300, 900), slow(310, 900), "good", /^0 of 900 .* requests failed/],
-  ["slower, perhaps by chance", slow(0, 900), slow(4, 100), "none", /^4 of 100/],
-  ["slow, before not asked", requests(0, 900), slow(900, 900), "good", /requests failed/],
-  ["slow, nothing before", slow(0, 0), slow(900, 900), "good", /requests failed/],
-  ["slow by another bound", slow(0, 900, 500), slow(900, 900), "good", /requests failed/],
+  ["requests are as slow as before", slow(300, 900), slow(310, 900), "good", /^0 of 900 .* requests failed/],
+  ["requests are slower, but not significantly", slow(0, 900), slow(4, 100), "none", /^4 of 100/],
+  ["requests are slow and the baseline has no latency data", requests(0, 900), slow(900, 900), "good", /requests failed/],
+  ["requests are slow and the baseline has no requests", slow(0, 0), slow(900, 900), "good", /requests failed/],
+  ["the baseline used another latency threshold", slow(0, 900, 500), slow(900, 900), "good", /requests failed/],
   [
-    "fast, but too few requests counted",
+    "requests are fast but too few were counted",
     slow(0, 900),
     { ...slow(0, 900), requests: of(0, 0) },
     "none",
@@ -99,7 +103,7 @@ const TABLE: readonly [string, Traffic | undefined, Traffic, "good" | "bad" | "n
 ];
 
 for (const [name, before, after, outcome, why] of TABLE) {
-  Deno.test(`verdict: ${name} + ${outcome}`, () => {
+  Deno.test(`the verdict is ${outcome} if ${name}`, () => {
     const verdict = compareTraffic(before, even(after), TERMS);
     assert.equal(verdict.outcome, outcome, verdict.why);
     assert.match(verdict.why, why);
@@ -116,7 +120,7 @@ const any = fc.record({
   failedListeners: fc.nat(2),
 });
 
-Deno.test("verdict: an epoch that does what its predecessor did is never bad, whatever the load", () => {
+Deno.test("an epoch with the same error rates as its predecessor never gets a bad verdict, whatever the load", () => {
   fc.assert(fc.property(any, fc.integer({ min: 1, max: 50 }), (before, times) => {
     const more = ({ all, bad }: Share) => of(bad * times, all * times);
     const after = {
@@ -132,7 +136,7 @@ Deno.test("verdict: an epoch that does what its predecessor did is never bad, wh
   }));
 });
 
-Deno.test("verdict: more failures never make it better", () => {
+Deno.test("more failures never improve the verdict", () => {
   const rank = { good: 0, none: 1, bad: 2 };
   fc.assert(fc.property(share, share, fc.nat(100_000), (before, after, more) => {
     const worse = of(Math.min(after.all, after.bad + more), after.all);
@@ -146,7 +150,7 @@ Deno.test("verdict: more failures never make it better", () => {
   }));
 });
 
-Deno.test("verdict: an epoch that was slow for half of its window is not bad", () => {
+Deno.test("an epoch that was slow for only half of its window does not get a bad verdict", () => {
   const halves = [slow(450, 450), slow(0, 450)];
   assert.equal(compareTraffic(slow(0, 900), { ...slow(450, 900), halves }, TERMS).outcome, "good");
   assert.equal(compareTraffic(slow(0, 900), { ...slow(450, 900), halves: halves.toReversed() }, TERMS).outcome, "good");
@@ -159,21 +163,21 @@ const sample = (flush: number, all: number, bad: number, isAlone: boolean): Samp
   isAlone,
 });
 
-Deno.test("traffic: what comes with a flush while a parent drains is the parent's, and is left out", () => {
+Deno.test("counter increments that coincide with a stats flush during a drain are attributed to the parent", () => {
   const samples = [
     sample(5, 0, 0, false),
     sample(5, 100, 10, false),
-    // The parent's 900.
+    // This flush merges in the parent's 900 requests.
     sample(10, 1_000, 10, false),
     sample(10, 1_100, 20, false),
     sample(15, 1_200, 20, true),
-    // It has ended.
+    // The parent has exited.
     sample(20, 1_300, 30, true),
   ];
   assert.deepEqual(countedBetween(samples).requests, of(30, 300));
 });
 
-Deno.test("traffic: slow requests are an epoch's own at every flush, and count by the last bound alone", () => {
+Deno.test("slow request counts survive stats flushes and use only samples with the latest threshold", () => {
   const at = (flush: number, traffic: Traffic): Sample => ({ ...traffic, flush, atMs: 0, isAlone: false });
   const samples = [at(5, slow(0, 0)), at(10, slow(10, 100)), at(15, slow(20, 200))];
   assert.deepEqual(countedBetween(samples).slowRequests, { boundMs: 250, bad: 20, all: 200 });
@@ -182,7 +186,7 @@ Deno.test("traffic: slow requests are an epoch's own at every flush, and count b
   assert.equal(countedBetween([...samples, at(20, requests(0, 900))]).slowRequests, undefined);
 });
 
-Deno.test("traffic: an upstream that fell ill at the end of the time before is what a new epoch is measured by", () => {
+Deno.test("an upstream that started failing just before the handoff sets the baseline for the new epoch", () => {
   const whole = requests(300, 900);
   assert.equal(
     compareTraffic(chooseBaseline(whole, requests(300, 300)), even(requests(900, 900)), TERMS).outcome,
@@ -192,6 +196,6 @@ Deno.test("traffic: an upstream that fell ill at the end of the time before is w
     compareTraffic(chooseBaseline(slow(300, 900), slow(300, 300)), even(slow(900, 900)), TERMS).outcome,
     "good",
   );
-  // Of a single request nothing follows.
+  // A single request is too little to change the baseline.
   assert.deepEqual(chooseBaseline(whole, requests(1, 1)), whole);
 });

@@ -10,7 +10,7 @@ function statusAsJson(state: State, nowMs: number): ReturnType<typeof deriveStat
   return JSON.parse(JSON.stringify(deriveStatus(state, nowMs)));
 }
 
-Deno.test("view + an epoch that serves, with all that is known of it", () => {
+Deno.test("the status shows all details of the serving epoch", () => {
   const { phase, ready, note, epochs } = statusAsJson(serving(), 11_500);
   assert.deepEqual({ phase, ready, note }, { phase: "serving", ready: true, note: undefined });
   assert.deepEqual(epochs, [{
@@ -27,7 +27,7 @@ Deno.test("view + an epoch that serves, with all that is known of it", () => {
   }]);
 });
 
-Deno.test("view + newest first, then who drains, then who was ended by a third generation", () => {
+Deno.test("the status lists epochs from newest to oldest", () => {
   const state = {
     ...serving({ epoch: epoch(4, 2) }, { predecessor: predecessor(3, 1), thirdGenerations: [predecessor(2, 0)] }),
   };
@@ -40,25 +40,25 @@ Deno.test("view + newest first, then who drains, then who was ended by a third g
   ]);
 });
 
-Deno.test("view + not ready, and why: hung", () => {
+Deno.test("the status of a hung epoch is not ready, with a note", () => {
   const state = serving({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
   const { ready, note } = statusAsJson(state, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
 });
 
-Deno.test("view + ready, and what is odd: its admin was taken", () => {
+Deno.test("the status of an epoch that lost its admin interface is ready, with a note", () => {
   const state = serving({ health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined } });
   const { ready, note } = statusAsJson(state, 2_000);
   assert.equal(ready, true);
   assert.match(note ?? "", /took the admin/);
 });
 
-Deno.test("view + not ready without a marker that can be written", () => {
+Deno.test("the status is not ready if the ready marker cannot be written", () => {
   const { ready, note } = statusAsJson({ ...serving(), markerProblem: "no space left on device" }, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "ready marker: no space left on device" });
 });
 
-Deno.test("view + what was refused, newest first, with its age", () => {
+Deno.test("the status lists refusals with their age", () => {
   const entry = { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", tries: 1 };
   const { refused } = statusAsJson({ ...serving(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
   assert.deepEqual(refused, [
@@ -68,7 +68,7 @@ Deno.test("view + what was refused, newest first, with its age", () => {
   assert.equal(later.refused[0]?.stands, false);
 });
 
-Deno.test("view + what a trigger waits for: the time of its own delay, the end of what drains, the handoff before it", () => {
+Deno.test("the status shows why a trigger is queued and when it will start", () => {
   const pending = {
     sources: ["bootstrap"],
     requests: [],
@@ -92,7 +92,7 @@ Deno.test("view + what a trigger waits for: the time of its own delay, the end o
   assert.deepEqual(waiting(early, undefined), { ...common, refusal: why });
 });
 
-Deno.test("view + another supervisor's epoch drains: a step, and a note only while that keeps this one from being ready", () => {
+Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
   const foreign = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
   const beside = statusAsJson(serving({}, { peerEpoch: foreign }), 2_000);
   assert.deepEqual([beside.ready, beside.step, beside.note], [
@@ -104,7 +104,7 @@ Deno.test("view + another supervisor's epoch drains: a step, and a note only whi
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 
-Deno.test("view + a refusal stands until an epoch that was asked for is LIVE, or the file holds something else", () => {
+Deno.test("a refusal stays current until a requested epoch is LIVE or the file changes", () => {
   const why = refusal("bootstrap_invalid", "no_such_field");
   const refused = [{ refusal: why, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
   const stands = (more: Partial<State>) =>
@@ -114,12 +114,12 @@ Deno.test("view + a refusal stands until an epoch that was asked for is LIVE, or
   assert.equal(stands({ requestedLiveAtMs: 2_500 }), false);
 });
 
-Deno.test("view + what was refused before a fork is no handoff", () => {
+Deno.test("the status does not count refusals before a spawn as handoffs", () => {
   const { handoffs, refusals } = statusAsJson({ ...serving(), handoffs: 6, refusals: 2 }, 2_000);
   assert.deepEqual([handoffs, refusals], [4, 2]);
 });
 
-Deno.test("view + what is watched: digest, problem, or not read yet", () => {
+Deno.test("the status shows each watched file's digest or error, or that it has not been read yet", () => {
   const watch = { bootstrap: "events", binary: "polling" } as const;
   const seen = { bootstrap: { kind: "unusable", problem: "it is a directory" } } as const;
   assert.deepEqual(statusAsJson({ ...serving(), watch, seen }, 2_000).watch, [
@@ -128,7 +128,7 @@ Deno.test("view + what is watched: digest, problem, or not read yet", () => {
   ]);
 });
 
-Deno.test("view + the end, with its code and its reason", () => {
+Deno.test("the status of an exited service shows its exit code and reason", () => {
   const { phase, epochs, exitCode, note } = statusAsJson(
     at({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }),
     2_000,

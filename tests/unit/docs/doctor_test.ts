@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { checkNames } from "../../../lib/doctor/run_checks.ts";
 import { projectDir } from "../../../tools/toolchain.ts";
 
-Deno.test("docs/observability.md lists every check of doctor, and no other", () => {
+Deno.test("docs/observability.md lists exactly the checks of epochd doctor", () => {
   const text = Deno.readTextFileSync(`${projectDir}/docs/observability.md`);
   const [, table = ""] = /\n## doctor\n[^]*?\n\| check[^\n]*\n([^]*?)\n\n/.exec(text) ?? [];
   const told = table.split("\n").slice(1).flatMap((row) =>

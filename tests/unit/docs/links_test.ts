@@ -1,16 +1,20 @@
-// Owns: links and file names in the documents lead somewhere. Must not: look outside the repository.
+/**
+ * Tests that links and file paths in the documentation resolve. External links are not checked.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { dirname, join, normalize } from "node:path";
 
 const root = join(import.meta.dirname!, "../../..");
-/** A name without a slash in front stands for the repository's own folders. */
+/** Matches a path in backticks that is relative to the repository root. */
 const PATH = /`((?:lib|tools|tests|docs|charts|deploy|bench)\/[\w./-]*\w\/?)`/g;
 const LINK = /\[[^\]]*\]\(([^)\s]+)\)/g;
-/** What `make` writes, and so is not there in a clean clone. */
+/** Matches the output directories of `make`, which a clean clone does not have. */
 const MADE = /^(dist|\.tools)\//;
 
-Deno.test("every link within the documents leads to a file and to a heading of it", () => {
+Deno.test("every relative link in the documentation points to an existing file and heading", () => {
   const broken = documents().flatMap((path) =>
     [...proseOf(path).matchAll(LINK)].map(([, target]) => target!).filter((target) => !/^[a-z]+:/.test(target))
       .filter((target) => !resolves(path, target)).map((target) => `${path}: ${target}`)
@@ -18,7 +22,7 @@ Deno.test("every link within the documents leads to a file and to a heading of i
   assert.deepEqual(broken, []);
 });
 
-Deno.test("every heading of docs/ that another file names is there", () => {
+Deno.test("every documentation link in the chart and the systemd unit points to an existing heading", () => {
   const naming = [
     "charts/epochd/values.yaml",
     "tests/chart/golden/prometheus_rule.golden",
@@ -31,7 +35,7 @@ Deno.test("every heading of docs/ that another file names is there", () => {
   assert.deepEqual(broken, []);
 });
 
-Deno.test("every file of the repository that a document names is there", () => {
+Deno.test("every repository path that the documentation mentions exists", () => {
   const broken = documents().filter((path) => path !== "CHANGELOG.md").flatMap((path) =>
     [...read(path).matchAll(PATH)].map(([, target]) => target!).filter((target) =>
       !exists(target) && !MADE.test(target)
@@ -41,7 +45,7 @@ Deno.test("every file of the repository that a document names is there", () => {
   assert.deepEqual(broken, []);
 });
 
-Deno.test("architecture.md follows each way through the code in at most 15 files", () => {
+Deno.test("each code walkthrough in architecture.md covers 10 to 15 files", () => {
   const ways = read("docs/architecture.md").split(/^## /m).filter((section) => /^.*file by file\n/.test(section));
   assert.equal(ways.length, 3);
   for (const way of ways) {
@@ -51,7 +55,7 @@ Deno.test("architecture.md follows each way through the code in at most 15 files
   }
 });
 
-Deno.test("the glossary is in alphabetical order and has no word twice", () => {
+Deno.test("the glossary is in alphabetical order and has no duplicates", () => {
   const words = [...read("docs/glossary.md").matchAll(/^- \*\*([^*]+)\*\*([^:(]*)/gm)]
     .map(([, word, rest]) => `${word}${rest}`.trim().toLowerCase());
   assert.ok(words.length > 50);
@@ -75,7 +79,7 @@ function resolves(from: string, target: string): boolean {
   return heading === undefined || slugs(file).includes(heading);
 }
 
-/** Headings as GitHub makes anchors of them. */
+/** Returns the anchors that GitHub generates for the headings of a Markdown file. */
 function slugs(path: string): string[] {
   return [...proseOf(path).matchAll(/^#+ (.+)$/gm)].map(([, title]) =>
     title!.trim().toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, "").replaceAll(" ", "-")

@@ -1,4 +1,8 @@
-// Owns: docs/operations.md has a section for every log event, in the order of its index. Must not: judge what a section says.
+/**
+ * Tests that docs/operations.md documents every log event and refusal.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -9,11 +13,11 @@ import type { RefusalName } from "../../../lib/core/model/refusal.ts";
 const text = Deno.readTextFileSync(join(import.meta.dirname!, "../../../docs/operations.md"));
 const [, index, ...chapters] = text.split(/^## /m) as [string, string, ...string[]];
 const events = Object.keys({ ...catalogue, ...supervisorCatalogue });
-/** Names of log events are lower case; other headings are not. */
+/** Matches the section of one log event. Event names are lower case, unlike the other headings. */
 const EVENT = /^### ([a-z_]+)\n([\s\S]*?)(?=^##|$(?![\s\S]))/gm;
 const sections = chapters.flatMap((chapter) => [...chapter.matchAll(EVENT)].map(([, name, body]) => ({ name, body })));
 
-/** A missing or superfluous name does not compile. */
+/** Every refusal name of the core. The type makes a missing or extra name a compile error. */
 const ofCore: Readonly<Record<RefusalName, true>> = {
   address_in_use: true,
   address_unavailable: true,
@@ -69,23 +73,23 @@ const ofCore: Readonly<Record<RefusalName, true>> = {
 };
 const refusals = Object.keys(ofCore);
 
-Deno.test("every log event has one section in docs/operations.md, and every section an event", () => {
+Deno.test("log events and the sections of docs/operations.md correspond one to one", () => {
   assert.deepEqual(sections.map(({ name }) => name).sort(), events.sort());
 });
 
-Deno.test("the index names the log events in the order of their sections", () => {
+Deno.test("the index of docs/operations.md lists the log events in the order of their sections", () => {
   const named = [...index.matchAll(/\[([a-z_]+)\]\(#\1\)/g)].map(([, name]) => name);
   assert.deepEqual(named, sections.map(({ name }) => name));
 });
 
-Deno.test("every section says symptom, impact and action", () => {
+Deno.test("every log event's section has a symptom, an impact and an action", () => {
   for (const { name, body } of sections) {
     const parts = [...body!.matchAll(/^- (Symptom|Impact|Action): \S/gm)].map(([, part]) => part);
     assert.deepEqual(parts, ["Symptom", "Impact", "Action"], name);
   }
 });
 
-Deno.test("every refusal of the core is in the list of refusals", () => {
+Deno.test("every refusal of the core is listed in docs/operations.md", () => {
   const listed = chapters.find((chapter) => chapter.startsWith("Refusals\n"))!;
   const names = [...listed.matchAll(/^- (`[a-z_]+`(?:, `[a-z_]+`)*):/gm)].flatMap(([, these]) =>
     these!.replaceAll("`", "").split(", ")

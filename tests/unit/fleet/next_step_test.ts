@@ -1,4 +1,8 @@
-/** A fleet's way, step by step: what the operator does, and what it waits for. */
+/**
+ * Tests fleet rollouts step by step: what the operator does next and what it waits for.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
 import { type Flaw, FleetWorld, formatStep, SPEC } from "../../support/fleet_world.ts";
@@ -13,12 +17,12 @@ function fleetOf(count: number, flaws: Readonly<Record<string, Flaw>> = {}): Fle
   return world;
 }
 
-/** Until nothing changes any more; a wait is written once. */
+/** Runs the rollout until it is idle and returns one line per step. Consecutive identical steps are listed once. */
 function play(world: FleetWorld, mostSteps = 500): string[] {
   const lines: string[] = [];
   let idleMs = 0;
   for (let steps = 0; idleMs < 2 * SPEC.deadlineMs; steps++) {
-    assert.ok(steps < mostSteps, `no end after ${mostSteps} steps: ${lines.slice(-5).join("; ")}`);
+    assert.ok(steps < mostSteps, `still not idle after ${mostSteps} steps: ${lines.slice(-5).join("; ")}`);
     const step = nextStep(world.fleet);
     const text = formatStep(step);
     if (text !== lines.at(-1)) lines.push(text);
@@ -31,7 +35,7 @@ function play(world: FleetWorld, mostSteps = 500): string[] {
   return lines;
 }
 
-Deno.test("a bootstrap: one node, its verdict and the hold, then two at once", () => {
+Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold time to two nodes at a time", () => {
   const world = fleetOf(4);
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(play(world), [
@@ -58,7 +62,7 @@ Deno.test("a bootstrap: one node, its verdict and the hold, then two at once", (
   ]);
 });
 
-Deno.test("a bootstrap with a bad verdict: the first node goes back, the others never see it; put back, it is gone", () => {
+Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never reaches the other nodes", () => {
   const world = fleetOf(4, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(play(world), [
@@ -77,7 +81,7 @@ Deno.test("a bootstrap with a bad verdict: the first node goes back, the others 
   assert.equal(play(world).at(-2), "proven");
 });
 
-Deno.test("resumed: what a node has taken back is tried once more, there first, and stops the fleet again if it is still bad", () => {
+Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops again if it is still bad", () => {
   const flaws = new Map<string, Flaw>([["two", "bad_traffic"]]);
   const world = new FleetWorld(3, OLD, flaws);
   play(world);
@@ -92,13 +96,13 @@ Deno.test("resumed: what a node has taken back is tried once more, there first, 
   assert.equal(again[0], `pod-node1 admit two@${world.spec.resumedAtMs},one`);
   assert.ok(again.includes("pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before"), again.join("\n"));
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
-  // The upstream is mended, for one.
+  // Remove the cause of the bad verdict, as if a broken upstream had been fixed.
   flaws.clear();
   assert.equal(resume().at(-2), "proven");
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);
 });
 
-Deno.test("a new pod starts with what the fleet had last, whatever is asked for meanwhile, and takes the change in its turn", () => {
+Deno.test("a new pod starts with the fleet's last proven bootstrap and gets a change only through the rollout", () => {
   const world = fleetOf(4, { bad: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "bad" };
   play(world);
@@ -116,7 +120,7 @@ Deno.test("a new pod starts with what the fleet had last, whatever is asked for 
   assert.equal(world.forNewPods, "two");
 });
 
-Deno.test("an image: into the slot that stands by, over to it, and into the other one", () => {
+Deno.test("a new image goes to the standby slot, which takes over, and then to the other slot", () => {
   const world = fleetOf(1);
   world.goal = { ...OLD, images: NEW_IMAGES };
   assert.deepEqual(play(world), [
@@ -146,7 +150,7 @@ for (
     ]],
   ] as const
 ) {
-  Deno.test(`an image that is ${flaw}: the first node has its old one again, and no other begins`, () => {
+  Deno.test(`a failed image (${flaw}) is rolled back on the first node, and no other node starts`, () => {
     const world = fleetOf(3, { "envoy:2": flaw });
     world.goal = { ...OLD, images: NEW_IMAGES };
     const lines = play(world);
@@ -162,13 +166,13 @@ for (
   });
 }
 
-Deno.test("recreate: pods are deleted in waves, and one that is not there yet counts as under way", () => {
+Deno.test("recreating pods deletes them in waves, and a missing pod counts as in progress", () => {
   const { fleet } = fleetOf(4);
   const goal = { ...OLD, template: "new" };
   const look = (pods: Readonly<Record<string, "old" | "ends" | "starts" | "new">>) => {
     const all = fleet.pods.filter(({ name }) => name in pods).map((pod) => ({
       ...pod,
-      // An old pod is older than any deadline.
+      // Only a starting pod gets a recent creation time. The others are older than any deadline.
       ...(pods[pod.name] === "starts" ? { createdAtMs: fleet.nowMs, ready: false } : {}),
       ...(pods[pod.name] === "ends" ? { terminating: true, deletionDeadlineMs: fleet.nowMs + 30_000 } : {}),
       differences: ["old", "ends"].includes(pods[pod.name]!) ? ["containers[ready].image"] : [],
@@ -189,7 +193,7 @@ Deno.test("recreate: pods are deleted in waves, and one that is not there yet co
   );
 });
 
-Deno.test("an image that could not be had and now can: told to go on, the operator has it pulled again", () => {
+Deno.test("resuming after a failed image pull pulls the image again", () => {
   const flaws = new Map<string, Flaw>([["envoy:2", "no_image"]]);
   const world = new FleetWorld(2, OLD, flaws);
   play(world);
@@ -202,7 +206,7 @@ Deno.test("an image that could not be had and now can: told to go on, the operat
   assert.ok(lines.includes("proven"));
 });
 
-Deno.test("a resume in the second of the failure counts", () => {
+Deno.test("a resume with the same timestamp as the failure takes effect", () => {
   const world = fleetOf(2, { two: "refused" });
   world.goal = { ...OLD, bootstrap: "two" };
   play(world);
@@ -210,7 +214,7 @@ Deno.test("a resume in the second of the failure counts", () => {
   assert.notEqual(nextStep(world.fleet).kind, "wait");
 });
 
-Deno.test("paused: what has begun goes on, nothing else begins; resumed, it does", () => {
+Deno.test("a paused rollout finishes the nodes in progress and starts no others until it is resumed", () => {
   const world = fleetOf(3);
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
@@ -220,7 +224,7 @@ Deno.test("paused: what has begun goes on, nothing else begins; resumed, it does
   assert.equal(play(world).at(-2), "proven");
 });
 
-Deno.test("abort: a node under way gets its old image back, one that has arrived keeps the new one; undo takes it back, too", () => {
+Deno.test("abort rolls back only the nodes in progress, and undo also rolls back the finished ones", () => {
   const world = fleetOf(3);
   world.goal = { ...OLD, images: NEW_IMAGES };
   while (world.nodes[1]!.serving === "a") {
@@ -236,7 +240,7 @@ Deno.test("abort: a node under way gets its old image back, one that has arrived
   assert.deepEqual(world.nodes.map(({ images }) => images), [OLD.images, OLD.images, OLD.images]);
 });
 
-Deno.test("a node that falls silent on its way stops the fleet at the deadline; one that was silent before holds up nothing", () => {
+Deno.test("an unresponsive node stops the rollout at the deadline only if it was in progress", () => {
   const world = fleetOf(3);
   world.nodes[2]!.unresponsive = true;
   world.goal = { ...OLD, bootstrap: "two" };
@@ -255,7 +259,7 @@ Deno.test("a node that falls silent on its way stops the fleet at the deadline; 
   assert.ok(play(world).includes("proven"));
 });
 
-Deno.test("a node that is gone on its way stops the fleet; resumed, the others go on without it, and it follows when it is back", () => {
+Deno.test("after a resume the rollout skips an unresponsive node, which catches up when it returns", () => {
   const world = fleetOf(3);
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
@@ -274,7 +278,7 @@ Deno.test("a node that is gone on its way stops the fleet; resumed, the others g
   assert.equal(gone.bootstrap, "two");
 });
 
-Deno.test("what no epochd confirms is not proven: an operator that can ask nobody changes nothing", () => {
+Deno.test("the operator changes nothing while no epochd responds", () => {
   const world = new FleetWorld(2, OLD, new Map());
   for (const node of world.nodes) Object.assign(node, { silent: true, isReady: true });
   assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
@@ -282,7 +286,7 @@ Deno.test("what no epochd confirms is not proven: an operator that can ask nobod
   assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
 });
 
-Deno.test("a bootstrap that is edited while images change comes first: no slot takes over with one that is not proven", () => {
+Deno.test("a bootstrap edited during an image rollout goes first, so no slot takes over with an unproven bootstrap", () => {
   const world = fleetOf(2, { bad: "bad_traffic" });
   world.goal = { ...OLD, images: NEW_IMAGES };
   world.apply(nextStep(world.fleet));
@@ -294,7 +298,7 @@ Deno.test("a bootstrap that is edited while images change comes first: no slot t
   assert.deepEqual(world.nodes.map(({ images }) => images), [NEW_IMAGES, NEW_IMAGES]);
 });
 
-Deno.test("the nodes of a wave begin on one look, and never more than the wave", () => {
+Deno.test("all nodes of a wave start in one reconcile pass, and never more than the wave size", () => {
   const world = fleetOf(8);
   world.goal = { ...OLD, bootstrap: "two" };
   const look = () => {
@@ -312,11 +316,11 @@ Deno.test("the nodes of a wave begin on one look, and never more than the wave",
   assert.deepEqual([look(), look(), look()], [["pod-node1"], [], ["pod-node2", "pod-node3"]]);
 });
 
-Deno.test("a standby that can't take over, in a pod that no change has touched, holds the fleet only while that lasts", () => {
+Deno.test("an unusable standby in an unchanged pod blocks the rollout only until it recovers", () => {
   const world = fleetOf(2);
   const { fleet } = world;
   const b = { kind: "stands_by", able: "no", refusals: [{ detail: "a typo" }] } as const;
-  // The ConfigMap is good again, and kubelet has not told the pods yet.
+  // The ConfigMap has been fixed, but kubelet has not yet updated the pods.
   const step = nextStep({
     ...fleet,
     pods: fleet.pods.map((pod) => ({ ...pod, slotStatuses: { ...pod.slotStatuses, b } })),
@@ -326,19 +330,22 @@ Deno.test("a standby that can't take over, in a pod that no change has touched, 
   assert.deepEqual(play(world), ["wait for a change"]);
 });
 
-/** The node takes the new bootstrap without approval, as after a SIGHUP, and reports that it has served for long. */
+/**
+ * Makes the node at index `at` run the new bootstrap without approval, as after a SIGHUP, and report it as LIVE for
+ * `liveForMs`.
+ */
 function takeOutOfTurn(world: FleetWorld, at: number, liveForMs = 1_000_000): void {
   Object.assign(world.nodes[at]!, { bootstrap: world.goal.bootstrap, liveAtMs: world.nowMs - liveForMs });
 }
 
-Deno.test("a node that has the change out of turn is no canary", () => {
+Deno.test("a node that took a change without approval does not count as the canary", () => {
   const world = fleetOf(5, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
   takeOutOfTurn(world, 4);
   assert.deepEqual(play(world).filter((line) => line.includes("admit two")), ["pod-node1 admit two,one"]);
 });
 
-Deno.test("a named canary that has the change out of turn must still pass its checks", () => {
+Deno.test("a named canary that took a change without approval must still pass its checks", () => {
   const world = fleetOf(4);
   world.spec = { ...SPEC, canary: { kind: "named", nodes: ["node3"] } };
   world.goal = { ...OLD, bootstrap: "two" };

@@ -1,4 +1,8 @@
-/** What people write in an EnvoyFleet, and what they read there. */
+/**
+ * Tests parsing the spec of an EnvoyFleet and building its status.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { parseFleetSpec } from "../../../lib/fleet/resource.ts";
 import { buildFleetStatus, buildUnusableStatus, readPersistedState, statusSchema } from "../../../lib/fleet/status.ts";
@@ -9,7 +13,7 @@ import { FleetWorld, SPEC } from "../../support/fleet_world.ts";
 
 const GOAL = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 
-Deno.test("a spec that names a workload alone has every default; shares, names and times are read", () => {
+Deno.test("an EnvoyFleet spec needs only a workload, and percentages, node names and times are parsed", () => {
   const workload = { kind: "DaemonSet", name: "edge" };
   const read = parseFleetSpec({ workload: { name: "edge" } });
   assert.deepEqual(read, {
@@ -26,7 +30,7 @@ Deno.test("a spec that names a workload alone has every default; shares, names a
   }
 });
 
-Deno.test("the status keeps what the operator has to remember, and an unchanged fleet keeps its status", () => {
+Deno.test("the fleet status persists the operator's state and stays the same while the fleet is unchanged", () => {
   const world = new FleetWorld(3, GOAL, new Map([["two", "refused" as const]]));
   world.nowMs = 1_700_000_000_000;
   world.apply(nextStep(world.fleet));
@@ -51,7 +55,7 @@ Deno.test("the status keeps what the operator has to remember, and an unchanged 
   assert.match(lines.find((line) => line.startsWith("  node1")) ?? "", /<red>failed<\/> .* one .* good/);
 });
 
-Deno.test("what epochd says of a container: serves, stands by, is busy; a verdict that was bad and is mended speaks of before", () => {
+Deno.test("the operator classifies an epochd status as serving, standby or busy, and ignores a bad verdict after its rollback", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
   const service = (more: object) =>
     parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
@@ -80,7 +84,7 @@ Deno.test("what epochd says of a container: serves, stands by, is busy; a verdic
   assert.equal(parseFirstServiceStatus({}).kind, "silent");
 });
 
-Deno.test("a node that is silent while nothing changes is shown as silent, and not counted", () => {
+Deno.test("an unresponsive node is shown in the fleet status and not counted as updated", () => {
   const world = new FleetWorld(3, GOAL, new Map());
   for (let turn = 0; turn < 10; turn++) world.apply(nextStep(world.fleet));
   world.nodes[1]!.unresponsive = true;
@@ -89,7 +93,7 @@ Deno.test("a node that is silent while nothing changes is shown as silent, and n
   assert.deepEqual(members?.map(({ state }) => state), ["current", "silent", "current"]);
 });
 
-Deno.test("a fleet that the operator can't work on says why, once, and loses nothing that is remembered", () => {
+Deno.test("an unusable fleet shows the reason in a stable status and keeps the persisted state", () => {
   const proven = { bootstrap: "one" };
   const before = { phase: "Current", nodes: 3, updated: 3, failed: 0, proven };
   const status = buildUnusableStatus("it is away", 2, 0, before);
@@ -99,7 +103,7 @@ Deno.test("a fleet that the operator can't work on says why, once, and loses not
   assert.equal(buildUnusableStatus("it is away", 2, 0, undefined).nodes, 0);
 });
 
-Deno.test("a status with an impossible value is a silent pod", () => {
+Deno.test("a pod whose status has an invalid value counts as unresponsive", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
   const epochs = (more: object) => ({ epochs: [{ ...epoch, ...more }] });
   for (
@@ -123,7 +127,7 @@ Deno.test("a status with an impossible value is a silent pod", () => {
   }
 });
 
-Deno.test("long text in a status is cut", () => {
+Deno.test("long text in a pod's status is truncated", () => {
   const refused = [{ refusal: { name: "bootstrap_invalid", detail: "x".repeat(1e6) } }];
   const reading = parseFirstServiceStatus({ services: { envoy: { phase: "starting", epochs: [], refused } } });
   assert.equal(reading.kind === "busy" && reading.refusals[0]!.detail.length, 500);

@@ -1,5 +1,9 @@
-// Owns: what epochd-probe must answer, as a table that any probe - this one or a native one - can be held against.
-// Must not: know how the probe is started.
+/**
+ * The expected exit code and output of epochd-probe for each input, shared by the tests of the TypeScript and C
+ * implementations.
+ *
+ * @module
+ */
 
 import { tempDir } from "../../support/tempdir.ts";
 
@@ -7,17 +11,23 @@ export interface ProbeCase {
   readonly name: string;
   readonly args: readonly string[];
   readonly exitCode: 0 | 1 | 2;
-  /** On stdout for 0 and 1, on stderr for 2; absent: nothing. */
+  /** The expected output line: on stdout for exit codes 0 and 1, on stderr for 2. If unset, no output is expected. */
   readonly line?: RegExp;
-  /** Shows only in a process of its own: as another user, or started by this shell line with the probe as "$@". */
+  /**
+   * Set if the case needs a real process, run as the user `uid` or through the command `shell`, in which "$@" is the
+   * probe.
+   */
   readonly process?: { readonly uid?: number; readonly shell?: string };
-  /** Deno ends with 101 on any argument that is not UTF-8, before the program's first line. */
+  /** Set if only the C probe can pass: Deno exits 101 on any argument that is not UTF-8, before the program starts. */
   readonly isBeyondDeno?: true;
 }
 
 export interface ProbeCases extends AsyncDisposable {
   readonly cases: readonly ProbeCase[];
-  /** Before each case, as the ages of markers are relative to now. */
+  /**
+   * Resets the markers' modification times. Call it before each case, because their ages are relative to the current
+   * time.
+   */
   refresh(): void;
 }
 
@@ -47,7 +57,7 @@ export function probeCases(): ProbeCases {
   const hidden = marker("closed/marker", 0);
   Deno.chmodSync(dir.at("closed"), 0o700);
   Deno.chmodSync(dir.path, 0o755);
-  // Not every file system holds a time that JavaScript doesn't.
+  // Use /dev/shm, because not every file system can store a timestamp beyond the range of a JavaScript Date.
   const far = markerOf(`${Deno.makeTempDirSync({ dir: "/dev/shm", prefix: "epd-" })}/far`, 99_999_999_999_999_000);
 
   const cases: ProbeCase[] = [
@@ -56,7 +66,7 @@ export function probeCases(): ProbeCases {
     { name: "flags in the other order", args: ["--max-age", "10s", ...at(fresh)], exitCode: 0 },
     { name: "marker within --max-age", args: at(old, "--max-age", "2m"), exitCode: 0 },
     { name: "link to a fresh marker", args: at(link), exitCode: 0 },
-    { name: "marker a second from the future", args: at(marker("soon", -1_000)), exitCode: 0 },
+    { name: "marker dated a second in the future", args: at(marker("soon", -1_000)), exitCode: 0 },
     { name: "marker with an = in its name", args: [`--ready-marker=${marker("a=b", 0)}`], exitCode: 0 },
     {
       name: "marker named like a flag",
@@ -68,13 +78,13 @@ export function probeCases(): ProbeCases {
     { name: "marker older than 10 s", args: at(old), exitCode: 1, line: /^not ready: .*old is too old by 5\d{4} ms/ },
     { name: "marker older than --max-age", args: at(old, "--max-age", "59s"), exitCode: 1, line: /too old by \d+ ms/ },
     {
-      name: "marker of 1970",
+      name: "marker dated 1970",
       args: at(markerOf(dir.at("first"), 0)),
       exitCode: 1,
       line: /too old by 1\d{12} ms: written/,
     },
     {
-      name: "marker of 1969",
+      name: "marker dated 1969",
       args: at(markerOf(dir.at("1969"), -86_400_000)),
       exitCode: 1,
       line: /too old by 1\d{12} ms/,
@@ -83,7 +93,7 @@ export function probeCases(): ProbeCases {
     { name: "dangling link", args: at(dangling), exitCode: 1, line: /does not exist/ },
     { name: "missing directory", args: at(dir.at("no", "dir")), exitCode: 1, line: /does not exist/ },
     {
-      name: "marker from the future",
+      name: "marker dated a minute in the future",
       args: at(marker("later", -60_000)),
       exitCode: 1,
       line: /was modified [56]\d{4} ms in the future$/,
@@ -92,12 +102,12 @@ export function probeCases(): ProbeCases {
     { name: "device", args: at("/dev/null"), exitCode: 1, line: /is not a regular file/ },
     { name: "pipe", args: at(pipe), exitCode: 1, line: /is not a regular file/ },
     {
-      name: "file in the way",
+      name: "path below a regular file",
       args: at(`${fresh}/marker`),
       exitCode: 1,
       line: /accessed: a part of the path is not a directory$/,
     },
-    { name: "links in a circle", args: at(circle), exitCode: 1, line: /cannot be accessed: too many symbolic links$/ },
+    { name: "symlink loop", args: at(circle), exitCode: 1, line: /cannot be accessed: too many symbolic links$/ },
     {
       name: "name too long",
       args: at(dir.at("n".repeat(300))),
@@ -116,28 +126,28 @@ export function probeCases(): ProbeCases {
       exitCode: 1,
       line: /(\/a)+ cannot be accessed: the name/,
     },
-    { name: "path with a line end", args: at(dir.at("a\nb")), exitCode: 1, line: /^not ready: .*a b does not exist$/ },
+    { name: "path with a newline", args: at(dir.at("a\nb")), exitCode: 1, line: /^not ready: .*a b does not exist$/ },
     {
-      name: "path that ends in controls",
+      name: "path that ends in control characters",
       args: at("/a\r\n\x1b\x7f"),
       exitCode: 1,
       line: /^not ready: \/a {2}does not exist$/,
     },
     {
-      name: "path with controls beyond ASCII",
+      name: "path with C1 control characters",
       args: at("/a\x80\x9f-\xa0"),
       exitCode: 1,
       line: /^not ready: \/a -\xa0 does not/,
     },
     {
-      name: "path beyond ASCII",
+      name: "path with non-ASCII characters",
       args: at("/é\u2028\u{1f680}"),
       exitCode: 1,
       line: /^not ready: \/é\u2028\u{1f680} does not exist$/u,
     },
 
     { name: "no arguments", args: [], exitCode: 2, line: /^error: --ready-marker is missing/ },
-    { name: "only an age", args: ["--max-age=1s"], exitCode: 2, line: /^error: --ready-marker is missing/ },
+    { name: "only --max-age", args: ["--max-age=1s"], exitCode: 2, line: /^error: --ready-marker is missing/ },
     { name: "unknown flag", args: at(fresh, "--maxage", "1s"), exitCode: 2, line: /unknown argument --maxage/ },
     {
       name: "unknown flag with value",
@@ -145,22 +155,22 @@ export function probeCases(): ProbeCases {
       exitCode: 2,
       line: /argument --ready-marke=1$/,
     },
-    { name: "longer flag", args: ["--ready-markers", fresh], exitCode: 2, line: /unknown argument --ready-markers$/ },
+    { name: "flag with an extra letter", args: ["--ready-markers", fresh], exitCode: 2, line: /unknown argument --ready-markers$/ },
     { name: "stray argument", args: at(fresh, "x"), exitCode: 2, line: /unknown argument x/ },
     { name: "empty argument", args: at(fresh, ""), exitCode: 2, line: /^error: unknown argument $/ },
     { name: "two dashes", args: at(fresh, "--"), exitCode: 2, line: /unknown argument --$/ },
-    { name: "argument with controls", args: ["-\n-"], exitCode: 2, line: /unknown argument - -$/ },
+    { name: "argument with control characters", args: ["-\n-"], exitCode: 2, line: /unknown argument - -$/ },
     { name: "flag without value", args: ["--ready-marker"], exitCode: 2, line: /--ready-marker has no value/ },
-    { name: "age without value", args: at(fresh, "--max-age"), exitCode: 2, line: /--max-age has no value/ },
+    { name: "--max-age without a value", args: at(fresh, "--max-age"), exitCode: 2, line: /--max-age has no value/ },
     { name: "flag with empty value", args: ["--ready-marker="], exitCode: 2, line: /--ready-marker has no value/ },
     { name: "flag with empty argument", args: at(""), exitCode: 2, line: /--ready-marker has no value/ },
-    { name: "flag twice", args: at(fresh, ...at(fresh)), exitCode: 2, line: /--ready-marker is given twice/ },
-    { name: "age twice", args: ["--max-age=1s", "--max-age=1s"], exitCode: 2, line: /--max-age is given twice/ },
+    { name: "--ready-marker twice", args: at(fresh, ...at(fresh)), exitCode: 2, line: /--ready-marker is given twice/ },
+    { name: "--max-age twice", args: ["--max-age=1s", "--max-age=1s"], exitCode: 2, line: /--max-age is given twice/ },
 
     { name: "help", args: ["--help"], exitCode: 0, line: /^Usage: epochd-probe/ },
     { name: "short help", args: at(fresh, "-h"), exitCode: 0, line: /^Usage: epochd-probe/ },
-    { name: "help after a mistake", args: ["x", "--help"], exitCode: 2, line: /unknown argument x/ },
-    { name: "help as a value", args: at("--help"), exitCode: 1, line: /--help does not exist/ },
+    { name: "--help after an invalid argument", args: ["x", "--help"], exitCode: 2, line: /unknown argument x/ },
+    { name: "--help as a flag's value", args: at("--help"), exitCode: 1, line: /--help does not exist/ },
     { name: "version", args: ["--version"], exitCode: 0, line: /^epochd-probe \d+\.\d+\.\d+/ },
 
     ...[
@@ -177,7 +187,7 @@ export function probeCases(): ProbeCases {
     ].map((
       age,
     ): ProbeCase => ({
-      name: `old marker, age ${age}`,
+      name: `old marker within --max-age ${age}`,
       args: at(old, "--max-age", age),
       exitCode: 0,
     })),
@@ -217,7 +227,7 @@ export function probeCases(): ProbeCases {
       ],
       ...["１０s", "10ſ", `${"9".repeat(400)}h`, "1s".repeat(20_000)],
     ].map((age): ProbeCase => ({
-      name: `no age: ${JSON.stringify(age.slice(0, 20))}`,
+      name: `invalid --max-age ${JSON.stringify(age.slice(0, 20))}`,
       args: at(fresh, "--max-age", age),
       exitCode: 2,
       line: /^error: --max-age .*: expected a duration over 0 such as 500ms, 10s or 1m30s$/,
@@ -225,19 +235,21 @@ export function probeCases(): ProbeCases {
 
     { name: "unreadable marker", args: at(secret), exitCode: 0, process: { uid: nobody } },
     {
-      name: "marker in a closed directory",
+      name: "marker in an inaccessible directory",
       args: at(hidden),
       exitCode: 1,
       line: /^not ready: .*marker cannot be accessed: permission denied$/,
       process: { uid: nobody },
     },
     {
-      name: "told to end while it holds",
+      name: "SIGTERM during --hold",
       args: ["--hold"],
       exitCode: 0,
       process: {
-        // A SIGTERM that comes before a program listens ends it with 143, and /proc does not show that moment: Deno installs its handler before it knows
-        // the listener (2.6.10). So each start gets twice the time of the one before. A probe that never listens fails with 143, one that does not hold with 3.
+        // A SIGTERM that arrives before the probe handles signals kills it with 143, and /proc does not show when it is
+        // ready: Deno (2.6.10) installs its signal handler before the listener is registered. So each attempt waits
+        // twice as long as the previous one. A probe that never handles SIGTERM fails with 143, and one that exits
+        // early fails with 3.
         shell: `for seconds in 0.5 1 2 4 8; do
           "$@" & sleep $seconds
           kill $! || exit 3
@@ -246,14 +258,14 @@ export function probeCases(): ProbeCases {
         done; exit $code`,
       },
     },
-    { name: "no stdout", args: at(dir.at("none")), exitCode: 1, process: { shell: 'exec "$@" >&-' } },
-    { name: "no stderr", args: ["x"], exitCode: 2, process: { shell: 'exec "$@" 2>&-' } },
-    { name: "no streams, ready", args: at(fresh), exitCode: 0, process: { shell: 'exec "$@" <&- >&- 2>&-' } },
-    { name: "no streams, help", args: ["--help"], exitCode: 0, process: { shell: 'exec "$@" <&- >&- 2>&-' } },
+    { name: "closed stdout", args: at(dir.at("none")), exitCode: 1, process: { shell: 'exec "$@" >&-' } },
+    { name: "closed stderr", args: ["x"], exitCode: 2, process: { shell: 'exec "$@" 2>&-' } },
+    { name: "fresh marker with all standard streams closed", args: at(fresh), exitCode: 0, process: { shell: 'exec "$@" <&- >&- 2>&-' } },
+    { name: "--help with all standard streams closed", args: ["--help"], exitCode: 0, process: { shell: 'exec "$@" <&- >&- 2>&-' } },
     { name: "full stdout", args: at(dir.at("none")), exitCode: 1, process: { shell: 'exec "$@" >/dev/full' } },
     {
-      // The reader has gone before the probe begins: the pipe's only reading end is closed by then.
-      name: "stdout that is not read",
+      // The pipe's only read end is closed before the probe starts.
+      name: "stdout is a broken pipe",
       args: at(dir.at("none")),
       exitCode: 1,
       process: {
@@ -282,7 +294,7 @@ export function probeCases(): ProbeCases {
   ];
   if (Number.isNaN(Deno.statSync(far).mtime?.getTime() ?? NaN)) {
     cases.push({
-      name: "marker of the year 3,000,000",
+      name: "marker dated in the year 3,000,000",
       args: at(far),
       exitCode: 1,
       line: /has no usable modification time/,

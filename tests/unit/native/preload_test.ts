@@ -10,7 +10,7 @@ const MOUNTS = [
   "25 21 0:23 / /mnt rw,noexec shared:5 - tmpfs tmpfs rw",
 ].join("\n");
 
-Deno.test("isNoExec + by the nearest mount above, the last of one place", () => {
+Deno.test("noexec is taken from the nearest mount, and from the last one if several share a mount point", () => {
   assert.equal(isNoExec("/run", MOUNTS), true);
   assert.equal(isNoExec("/run/other/state", MOUNTS), true);
   assert.equal(isNoExec("/run/epochd/state", MOUNTS), false);
@@ -19,7 +19,7 @@ Deno.test("isNoExec + by the nearest mount above, the last of one place", () => 
   assert.equal(isNoExec("/usr", ""), false);
 });
 
-Deno.test("writeLibrary + into the first directory that lets programs run, whole, replaced without a gap; without one, into memory", async () => {
+Deno.test("the preload library is written to the first usable directory, or to a memfd if there is none", async () => {
   await using dir = tempDir();
   const mounts = `1 0 0:1 / / rw - ext4 x rw\n2 1 0:2 / ${dir.path}/noexec rw,noexec - tmpfs x rw`;
   const split = ["a b", "a:b", "a$LIB"].map((name) => dir.at(name));
@@ -39,7 +39,7 @@ Deno.test("writeLibrary + into the first directory that lets programs run, whole
   assert.match(new TextDecoder().decode(stdout), /memfd:libepochd-preload\.so/);
 });
 
-Deno.test("preloadEnv + beside what is preloaded already, nothing without a library; a death signal only where it is asked for", () => {
+Deno.test("the preload library is appended to LD_PRELOAD, with the supervisor's pid only if Envoy must exit with it", () => {
   const pid = String(Deno.pid);
   const alone = { lastMessage: "/said", followsSupervisor: false };
   const following = { lastMessage: "/said", followsSupervisor: true };
@@ -50,10 +50,10 @@ Deno.test("preloadEnv + beside what is preloaded already, nothing without a libr
     EPOCHD_SUPERVISOR_PID: pid,
   });
   assert.deepEqual(preloadEnv(undefined, following, "/other.so"), {});
-  assert.deepEqual(preloadEnv("/x.so", following, ""), {}, "an operator wants none");
+  assert.deepEqual(preloadEnv("/x.so", following, ""), {}, "an empty LD_PRELOAD must disable the library");
 });
 
-Deno.test("writeLibrary + what was put in its place is written over, through a link nothing is", async () => {
+Deno.test("a modified preload library is overwritten, without writing through a symlink", async () => {
   await using dir = tempDir();
   const [good] = [writeLibrary([dir.path], "")!];
   const genuine = Deno.readFileSync(good);
@@ -69,7 +69,7 @@ Deno.test("writeLibrary + what was put in its place is written over, through a l
   assert.equal(Deno.readTextFileSync(other), "theirs");
 });
 
-Deno.test("the library + a process whose supervisor has died before it began ends at once; the name is for that process alone", async () => {
+Deno.test("the preload library kills a process whose supervisor is already dead, and its children do not inherit the pid", async () => {
   await using dir = tempDir();
   const env = preloadEnv(writeLibrary([dir.path], ""), { lastMessage: dir.at("said"), followsSupervisor: true });
   const run = async (environment: Record<string, string>) => {

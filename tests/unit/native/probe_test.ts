@@ -4,7 +4,7 @@ import { runProbe } from "../../../lib/native/probe/main.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { probeCases } from "./cases.ts";
 
-Deno.test("probe answers every case of its table with the exit code and at most one line", async (test) => {
+Deno.test("the probe gives the expected exit code and at most one line of output for every case", async (test) => {
   await using table = probeCases();
   for (const { name, args, exitCode, line } of table.cases.filter((probeCase) => probeCase.process === undefined)) {
     await test.step(name, () => {
@@ -20,7 +20,7 @@ Deno.test("probe answers every case of its table with the exit code and at most 
   }
 });
 
-Deno.test("probe takes a marker of exactly the greatest age, and none a millisecond older", async () => {
+Deno.test("the probe accepts a marker of exactly the maximum age, but not one a millisecond older", async () => {
   await using dir = tempDir();
   const path = dir.write("marker", "");
   const writtenMs = 1_700_000_000_000;

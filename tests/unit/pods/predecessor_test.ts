@@ -24,7 +24,7 @@ function identity(epoch: number, state: "LIVE" | "DRAINING" | "INITIALIZING" = "
   return { identity: { epoch, state, hotRestartVersion: "11.104" } };
 }
 
-/** Epoch 4 serves, and its successor 5 where there are several. */
+/** The socket indexes in use (epoch modulo 3): epoch 4 alone, or epoch 4 and its successor 5. */
 const SOCKETS: Readonly<Record<SocketCount, readonly number[]>> = { none: [], one: [1], several: [1, 2] };
 const ANSWERS: Readonly<Record<AdminState, Partial<PeerObservation>>> = {
   silent: {},
@@ -68,9 +68,9 @@ const CELLS: readonly (readonly [SocketCount, AdminState, HeartbeatState, JoinDe
 ];
 
 for (const [sockets, answer, heartbeat, expected, epoch] of CELLS) {
-  Deno.test(`verdict + ${expected} for sockets ${sockets}, admin ${answer}, heartbeat ${heartbeat}`, () => {
+  Deno.test(`the join decision is ${expected} for sockets ${sockets}, admin ${answer}, heartbeat ${heartbeat}`, () => {
     const of = seen({ socketIndexes: SOCKETS[sockets], heartbeat: BEATS[heartbeat], ...ANSWERS[answer] });
-    // Without sockets no answer can be one of theirs.
+    // Without hot restart sockets, an admin response cannot come from an epoch of this base id.
     const asked = sockets === "none" && answer === "fits" ? "odd" : answer;
     assert.deepEqual(classifyObservation(of), { sockets, answer: asked, beat: heartbeat });
     assert.equal(decideJoin(of), expected);
@@ -78,7 +78,7 @@ for (const [sockets, answer, heartbeat, expected, epoch] of CELLS) {
   });
 }
 
-Deno.test("verdict + never epoch 0 while a parent socket is there, whatever else is seen", () => {
+Deno.test("epoch 0 is never started while a parent socket exists", () => {
   for (const slots of [[0], [1], [2], [0, 1], [0, 2], [1, 2], [0, 1, 2]]) {
     for (const answer of Object.values(ANSWERS)) {
       for (const heartbeat of Object.values(BEATS)) {
@@ -92,7 +92,7 @@ Deno.test("verdict + never epoch 0 while a parent socket is there, whatever else
   }
 });
 
-Deno.test("classify + a beat is fresh by its age, in both directions, and by the boot", () => {
+Deno.test("a heartbeat is fresh only if it is neither too old nor too far in the future, and from this boot", () => {
   const kind = (ageMs: number, sameBoot?: boolean) =>
     classifyObservation(seen({ heartbeat: beat(0, ageMs), ...(sameBoot === undefined ? {} : { sameBoot }) })).beat;
   assert.equal(kind(HEARTBEAT_STALE_MS), "fresh");
@@ -103,12 +103,12 @@ Deno.test("classify + a beat is fresh by its age, in both directions, and by the
   assert.equal(kind(0, true), "fresh");
 });
 
-Deno.test("classify + an Envoy that drains is joined, one that starts is not", () => {
+Deno.test("a DRAINING Envoy can be joined, but an INITIALIZING one cannot", () => {
   assert.equal(classifyObservation(seen({ socketIndexes: [1], ...identity(4, "DRAINING") })).answer, "fits");
   assert.equal(classifyObservation(seen({ socketIndexes: [1], ...identity(4, "INITIALIZING") })).answer, "odd");
 });
 
-Deno.test("newestSlot + the one that follows the other", () => {
+Deno.test("the newest of two socket indexes is the one that follows the other modulo 3", () => {
   assert.equal(newestSocketIndex([]), undefined);
   assert.equal(newestSocketIndex([2]), 2);
   assert.equal(newestSocketIndex([0, 1]), 1);
@@ -116,12 +116,12 @@ Deno.test("newestSlot + the one that follows the other", () => {
   assert.equal(newestSocketIndex([0, 2]), 0);
 });
 
-Deno.test("epochToJoin + the number nearest to what was told of that has the socket's slot", () => {
+Deno.test("the epoch to join is the one nearest to the heartbeat's epoch that matches the socket index", () => {
   const by = (slot: number, heartbeat: HeartbeatStatus) =>
     epochToJoin(seen({ socketIndexes: [slot], heartbeat }), "wait_then_by_sockets");
   assert.equal(by(1, beat(4)), 4);
-  assert.equal(by(2, beat(4)), 5, "its successor was not told of yet");
-  assert.equal(by(0, beat(4)), 3, "it has died, its predecessor drains");
-  assert.equal(by(2, beat(0)), 2, "there is none before the first");
+  assert.equal(by(2, beat(4)), 5, "the successor is not in the heartbeat yet");
+  assert.equal(by(0, beat(4)), 3, "the heartbeat's epoch has died and its predecessor drains");
+  assert.equal(by(2, beat(0)), 2, "no epoch precedes epoch 0");
   assert.equal(by(2, NO_BEAT), 2);
 });

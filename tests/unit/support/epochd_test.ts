@@ -6,7 +6,7 @@ import { freePort } from "../../support/ports.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 
-// A stand-in with as much of epochd as the harness sees: flags, events on stderr, one Envoy, exit codes.
+// A fake epochd with just what the test harness uses: flags, log events on stderr, one Envoy child and exit codes.
 const STAND_IN = `
 const [command, ...flags] = Deno.args;
 const flag = (name) => flags[flags.indexOf(name) + 1];
@@ -21,7 +21,7 @@ if (command !== "run") {
 }
 const args = ["-c", flag("--envoy-config"), "--base-id", flag("--base-id"), "--restart-epoch", "0"];
 const leave = flags.includes("--leave");
-// The Envoy starts after its parent has ended: it neither gets the death signal nor is it ended below.
+// With --leave, Envoy starts after its parent has exited, so it gets neither the death signal nor the SIGTERM below.
 const orphan = '(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; exec "$@") &';
 const start = leave ? ["sh", "-c", orphan, "sh", flag("--envoy-path")] : [flag("--envoy-path")];
 const envoy = new Deno.Command(start[0], { args: [...start.slice(1), ...args], stdin: "null" }).spawn();
@@ -49,7 +49,7 @@ function options(scratch: TempDir, extraArguments: readonly string[] = []): Epoc
   };
 }
 
-Deno.test("epochd harness: flags, events, status, exit", async () => {
+Deno.test("the epochd harness passes flags and reports events, status and exit code", async () => {
   await using scratch = tempDir();
   const epochd = startEpochd(options(scratch, ["--drain-time", "7s"]));
   const started = await epochd.waitForEvent("started", (event) => event.mark === "m");
@@ -66,7 +66,7 @@ Deno.test("epochd harness: flags, events, status, exit", async () => {
   await epochd[Symbol.asyncDispose]();
 });
 
-Deno.test("epochd harness: an Envoy left behind is an error, and is ended", async () => {
+Deno.test("the epochd harness kills a leftover Envoy and fails the test", async () => {
   await using scratch = tempDir();
   const fake = fakeEnvoy(scratch.path);
   const epochd = startEpochd({ ...options(scratch, ["--leave"]), envoyPath: fake.path });
@@ -76,7 +76,7 @@ Deno.test("epochd harness: an Envoy left behind is an error, and is ended", asyn
   assert.deepEqual(pids.filter(isAlive), []);
 });
 
-Deno.test("epochd harness: a command runs to its end", async () => {
+Deno.test("the epochd harness runs a command to completion", async () => {
   await using scratch = tempDir();
   const { program } = options(scratch);
   assert.equal((await runEpochd(["bogus"], program)).code, 2);

@@ -50,7 +50,7 @@ async function run(path: string, ...args: string[]): Promise<{ code: number; std
   return { code: output.code, stdout: decoder.decode(output.stdout), stderr: decoder.decode(output.stderr) };
 }
 
-Deno.test("fake Envoy: version, hot restart version, validate, usage errors", async () => {
+Deno.test("the fake Envoy prints its versions, validates bootstraps and rejects invalid flags", async () => {
   await using here = scene({ version: "1.39.3", validate: { code: 1, stderr: "no such field: 'foo'" } });
   const { path } = here.fake;
   assert.match((await run(path, "--version")).stdout, /\/1\.39\.3\/Clean\/RELEASE\/BoringSSL/);
@@ -71,7 +71,7 @@ Deno.test("fake Envoy: version, hot restart version, validate, usage errors", as
 });
 
 for (const format of ["yaml", "json"] as const) {
-  Deno.test(`fake Envoy: a hot restart, bootstrap in ${format}`, async () => {
+  Deno.test(`the fake Envoy hot restarts with a ${format} bootstrap`, async () => {
     await using here = scene({}, format);
     const parent = here.start(0);
     await parent.untilLive(here.admin);
@@ -82,7 +82,8 @@ for (const format of ["yaml", "json"] as const) {
 
     const child = here.start(1);
     await here.fake.untilRecord("admin_up", 1);
-    // It ends its parent a second after it is LIVE, which a busy machine may not leave for a look.
+    // Pause the child. It terminates its parent one second after LIVE, which on a busy machine is too soon for these
+    // checks.
     child.kill("SIGSTOP");
     assert.equal(JSON.parse((await old.request({ path: "/server_info" })).body).command_line_options.restart_epoch, 0);
     assert.equal(domainSockets(here.baseId).length, 8);
@@ -105,7 +106,7 @@ for (const format of ["yaml", "json"] as const) {
   });
 }
 
-Deno.test("fake Envoy: a child that dies before it is initialised poisons the flag and leaves the parent alone", async () => {
+Deno.test("a fake Envoy child that dies before initialisation leaves INITIALIZING set and its parent running", async () => {
   await using here = scene({ epochs: { 1: { dieAt: { moment: "before_init", code: 1 } } } });
   await here.start(0).untilLive(here.admin);
   assert.equal((await here.start(1).exit).code, 1);
@@ -113,7 +114,7 @@ Deno.test("fake Envoy: a child that dies before it is initialised poisons the fl
   here.fake.setBehaviour({});
   const next = here.start(1);
   assert.equal((await next.exit).code, 1);
-  await until("its reason", () => next.log().includes("previous envoy process is still initializing"));
+  await until("the error is logged", () => next.log().includes("previous envoy process is still initializing"));
   assert.equal((await serverInfo(here.admin)).epoch, 0);
   const bytes = Deno.readFileSync(`/dev/shm/envoy_shared_memory_${here.baseId * 10}`);
   bytes[96] = 0;
@@ -121,7 +122,7 @@ Deno.test("fake Envoy: a child that dies before it is initialised poisons the fl
   await here.start(1).untilLive(here.admin);
 });
 
-Deno.test("fake Envoy: a child that dies after it took the admin leaves a parent without one", async () => {
+Deno.test("a fake Envoy child that dies after taking over the admin interface leaves its parent without one", async () => {
   await using here = scene({ epochs: { 1: { dieAt: { moment: "after_admin", signal: "SIGKILL" } } } });
   await here.start(0).untilLive(here.admin);
   assert.equal((await here.start(1).exit).signal, "SIGKILL");
@@ -129,7 +130,7 @@ Deno.test("fake Envoy: a child that dies after it took the admin leaves a parent
   assert.equal(here.fake.recordsOf("end", 0).length, 0);
 });
 
-Deno.test("fake Envoy: after LIVE killed, the same epoch starts again against the draining parent", async () => {
+Deno.test("a fake Envoy epoch that is killed after LIVE can start again while its parent drains", async () => {
   await using here = scene({ epochs: { 1: { dieAt: { moment: "after_live", afterMs: 20, signal: "SIGKILL" } } } });
   const parent = here.start(0);
   await parent.untilLive(here.admin);
@@ -139,7 +140,7 @@ Deno.test("fake Envoy: after LIVE killed, the same epoch starts again against th
   assert.equal((await parent.exit).code, 0);
 });
 
-Deno.test("fake Envoy: a signalled parent aborts its child; a third generation ends the first", async () => {
+Deno.test("a third fake Envoy terminates the first, and a child aborts if its parent is terminated", async () => {
   await using here = scene();
   const first = here.start(0);
   await first.untilLive(here.admin);
@@ -153,7 +154,7 @@ Deno.test("fake Envoy: a signalled parent aborts its child; a third generation e
   await until("epoch 2 aborts", () => here.fake.recordsOf("end", 2)[0]?.signal === "SIGABRT");
 });
 
-Deno.test("fake Envoy: no parent, no segment, a name in use", async () => {
+Deno.test("the fake Envoy fails without a parent or segment, or if its socket name is in use", async () => {
   await using here = scene();
   assert.equal((await here.start(1).exit).signal, "SIGABRT");
   const zero = here.start(0);
@@ -166,7 +167,7 @@ Deno.test("fake Envoy: no parent, no segment, a name in use", async () => {
   await here.start(0).untilLive(here.admin);
 });
 
-Deno.test("fake Envoy: without a parent it starts all the same with --skip-hot-restart-on-no-parent", async () => {
+Deno.test("the fake Envoy starts without a parent if given --skip-hot-restart-on-no-parent", async () => {
   await using here = scene();
   const zero = here.start(0);
   await zero.untilLive(here.admin);
@@ -175,7 +176,7 @@ Deno.test("fake Envoy: without a parent it starts all the same with --skip-hot-r
   await here.start(1, 1, "--skip-hot-restart-on-no-parent").untilLive(here.admin);
 });
 
-Deno.test("fake Envoy: admin that hangs, fails health checks, quits; stats; stuck initialising", async () => {
+Deno.test("the fake Envoy can stay in INITIALIZING, hang its admin interface and ignore SIGTERM", async () => {
   await using here = scene({ liveAfterMs: "never", stats: { "control_plane.connected_state": 0 } });
   const envoy = here.start(0);
   await here.fake.untilRecord("admin_up");
@@ -194,7 +195,7 @@ Deno.test("fake Envoy: admin that hangs, fails health checks, quits; stats; stuc
   assert.equal((await envoy.exit).code, 0);
 });
 
-Deno.test("fake Envoy: it ends with the process that started it", async () => {
+Deno.test("the fake Envoy exits when the process that started it dies", async () => {
   await using here = scene();
   const script = `${here.fake.path} -c ${here.bootstrapPath} --base-id ${here.baseId} --restart-epoch 0 & wait`;
   const shell = new Deno.Command("sh", { args: ["-c", script], stderr: "null" }).spawn();

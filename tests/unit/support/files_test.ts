@@ -6,7 +6,7 @@ import * as procfs from "../../support/system/procfs.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
-Deno.test("a scratch directory goes with its test, even when it is gone already", async () => {
+Deno.test("a temporary directory is removed on disposal, which tolerates it being gone already", async () => {
   let path = "";
   {
     await using scratch = tempDir();
@@ -18,7 +18,7 @@ Deno.test("a scratch directory goes with its test, even when it is gone already"
   Deno.removeSync(gone.path);
 });
 
-Deno.test("a bootstrap is the same object in YAML and JSON", async () => {
+Deno.test("a generated bootstrap has the same content in YAML and JSON", async () => {
   const options = { listenPort: 1, adminPort: 2, upstreamPort: 3, tcpProxyPort: 4, generation: "g1" };
   assert.deepEqual(parse(bootstrapText(options)), bootstrap(options));
   assert.deepEqual(JSON.parse(bootstrapText(options, "envoy.json")), bootstrap(options));
@@ -27,17 +27,17 @@ Deno.test("a bootstrap is the same object in YAML and JSON", async () => {
   assert.deepEqual([...Deno.readDirSync(scratch.path)].map((entry) => entry.name), ["envoy.yaml"]);
 });
 
-Deno.test("/proc facts of a child: state, argv, environment, memory, zombie", async () => {
+Deno.test("the /proc helpers report a child's state, arguments, environment and resource use", async () => {
   const child = new Deno.Command("sleep", { args: ["987654"], env: { MARK: "here" } }).spawn();
-  // The kernel gives it its name a moment before its arguments.
-  await until("sleep runs", () => procfs.argvOf(child.pid)[1] === "987654");
+  // The kernel sets the process name slightly before the arguments, so wait for the arguments.
+  await until("sleep is running", () => procfs.argvOf(child.pid)[1] === "987654");
   assert.ok(procfs.childrenOf(Deno.pid).some((facts) => facts.pid === child.pid && facts.name === "sleep"));
   assert.deepEqual(procfs.processesWithArgument(procfs.argvOf(child.pid)[0] ?? "", "987654"), [child.pid]);
   assert.equal(procfs.environmentOf(child.pid).MARK, "here");
   assert.ok(procfs.rssAnonBytes(child.pid) > 0 && procfs.openFileCount(child.pid) >= 3);
   assert.equal(procfs.threadCount(child.pid), 1);
   child.kill("SIGSTOP");
-  await until("it is stopped", () => procfs.readProcessInfo(child.pid)?.state === "T");
+  await until("the child is stopped", () => procfs.readProcessInfo(child.pid)?.state === "T");
   child.kill("SIGKILL");
   await child.status;
   assert.equal(procfs.isAlive(child.pid), false);
@@ -45,10 +45,10 @@ Deno.test("/proc facts of a child: state, argv, environment, memory, zombie", as
   assert.equal(procfs.cpuTimeMs(child.pid), 0);
 });
 
-Deno.test("a zombie is seen and does not count as alive", async () => {
-  // The shell starts a child and becomes a program that never reaps it.
+Deno.test("the /proc helpers find a zombie and do not count it as alive", async () => {
+  // The shell starts a child and then execs a program that never reaps it.
   const parent = new Deno.Command("sh", { args: ["-c", "sh -c 'exit 0' & exec sleep 987653"] }).spawn();
-  const zombies = await until("a zombie", () => {
+  const zombies = await until("a zombie appears", () => {
     const found = procfs.zombiesOf(parent.pid);
     return found.length > 0 && found;
   });
@@ -57,7 +57,7 @@ Deno.test("a zombie is seen and does not count as alive", async () => {
   await parent.status;
 });
 
-Deno.test("log lines: events apart from Envoy's text, in any cut", async () => {
+Deno.test("the log collector separates epochd's events from Envoy's lines however the stream is split", async () => {
   const text = `{"event":"a","n":1}\n[2026][info] envoy text\n{"not":"ours"}\n{"event":"a","n":2}\nhalf {`;
   const pieces = text.match(/[^]{1,7}/g) ?? [];
   const log = new LogLines();

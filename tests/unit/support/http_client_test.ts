@@ -10,7 +10,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 
-/** A server that treats each connection as told, after it has read the request. */
+/** Starts a TCP server that reads each connection's request, calls the handler and closes the connection. */
 function rawServer(treat: (conn: Deno.TcpConn) => Promise<void> | void) {
   const port = freePort();
   const listener = Deno.listen({ hostname: "127.0.0.1", port });
@@ -20,7 +20,7 @@ function rawServer(treat: (conn: Deno.TcpConn) => Promise<void> | void) {
       await treat(conn);
       try {
         conn.close();
-      } catch { /* closed as told */ }
+      } catch { /* Already closed by the handler. */ }
     }
   })();
   return {
@@ -35,13 +35,13 @@ function rawServer(treat: (conn: Deno.TcpConn) => Promise<void> | void) {
 const send = (text: string) => async (conn: Deno.TcpConn) => void await conn.write(new TextEncoder().encode(text));
 const failsAs = (kind: string) => (error: unknown) => error instanceof HttpFailure && error.kind === kind;
 
-Deno.test("refused: no process listens, on TCP and on a unix socket", async () => {
+Deno.test("the test HTTP client reports `refused` if nothing listens on the port or unix socket", async () => {
   await using scratch = tempDir();
   await assert.rejects(fetchOnce({ port: freePort() }, { path: "/" }), failsAs("refused"));
   await assert.rejects(fetchOnce({ path: scratch.at("none.sock") }, { path: "/" }), failsAs("refused"));
 });
 
-Deno.test("closed_early: before the answer, in its head, in its body, in a chunk", async () => {
+Deno.test("the test HTTP client reports `closed_early` wherever the response is cut off", async () => {
   const answers = ["", "HTTP/1.1 200 O", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf"];
   answers.push("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab");
   for (const answer of answers) {
@@ -50,8 +50,8 @@ Deno.test("closed_early: before the answer, in its head, in its body, in a chunk
   }
 });
 
-Deno.test("reset: the server resets after it has read the request", async () => {
-  // Deno cannot set SO_LINGER; a close without it says goodbye properly first.
+Deno.test("the test HTTP client reports `reset` if the server resets the connection", async () => {
+  // Use Python, because Deno cannot set SO_LINGER, and a close without it sends FIN instead of RST.
   const program = `
 import socket, struct
 server = socket.create_server(("127.0.0.1", 0))
@@ -68,7 +68,7 @@ conn.close()`;
   await lines.return?.();
 });
 
-Deno.test("timeout: no answer, and a body that stalls", async () => {
+Deno.test("the test HTTP client reports `timeout` for a missing response and for a stalled body", async () => {
   const port = freePort();
   using listener = Deno.listen({ hostname: "127.0.0.1", port });
   await assert.rejects(fetchOnce({ port }, { path: "/", timeoutMs: 30 }), failsAs("timeout"));
@@ -84,14 +84,14 @@ Deno.test("timeout: no answer, and a body that stalls", async () => {
   release();
 });
 
-Deno.test("malformed: no HTTP at all, a bad chunk size", async () => {
+Deno.test("the test HTTP client reports `malformed` for a non-HTTP response or an invalid chunk size", async () => {
   for (const answer of ["SSH-2.0-x\r\n\r\n", "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"]) {
     await using server = rawServer(send(answer));
     await assert.rejects(fetchOnce(server, { path: "/" }), failsAs("malformed"));
   }
 });
 
-Deno.test("complete answers: by length, chunked with trailers of none, to the end, informational first", async () => {
+Deno.test("the test HTTP client reads fixed-length, chunked and close-delimited bodies and skips 1xx responses", async () => {
   const answers = [
     "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",
     "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n",
@@ -107,7 +107,7 @@ Deno.test("complete answers: by length, chunked with trailers of none, to the en
   }
 });
 
-Deno.test("keep-alive: reused, not after connection: close, not after an idle close", async () => {
+Deno.test("a keep-alive connection is reusable until `connection: close` or an idle close", async () => {
   await using upstream = startUpstream(freePort());
   using kept = await HttpConnection.open(upstream);
   for (let i = 0; i < 3; i++) assert.equal((await kept.request({ path: "/" })).body, "ok\n");
@@ -121,7 +121,7 @@ Deno.test("keep-alive: reused, not after connection: close, not after an idle cl
   await until("the idle close is noticed", () => !idle.reusable);
 });
 
-Deno.test("a slow upload is sent chunk by chunk and counted", async () => {
+Deno.test("the test HTTP client sends a streamed upload in chunks", async () => {
   await using upstream = startUpstream(freePort());
   const pieces = ReadableStream.from(["one", "two", "three"].map((text) => new TextEncoder().encode(text)));
   const response = await fetchOnce(upstream, { method: "POST", path: "/upload", body: pieces });
@@ -129,8 +129,8 @@ Deno.test("a slow upload is sent chunk by chunk and counted", async () => {
   assert.equal(upstream.uploadedBytes, 11);
 });
 
-Deno.test("keep-alive: what the server closed while this process stood still is known once the sockets are heard", async () => {
-  // In a thread of its own: this one stands still.
+Deno.test("a keep-alive connection closed while the event loop was blocked is detected after pending socket events run", async () => {
+  // The server runs in a worker, because the test blocks the main thread.
   const server = `
     const listener = Deno.listen({ port: 0, hostname: "127.0.0.1" });
     const accepted = listener.accept();
@@ -152,7 +152,7 @@ Deno.test("keep-alive: what the server closed while this process stood still is 
     const closed = new Int32Array(new SharedArrayBuffer(4));
     worker.postMessage(closed);
     Atomics.wait(closed, 0, 0);
-    assert.equal(connection.reusable, true, "nothing was heard yet");
+    assert.equal(connection.reusable, true, "the close must not have been noticed yet");
     await processPendingSocketEvents();
     assert.equal(connection.reusable, false);
   } finally {

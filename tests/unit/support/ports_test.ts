@@ -9,14 +9,14 @@ import {
 } from "../../support/envoy/base_ids.ts";
 import { canBind, freePort, freePorts } from "../../support/ports.ts";
 
-Deno.test("free ports differ, can be bound and lie below the ephemeral range", () => {
+Deno.test("allocated ports are distinct, bindable and below the ephemeral range", () => {
   const ports = freePorts(300);
   assert.equal(new Set(ports).size, 300);
   assert.ok(ports.every((port) => port >= 20_000 && port < 32_000));
   for (const port of ports) Deno.listen({ port }).close();
 });
 
-Deno.test("another isolate of this process is given other ports", async () => {
+Deno.test("workers in the same process are allocated different ports", async () => {
   const support = import.meta.resolve("../../support/ports.ts");
   const code = `import { freePorts } from "${support}"; postMessage(freePorts(300));
     onmessage = () => postMessage(dispatchEvent(new Event("unload")));`;
@@ -25,7 +25,7 @@ Deno.test("another isolate of this process is given other ports", async () => {
     new Promise<number[]>((resolve) => worker.onmessage = (message: MessageEvent) => resolve(message.data));
   const workers = [start(), start()];
   const [some = [], others = []] = await Promise.all(workers.map(ask));
-  // A terminated worker gets no unload event, with which it would give its ports back.
+  // A terminated worker gets no unload event, so dispatch one by hand to make it release its ports.
   const released = workers.map(ask);
   workers.forEach((worker) => worker.postMessage("unload"));
   await Promise.all(released);
@@ -39,13 +39,13 @@ Deno.test("a port that a process listens on does not count as free", () => {
   assert.equal(canBind(port), false);
 });
 
-Deno.test("base ids differ and carry no trace", () => {
+Deno.test("allocated base ids are distinct and have no shared memory segment", () => {
   const ids = Array.from({ length: 50 }, freeBaseId);
   assert.equal(new Set(ids).size, 50);
   assert.ok(ids.every((id) => id * 10 < 2 ** 31 && !hasSegment(id)));
 });
 
-Deno.test("traces of a base id are seen: segment, flags and sockets of all three generations", () => {
+Deno.test("the base id helpers detect a segment, its flags and hot restart sockets", () => {
   const baseId = freeBaseId();
   const bytes = new Uint8Array(104);
   bytes[96] = 1;

@@ -6,7 +6,7 @@ import { startTraffic } from "../../support/traffic/traffic.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 
-Deno.test("traffic against a healthy server: nothing failed, streams whole, the rate is kept", async () => {
+Deno.test("the traffic generator keeps its rate and reports no failures against a healthy server", async () => {
   await using upstream = startUpstream(freePort());
   await using traffic = startTraffic({
     port: upstream.port,
@@ -16,7 +16,7 @@ Deno.test("traffic against a healthy server: nothing failed, streams whole, the 
   });
   const extra = traffic.hold({ chunks: 1_000, everyMs: 10 });
   await extra.opened;
-  await until("100 requests, and a whole stream", () => {
+  await until("100 requests and one stream have completed", () => {
     const { requests, streamsComplete } = traffic.snapshot();
     return requests >= 100 && streamsComplete >= 1;
   });
@@ -32,9 +32,9 @@ Deno.test("traffic against a healthy server: nothing failed, streams whole, the 
   assert.deepEqual(await traffic.stop(), report);
 });
 
-Deno.test("traffic counts what fails: a dead port, a bad status, a broken stream", async () => {
+Deno.test("the traffic generator counts refused connections, bad statuses and broken streams", async () => {
   await using dead = startTraffic({ port: freePort() });
-  await until("20 failures", () => dead.snapshot().failed >= 25);
+  await until("25 requests have failed", () => dead.snapshot().failed >= 25);
   const refused = await dead.stop();
   assert.deepEqual(Object.keys(refused.failuresByKind), ["refused"]);
   assert.equal(refused.requests, refused.failed);
@@ -45,7 +45,7 @@ Deno.test("traffic counts what fails: a dead port, a bad status, a broken stream
   await using traffic = startTraffic({ port: upstream.port, path: "/status?code=503" });
   const stream = traffic.hold({ chunks: 1_000, everyMs: 10 });
   await stream.opened;
-  await until("a failure", () => traffic.snapshot().failed >= 1);
+  await until("a request has failed", () => traffic.snapshot().failed >= 1);
   await upstream[Symbol.asyncDispose]();
   assert.equal((await stream.outcome).kind, "broken");
   const report = await traffic.stop();
@@ -53,18 +53,19 @@ Deno.test("traffic counts what fails: a dead port, a bad status, a broken stream
   assert.ok((report.failuresByKind.bad_status ?? 0) >= 1);
 });
 
-Deno.test("a stream that stalls is broken", async () => {
+Deno.test("a stalled stream counts as broken", async () => {
   await using upstream = startUpstream(freePort());
-  // The first chunk comes at once and the second after a minute; the client is made to expect it after 30 ms.
+  // The first chunk arrives immediately and the second after a minute. The negative stallMs makes the client expect it
+  // after 30 ms.
   const stalled = holdStream({ target: upstream, chunks: 2, everyMs: 60_000, stallMs: -59_970 });
   const outcome = await stalled.outcome;
   assert.equal(outcome.kind, "broken");
   assert.match(JSON.stringify(outcome), /timeout: body paused for 30 ms; 1 of 2 chunks/);
 });
 
-Deno.test("keep-alive clients follow connection: close without a failure", async () => {
+Deno.test("keep-alive clients reconnect after `connection: close` without counting a failure", async () => {
   const port = freePort();
-  // A server that announces the end of each connection after its third answer.
+  // This server sends `connection: close` with the third response on each connection.
   const server = Deno.listen({ hostname: "127.0.0.1", port });
   const serve = async (conn: Deno.Conn) => {
     const bytes = new Uint8Array(4096);
@@ -80,7 +81,7 @@ Deno.test("keep-alive clients follow connection: close without a failure", async
     for await (const conn of server) served.push(serve(conn));
   })();
   await using traffic = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 2 });
-  await until("10 reconnects", () => traffic.snapshot().reconnects >= 10);
+  await until("the clients have reconnected 10 times", () => traffic.snapshot().reconnects >= 10);
   const report = await traffic.stop();
   assert.deepEqual([report.failed, report.idleCloses], [0, 0]);
   server.close();
@@ -88,7 +89,7 @@ Deno.test("keep-alive clients follow connection: close without a failure", async
   await Promise.all(served);
 });
 
-Deno.test("percentiles are right within five percent", () => {
+Deno.test("latency percentiles are accurate to within five percent", () => {
   const histogram = new LatencyHistogram();
   for (let ms = 1; ms <= 1000; ms++) histogram.add(ms);
   const { p50Ms, p90Ms, p99Ms, maxMs } = histogram.summary();

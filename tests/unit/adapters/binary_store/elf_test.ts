@@ -12,18 +12,18 @@ function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): 
   return bytes;
 }
 
-Deno.test("foreignHeader: takes this machine's ELF and a script", () => {
+Deno.test("the ELF header check accepts this machine's architecture and scripts", () => {
   strictEqual(findElfHeaderProblem(header(62), "x86_64"), undefined);
   strictEqual(findElfHeaderProblem(header(183), "aarch64"), undefined);
   strictEqual(findElfHeaderProblem(new TextEncoder().encode("#!/bin/sh\n"), "x86_64"), undefined);
 });
 
-Deno.test("foreignHeader: names both architectures", () => {
+Deno.test("the ELF header check names both architectures on a mismatch", () => {
   strictEqual(findElfHeaderProblem(header(183), "x86_64"), "built for aarch64, this machine is x86_64");
   strictEqual(findElfHeaderProblem(header(243), "x86_64"), "built for ELF machine 243, this machine is x86_64");
 });
 
-Deno.test("foreignHeader: refuses text and what is too short", () => {
+Deno.test("the ELF header check rejects plain text and truncated headers", () => {
   strictEqual(
     findElfHeaderProblem(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"),
     "not an ELF executable",
@@ -32,13 +32,13 @@ Deno.test("foreignHeader: refuses text and what is too short", () => {
   strictEqual(findElfHeaderProblem(new Uint8Array(0), "x86_64"), "not an ELF executable");
 });
 
-Deno.test("foreignHeader: reads a view into a larger buffer", () => {
+Deno.test("the ELF header check respects the byte offset of a subarray", () => {
   const outer = new Uint8Array(100);
   outer.set(header(183), 7);
   strictEqual(findElfHeaderProblem(outer.subarray(7, 71), "x86_64"), "built for aarch64, this machine is x86_64");
 });
 
-Deno.test("elfSize: ends with the section headers, of this very Deno too", () => {
+Deno.test("the expected size of an ELF file is the end of its section headers", () => {
   strictEqual(minimumElfSize(header(62)), 4096 + 640);
   using file = Deno.openSync(Deno.execPath());
   const bytes = new Uint8Array(64);
@@ -47,7 +47,7 @@ Deno.test("elfSize: ends with the section headers, of this very Deno too", () =>
   strictEqual(size > 1_000_000 && size <= file.statSync().size, true, `${size}`);
 });
 
-Deno.test("elfSize: says nothing about scripts and short files", () => {
+Deno.test("the expected ELF size is 0 for scripts and truncated headers", () => {
   strictEqual(
     minimumElfSize(new TextEncoder().encode("#!/bin/sh\nexec sleep 1000000000000000000000000000000000000000000000")),
     0,

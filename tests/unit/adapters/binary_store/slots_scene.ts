@@ -1,4 +1,8 @@
-// Owns: slots in a scratch directory, and what tests put into them. Must not: judge.
+/**
+ * Helpers that create a binary store in a temporary directory and add binaries to it.
+ *
+ * @module
+ */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { type BinaryStoreSettings, FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_store.ts";
@@ -26,6 +30,7 @@ export function slotsIn(directory: TempDir, more: Partial<BinaryStoreSettings> =
   }));
 }
 
+/** Stores a binary with the content `text` and returns its digest. Throws if the store refuses it. */
 export async function put(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
   const received = await slots.receive(upload(bytes(text), more));
   if (received.kind === "refused") throw new Error(received.refusal.detail);
@@ -38,6 +43,7 @@ export function names(directory: TempDir): readonly string[] {
     .sort();
 }
 
+/** Creates an initialised binary store in `directory` and asserts that it needed no repair. */
 export async function prepared(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
   const slots = slotsIn(directory, more);
   deepStrictEqual(await slots.prepare(), { repairs: [] });

@@ -1,10 +1,14 @@
-// Owns: switches of slots that were interrupted, and several supervisors on one directory.
+/**
+ * Tests recovery from interrupted binary switches, and a binary store shared by several supervisors.
+ *
+ * @module
+ */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { temporaryFor } from "../../../../lib/base/temporary_name.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { names, prepared, put, slotsIn } from "./slots_scene.ts";
 
-Deno.test("slots: prepare removes remains, undoes a switch that had not passed its trial, and mends dangling links", async () => {
+Deno.test("at startup the binary store removes temporary files, rolls back an unfinished probation and repairs dangling links", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [one, two] = [await put(slots, "one"), await put(slots, "two")];
@@ -30,7 +34,7 @@ Deno.test("slots: prepare removes remains, undoes a switch that had not passed i
   deepStrictEqual(await slotsIn(directory).prepare(), { repairs: [] });
 });
 
-Deno.test("slots: a switch that was killed between any two of its steps is undone whole", async () => {
+Deno.test("a binary switch that is killed between any two steps is rolled back completely", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [zero, one, two] = [await put(slots, "zero"), await put(slots, "one"), await put(slots, "two")];
@@ -47,7 +51,7 @@ Deno.test("slots: a switch that was killed between any two of its steps is undon
     () => Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), JSON.stringify({ digest: two, before })),
     () => link("previous", one),
     () => link("current", two),
-    // And on the way back.
+    // The first step of a rollback, which can be interrupted too.
     () => link("current", one),
   ];
   for (let count = 1; count <= steps.length; count++) {
@@ -58,7 +62,7 @@ Deno.test("slots: a switch that was killed between any two of its steps is undon
   }
 });
 
-Deno.test("slots: a kill in the middle of a second switch goes back to what had proved itself, not to what was on trial", async () => {
+Deno.test("a kill during a second binary switch rolls back to the last proven binary, not to the one on probation", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [zero, one, two] = [await put(slots, "zero"), await put(slots, "one"), await put(slots, "two")];
@@ -71,14 +75,14 @@ Deno.test("slots: a kill in the middle of a second switch goes back to what had 
     deepStrictEqual(await slots.links(), { current: zero }, second);
     deepStrictEqual(names(directory).filter((name) => name.includes(".")), []);
   }
-  // While it runs, the failure of the second goes back to what serves.
+  // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
   await slots.switchTo(one);
   const trial = await slots.switchTo(two);
   ok("before" in trial && await slots.goBack(trial));
   deepStrictEqual(await slots.links(), { current: one, previous: zero });
 });
 
-Deno.test("slots: a record that says nothing about what was before changes nothing", async () => {
+Deno.test("an invalid trial.json leaves the binary store's links unchanged", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   for (const digest of [await put(slots, "one"), await put(slots, "two")]) {
@@ -95,11 +99,11 @@ Deno.test("slots: a record that says nothing about what was before changes nothi
   }
 });
 
-Deno.test("slots: a switch that can't be written leaves links and record of the trial that goes on as they were", async () => {
+Deno.test("a binary switch that cannot be written leaves the links and trial.json unchanged", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [one, two] = [await put(slots, "one"), await put(slots, "two")];
-  // Wherever it is stopped: what can't be replaced is a directory with something in it.
+  // Make each of the three writes fail in turn, by putting a non-empty directory at the path of its temporary file.
   for (const name of ["trial.json", "previous", "current"]) {
     await slots.switchTo(one);
     const before = await slots.links();
@@ -116,7 +120,7 @@ Deno.test("slots: a switch that can't be written leaves links and record of the 
   }
 });
 
-Deno.test("slots: while one supervisor has a switch on trial, another one neither mends it nor begins its own", async () => {
+Deno.test("while one supervisor holds the binary store's lock, another neither repairs the store nor acquires the lock", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digest = await put(slots, "one");

@@ -1,4 +1,10 @@
-// Owns: what slots keep, name and remove. Must not: test whom they trust (slots_trust_test.ts) or an interrupted switch.
+/**
+ * Tests how the binary store names, links and prunes binaries.
+ *
+ * Permission checks and interrupted switches are tested in separate files in this folder.
+ *
+ * @module
+ */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_store.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
@@ -6,7 +12,7 @@ import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { bytes, names, prepared, put, sha256, upload } from "./slots_scene.ts";
 
-Deno.test("slots: what was received lies under its digest, with its modes, and runs once `current` names it", async () => {
+Deno.test("an uploaded binary is stored under its digest and is used once `current` links to it", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
@@ -23,7 +29,7 @@ Deno.test("slots: what was received lies under its digest, with its modes, and r
   deepStrictEqual(names(directory), [digest, "current"].sort());
 });
 
-Deno.test("slots: previous is what current was, and going back restores both", async () => {
+Deno.test("a binary switch moves `current` to `previous`, and a rollback restores both links", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [one, two] = [await put(slots, "one"), await put(slots, "two")];
@@ -42,7 +48,7 @@ Deno.test("slots: previous is what current was, and going back restores both", a
   deepStrictEqual(await slots.links(), { current: one });
 });
 
-Deno.test("slots: what another tool put in place meanwhile is left alone by going back", async () => {
+Deno.test("a rollback leaves `current` alone if another tool has changed it", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const [one, two, three] = [await put(slots, "one"), await put(slots, "two"), await put(slots, "three")];
@@ -56,7 +62,7 @@ Deno.test("slots: what another tool put in place meanwhile is left alone by goin
   strictEqual((await slots.links()).current, three);
 });
 
-Deno.test("slots: a wrong size, digest, signature, one too large or a broken stream leaves nothing behind", async () => {
+Deno.test("an upload that is invalid, too large or interrupted leaves no files in the binary store", async () => {
   await using directory = tempDir();
   const [mine, other] = [createSigner(), createSigner()];
   const unsigned = await prepared(directory);
@@ -89,7 +95,7 @@ Deno.test("slots: a wrong size, digest, signature, one too large or a broken str
   strictEqual(good.kind, "received");
 });
 
-Deno.test("slots: pruning keeps current, previous, what runs, and the three newest", async () => {
+Deno.test("pruning the binary store keeps the current, previous and running binaries and the three newest", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digests: string[] = [];
@@ -109,7 +115,7 @@ Deno.test("slots: pruning keeps current, previous, what runs, and the three newe
   deepStrictEqual(names(directory).length, 6 + 2);
 });
 
-Deno.test("slots: the same content twice is one slot; one that has rotted is replaced", async () => {
+Deno.test("identical content is stored once, and a corrupt copy is replaced", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digest = await put(slots, "one");

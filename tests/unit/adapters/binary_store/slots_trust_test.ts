@@ -1,4 +1,8 @@
-// Owns: which directories, owners, links and signatures slots accept.
+/**
+ * Tests which directories, owners, symlinks and signatures the binary store accepts.
+ *
+ * @module
+ */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { StoreLayout } from "../../../../lib/adapters/binary_store/store_layout.ts";
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
@@ -6,7 +10,7 @@ import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { bytes, names, prepared, put, slotsIn, upload } from "./slots_scene.ts";
 
-Deno.test("slots: with a public key nothing unsigned, and nothing whose signature was swapped, is named to be run", async () => {
+Deno.test("with a public key, a stored binary is rejected if its signature is missing, wrong or a symlink", async () => {
   await using directory = tempDir();
   const mine = createSigner();
   const slots = await prepared(directory, { publicKeys: [mine.publicKey] });
@@ -28,7 +32,7 @@ Deno.test("slots: with a public key nothing unsigned, and nothing whose signatur
   strictEqual(await later.verify(good), undefined);
 });
 
-Deno.test("slots: a signature that is larger than one that is read again is refused, and leaves no slot", async () => {
+Deno.test("an oversized signature is refused and nothing is stored", async () => {
   await using directory = tempDir();
   const mine = createSigner();
   for (const publicKeys of [[mine.publicKey], []]) {
@@ -41,7 +45,7 @@ Deno.test("slots: a signature that is larger than one that is read again is refu
   }
 });
 
-Deno.test("slots: a link that leads elsewhere is refused, not followed", async () => {
+Deno.test("a symlink that points outside the binary store is rejected", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const current = directory.at("slots/envoy/current");
@@ -58,7 +62,7 @@ Deno.test("slots: a link that leads elsewhere is refused, not followed", async (
   strictEqual((await slots.verify(digest))?.name, "stored_binary_unsafe");
 });
 
-Deno.test("slots: content under another digest, others' write permission, setuid and a strange owner are refused by name", async (t) => {
+Deno.test("a stored binary is rejected if it has the wrong digest, unsafe permissions, setuid or another owner", async (t) => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digest = await put(slots, "one");
@@ -79,7 +83,7 @@ Deno.test("slots: content under another digest, others' write permission, setuid
     Deno.chmodSync(directory.at(where), 0o755);
   }
   await t.step({
-    name: "a file of another user (needs root)",
+    name: "a file that belongs to another user (needs root)",
     ignore: Deno.uid() !== 0,
     async fn() {
       Deno.chownSync(path, 12345, 12345);
@@ -90,7 +94,7 @@ Deno.test("slots: content under another digest, others' write permission, setuid
   });
 });
 
-Deno.test("slots: prepare refuses a directory that others may write to, and one that is a file", async () => {
+Deno.test("the binary store rejects a directory that others can write to, and a regular file", async () => {
   await using directory = tempDir();
   Deno.mkdirSync(directory.at("slots"));
   Deno.chmodSync(directory.at("slots"), 0o777);
@@ -101,12 +105,12 @@ Deno.test("slots: prepare refuses a directory that others may write to, and one 
   ok("problem" in await slotsIn(directory).prepare());
 });
 
-Deno.test("slots: a volume that every user may write to is trusted as a parent in a pod alone", async (t) => {
+Deno.test("a world-writable volume is trusted as the parent of the binary store only in a pod", async (t) => {
   await using directory = tempDir();
   await using stack = new AsyncDisposableStack();
   const disk = mountSmallFileSystem(stack);
   await t.step({
-    name: "an emptyDir",
+    name: "a world-writable mount point, such as an emptyDir",
     ignore: disk === undefined,
     async fn() {
       Deno.chmodSync(disk!.path, 0o777);
@@ -127,12 +131,12 @@ Deno.test("slots: a volume that every user may write to is trusted as a parent i
   );
 });
 
-Deno.test("slots: where only others may write, what is there runs, and nothing is mended or switched", async () => {
+Deno.test("a read-only binary store provides its current binary but is not repaired or switched", async () => {
   await using directory = tempDir();
   const slots = await prepared(directory);
   const digest = await put(slots, "one");
   await slots.switchTo(digest);
-  // As root may write everywhere: a lock that can't be opened.
+  // Root ignores file permissions, so simulate a read-only store with a lock file that cannot be opened.
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
   const later = slotsIn(directory);

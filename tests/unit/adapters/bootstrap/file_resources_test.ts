@@ -12,7 +12,7 @@ function inlined(bootstrap: Json): Json {
   return found.kind === "inlined" && found.bootstrap;
 }
 
-Deno.test("file resources: listeners, clusters, routes and secrets of files stand in the bootstrap, a static twin wins", async () => {
+Deno.test("file-based xDS resources are inlined into the bootstrap, and a static resource with the same name wins", async () => {
   await using dir = tempDir();
   const file = (name: string, ...resources: Json[]) => dir.write(name, JSON.stringify({ resources }));
   const rds = file("rds.yaml", { "@type": "R", name: "r", virtual_hosts: [] }, { name: "other" });
@@ -30,7 +30,7 @@ Deno.test("file resources: listeners, clusters, routes and secrets of files stan
   });
 });
 
-Deno.test("file resources: clusters that a control plane gives are not asked of routes; nothing from files is nothing to check", async () => {
+Deno.test("inlined routes skip cluster validation, and nothing is inlined without readable resource files", async () => {
   await using dir = tempDir();
   const lds = dir.write("lds.yaml", JSON.stringify({ resources: [{ name: "a", route_config: { name: "r" } }] }));
   const { static_resources } = inlined({ dynamic_resources: { lds_config: at(lds), cds_config: { ads: {} } } });
@@ -43,7 +43,7 @@ Deno.test("file resources: clusters that a control plane gives are not asked of 
   strictEqual(inlineFileResources("- path_config_source").kind, "none");
 });
 
-Deno.test("file resources: a file that is no YAML is named with what is wrong", async () => {
+Deno.test("an xDS resource file with invalid YAML is reported with its path and the parse error", async () => {
   await using dir = tempDir();
   const path = dir.write("lds.yaml", "a: [");
   const found = inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: at(path) } }));

@@ -7,7 +7,7 @@ const socket = (address: string, port: unknown, more = {}) => ({
 });
 const found = (...listeners: unknown[]) => findStaticAddresses([{ static_resources: { listeners } }]);
 
-Deno.test("static addresses: every address of a listener, and admin's last word, each with what it asks of the kernel", () => {
+Deno.test("all static listener addresses and the effective admin address are extracted with their socket options", () => {
   const file = {
     admin: socket("127.0.0.1", 9901),
     staticResources: {
@@ -31,7 +31,7 @@ Deno.test("static addresses: every address of a listener, and admin's last word,
   ]);
 });
 
-Deno.test("static addresses: a listener that binds nothing, or a port that Envoy chooses, is none", () => {
+Deno.test("listeners that bind no fixed port in this network namespace have no static address", () => {
   deepStrictEqual(found({ ...socket("127.0.0.1", 80), bind_to_port: false }), []);
   deepStrictEqual(found({ ...socket("127.0.0.1", 80), api_listener: {} }), []);
   deepStrictEqual(found({ name: "inner", internal_listener: {} }), []);

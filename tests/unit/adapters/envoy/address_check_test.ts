@@ -19,16 +19,16 @@ async function check(socket: Omit<Inet, keyof typeof inet> & Partial<Inet>): Pro
   return found && `${found.name}: ${found.detail}`;
 }
 
-Deno.test("address check: a TCP socket without reuse_port is in use where it overlaps, by whom is said", async () => {
+Deno.test("a TCP address that overlaps a socket without SO_REUSEPORT is reported as in use, with the process", async () => {
   using alone = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   match(await check({ host: "127.0.0.1", port: alone.addr.port }) ?? "", /^address_in_use: .*process \d+ \(deno\)/);
   match(await check({ host: "::", port: alone.addr.port, takesIpv4: true }) ?? "", /^address_in_use: bind tcp \[::\]:/);
-  // An IPv6 wildcard that leaves IPv4 alone.
+  // An IPv6 wildcard without ipv4_compat does not overlap IPv4 addresses.
   strictEqual(await check({ host: "::", port: alone.addr.port }), undefined);
   strictEqual(await check({ host: "127.0.0.2", port: alone.addr.port }), undefined);
 });
 
-Deno.test("address check: a UDP port is in use where the socket can't share it, and is never taken from its owner", async () => {
+Deno.test("a UDP port that cannot be shared is reported as in use, and the check does not disturb its owner", async () => {
   const port = freePort();
   await using stack = new AsyncDisposableStack();
   const socket = createSocket("udp4");
@@ -36,22 +36,22 @@ Deno.test("address check: a UDP port is in use where the socket can't share it, 
   await new Promise<void>((bound) => socket.bind(port, "127.0.0.1", bound));
   const udp = { protocol: "udp", host: "127.0.0.1", port } as const;
   match(await check({ ...udp, reusePort: false }) ?? "", /^address_in_use: bind udp .*process \d+ \(deno\)/);
-  // Whether the owner has SO_REUSEPORT can't be seen: Envoy is the judge.
+  // epochd cannot tell whether the owner set SO_REUSEPORT, so it leaves this case to Envoy.
   strictEqual(await check(udp), undefined);
   const received = new Promise<Uint8Array>((got) => socket.once("message", got));
   socket.send(new Uint8Array([7]), port, "127.0.0.1");
   strictEqual((await received)[0], 7);
 });
 
-Deno.test("address check: an address that no interface has is unavailable, but for freebind", async () => {
+Deno.test("an address that is on no interface is unavailable unless freebind is set", async () => {
   const socket = { host: "192.0.2.1", port: freePort() };
   match(await check(socket) ?? "", /^address_unavailable: .*this machine does not have the address$/);
   strictEqual(await check({ ...socket, isAnywhere: true }), undefined);
-  // A name, which Envoy refuses itself.
+  // Host names are not checked, because Envoy rejects them itself.
   strictEqual(await check({ host: "example.test", port: 80 }), undefined);
 });
 
-Deno.test("address check: what goes from one Envoy of the base id to the next between two looks is not in use", async () => {
+Deno.test("a socket that moves between two Envoys of the same base id during the check is not reported as in use", async () => {
   await using dir = tempDir();
   using alone = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = alone.addr;
@@ -60,7 +60,7 @@ Deno.test("address check: what goes from one Envoy of the base id to the next be
   for (const inode of [55, 101]) Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${inode}`));
   let looks = 0;
   const pids = () => {
-    // Of the one that has just closed it, then of the next.
+    // The first read finds the socket that the old Envoy has just closed, and the second finds the new Envoy's.
     const inode = looks++ === 0 ? 100 : 101;
     const address = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
     dir.write("proc/net/tcp", `  sl\n   0: ${address} 00000000:0000 0A 0:0 00:0 0 0 0 ${inode} 1\n`);

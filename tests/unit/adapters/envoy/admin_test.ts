@@ -12,7 +12,7 @@ const info = {
 
 const identity = { epoch: 3, state: "LIVE", version: info.version, hotRestartVersion: "11.104" };
 
-/** One answer for all questions, from a real listener. */
+/** Runs `act` against a real HTTP server that responds to every request with `body` and `status`. */
 async function answering<T>(
   body: string,
   status: number,
@@ -26,7 +26,7 @@ async function answering<T>(
   }
 }
 
-Deno.test("identity: an answer that a busy machine delays by more than a second is one", async () => {
+Deno.test("a /server_info response that takes more than a second is still accepted", async () => {
   const late = async () => {
     await new Promise((resolve) => setTimeout(resolve, 1_200));
     return Response.json(info);
@@ -37,14 +37,14 @@ Deno.test("identity: an answer that a busy machine delays by more than a second 
 
 const at = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port }) as const;
 
-Deno.test("parseServerInfo: identity, laid out by Envoy or on one line", () => {
+Deno.test("/server_info is parsed whether it is indented or on one line", () => {
   deepStrictEqual(parseServerInfo(JSON.stringify(info, null, 1)), identity);
   deepStrictEqual(parseServerInfo(JSON.stringify(info)), identity);
   const { node, ...rest } = info;
   deepStrictEqual(parseServerInfo(JSON.stringify({ node, ...rest }, null, 1)), identity);
 });
 
-Deno.test("parseServerInfo: something else is no identity", () => {
+Deno.test("a body that is not a valid /server_info is rejected", () => {
   for (
     const body of [
       "",
@@ -59,7 +59,7 @@ Deno.test("parseServerInfo: something else is no identity", () => {
   ) strictEqual(parseServerInfo(body), undefined, body);
 });
 
-Deno.test("EnvoyAdmin.identity: another server's answer is garbage and says so", async () => {
+Deno.test("a /server_info response from a server that is not Envoy is classified as garbage", async () => {
   const cases: readonly (readonly [string, number])[] = [["<html>", 200], [JSON.stringify(info), 500], ["{}", 200]];
   for (const [body, status] of cases) {
     const answer = await answering(body, status, (admin, port) => admin.identity(at(port)));
@@ -67,7 +67,7 @@ Deno.test("EnvoyAdmin.identity: another server's answer is garbage and says so",
   }
 });
 
-Deno.test("parseStats: numbers by name, histograms left out", () => {
+Deno.test("the stats parser returns numeric values by name and skips histograms", () => {
   const body = JSON.stringify({
     stats: [{ name: "a", value: 1 }, { histograms: { supported_quantiles: [0] } }, { name: "t", value: "x" }],
   });
@@ -76,7 +76,7 @@ Deno.test("parseStats: numbers by name, histograms left out", () => {
   strictEqual(parseStats("{}"), undefined);
 });
 
-Deno.test("sumConnections: neither admin's connections nor a worker's rows count", () => {
+Deno.test("connection totals exclude the admin listener and per-worker stats", () => {
   const stats = new Map([
     ["listener.0.0.0.0_80.downstream_cx_active", 2],
     ["listener.0.0.0.0_80.downstream_cx_total", 20],
@@ -91,7 +91,7 @@ Deno.test("sumConnections: neither admin's connections nor a worker's rows count
   deepStrictEqual(sumConnections(stats), { active: 5, total: 50 });
 });
 
-Deno.test("EnvoyAdmin.inventory: absent when a stat is, control plane left out without xDS", async () => {
+Deno.test("the inventory needs the listener and cluster stats, and omits the control plane without xDS", async () => {
   const rows = (stats: Record<string, number>) =>
     JSON.stringify({ stats: Object.entries(stats).map(([name, value]) => ({ name, value })) });
   const both = { "listener_manager.total_listeners_active": 2, "cluster_manager.active_clusters": 5 };
@@ -111,7 +111,7 @@ Deno.test("EnvoyAdmin.inventory: absent when a stat is, control plane left out w
   strictEqual(await ask({ "cluster_manager.active_clusters": 5 }), undefined);
 });
 
-Deno.test("EnvoyAdmin.inventory: a control plane that its cluster is still connecting to is not connected", async () => {
+Deno.test("the control plane does not count as connected while its cluster is still connecting", async () => {
   const inventory = async (stats: Record<string, number>) => {
     const rows = {
       "listener_manager.total_listeners_active": 1,
@@ -127,12 +127,13 @@ Deno.test("EnvoyAdmin.inventory: a control plane that its cluster is still conne
   const [pending, active] = ["cluster.xds_one.upstream_rq_pending_active", "cluster.xds_one.upstream_rq_active"];
   strictEqual(await inventory({ [pending]: 1, [active]: 0 }), false);
   strictEqual(await inventory({ [pending]: 0, [active]: 1 }), true);
-  // Of two services one is there; a cluster whose stats have another name says nothing.
+  // One connected cluster out of two is enough. A cluster whose stats are missing (it may use another stat name) is
+  // ignored.
   strictEqual(await inventory({ [pending]: 1, [active]: 0, "cluster.x.two.upstream_rq_active": 1 }), true);
   strictEqual(await inventory({}), true);
 });
 
-Deno.test("EnvoyAdmin.drain: an answer that is not 200 is not ok", async () => {
+Deno.test("a drain request fails unless Envoy responds with 200", async () => {
   deepStrictEqual(await answering("OK\n", 200, (admin, port) => admin.drain(at(port), "listeners")), {
     ok: true,
     detail: "POST /drain_listeners?graceful: 200 OK",
@@ -143,7 +144,7 @@ Deno.test("EnvoyAdmin.drain: an answer that is not 200 is not ok", async () => {
   });
 });
 
-Deno.test("what is a gauge is asked of gauges alone: the filter is tried on every name, on Envoy's main thread", async () => {
+Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to every stat on its main thread", async () => {
   const asked: URL[] = [];
   const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, ({ url }) => {
     asked.push(new URL(url));
@@ -152,7 +153,7 @@ Deno.test("what is a gauge is asked of gauges alone: the filter is tried on ever
   try {
     await new EnvoyAdmin().inventory(at(server.addr.port), ["xds"]);
     await countConnections(new EnvoyAdmin(), at(server.addr.port), undefined);
-    // Its totals are counters.
+    // This query also reads connection totals, which are counters.
     await new EnvoyAdmin().connections(at(server.addr.port));
   } finally {
     await server.shutdown();

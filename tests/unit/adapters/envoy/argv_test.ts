@@ -21,7 +21,7 @@ function valueAfter(args: readonly string[], flag: string): string | undefined {
   return args.includes(flag) ? args[args.indexOf(flag) + 1] : undefined;
 }
 
-Deno.test("epochArgs: the argv of epoch 0, flag and value as two items", () => {
+Deno.test("Envoy's arguments for epoch 0 have each flag and its value as separate items", () => {
   deepStrictEqual(buildEpochArgs(flags, 0, "/state/a.yaml"), [
     ...["-c", "/state/a.yaml", "--restart-epoch", "0", "--base-id", "7", "--concurrency", "2"],
     ...["--drain-time-s", "30", "--parent-shutdown-time-s", "45"],
@@ -29,37 +29,37 @@ Deno.test("epochArgs: the argv of epoch 0, flag and value as two items", () => {
   ]);
 });
 
-Deno.test("epochArgs: sockets that are files are closed to others, unless the user says another mode", () => {
+Deno.test("hot restart socket files get mode 600 unless the user passes --socket-mode", () => {
   const args = buildEpochArgs(flags, 1, "a.yaml", "/state/envoy");
   deepStrictEqual([valueAfter(args, "--socket-path"), valueAfter(args, "--socket-mode")], ["/state/envoy", "600"]);
   const given = buildEpochArgs({ ...flags, userArgs: ["--socket-mode", "660"] }, 1, "a.yaml", "/state/envoy");
   deepStrictEqual(given.filter((item) => item === "--socket-mode").length, 1);
 });
 
-Deno.test("epochArgs: a later epoch survives a parent that is gone", () => {
+Deno.test("epochs after 0 get --skip-hot-restart-on-no-parent", () => {
   strictEqual(buildEpochArgs(flags, 0, "a.yaml").includes("--skip-hot-restart-on-no-parent"), false);
   strictEqual(buildEpochArgs(flags, 1, "a.yaml").includes("--skip-hot-restart-on-no-parent"), true);
   strictEqual(valueAfter(buildEpochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
 });
 
-Deno.test("epochArgs: the user's arguments come last and his log format alone", () => {
+Deno.test("the user's Envoy arguments come last, and their --log-format replaces the default", () => {
   const userArgs = ["--log-format", "%v", "-l", "debug"];
   const args = buildEpochArgs({ ...flags, userArgs }, 3, "a.yaml");
   deepStrictEqual(args.slice(-4), userArgs);
   strictEqual(args.filter((item) => item === "--log-format").length, 1);
 });
 
-Deno.test("epochArgs: a flag or value that only looks like --log-format keeps the default", () => {
+Deno.test("an argument that only resembles --log-format keeps the default log format", () => {
   for (const userArgs of [["--log-format-escaped"], ["--service-node", "--log-format"]]) {
     match(valueAfter(buildEpochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
   }
 });
 
-Deno.test("epochEnv: names the epoch as Envoy's own restarter does", () => {
+Deno.test("RESTART_EPOCH is set as Envoy's hot-restarter.py sets it", () => {
   deepStrictEqual(buildEpochEnv(4), { RESTART_EPOCH: "4" });
 });
 
-Deno.test("validateArgs: same flags, but the log where it can be read", () => {
+Deno.test("validation uses the same Envoy flags except --log-path and the log level", () => {
   const userArgs = ["--log-path", "/var/log/envoy.log", "-l", "off", "--service-node", "n", "--allow-unknown-fields"];
   const args = buildValidateArgs({ ...flags, userArgs }, "/state/a.yaml");
   deepStrictEqual(args.slice(0, 4), ["--mode", "validate", "-c", "/state/a.yaml"]);
@@ -69,7 +69,7 @@ Deno.test("validateArgs: same flags, but the log where it can be read", () => {
   deepStrictEqual(args.slice(-3), ["--service-node", "n", "--allow-unknown-fields"]);
 });
 
-Deno.test("argsIdentity: differs for everything that makes another Envoy, and not between epochs", () => {
+Deno.test("the identity of Envoy's arguments changes with every flag that affects the process", () => {
   const same = serializeEnvoyFlags(flags);
   strictEqual(serializeEnvoyFlags({ ...flags }), same);
   const changes: Partial<EpochFlags>[] = [
@@ -88,12 +88,12 @@ Deno.test("argsIdentity: differs for everything that makes another Envoy, and no
   );
 });
 
-Deno.test("flagValue: finds the user's value and not a value that looks like the flag", () => {
+Deno.test("looking up an Envoy flag's value skips values that look like the flag", () => {
   strictEqual(findFlagValue(["-l", "info", "--config-yaml", "admin: {}"], "--config-yaml"), "admin: {}");
   strictEqual(findFlagValue(["--service-node", "--config-yaml"], "--config-yaml"), undefined);
 });
 
-Deno.test("checkEnvoyArgs: takes what Envoy takes", () => {
+Deno.test("valid Envoy arguments are accepted, including unknown flags", () => {
   for (
     const args of [
       [],
@@ -108,7 +108,7 @@ Deno.test("checkEnvoyArgs: takes what Envoy takes", () => {
   ) strictEqual(checkEnvoyArgs(args), undefined, args.join(" "));
 });
 
-Deno.test("checkEnvoyArgs: names epochd's own flag for a reserved one", () => {
+Deno.test("a reserved Envoy flag is rejected with the name of epochd's equivalent", () => {
   deepStrictEqual(checkEnvoyArgs(["-l", "debug", "--base-id", "3"]), {
     field: "--envoy-arg",
     value: "--base-id 3",
@@ -126,7 +126,7 @@ Deno.test("checkEnvoyArgs: names epochd's own flag for a reserved one", () => {
   }
 });
 
-Deno.test("checkEnvoyArgs: refuses every flag that would end hot restart", () => {
+Deno.test("every Envoy flag that would break hot restart is rejected", () => {
   for (
     const flag of [
       ...[
@@ -148,14 +148,14 @@ Deno.test("checkEnvoyArgs: refuses every flag that would end hot restart", () =>
   ) notStrictEqual(checkEnvoyArgs([flag, "1"]), undefined, flag);
 });
 
-Deno.test("checkEnvoyArgs: flag and value in one item can't smuggle in a reserved flag", () => {
+Deno.test("a reserved Envoy flag is also rejected when it is joined with its value", () => {
   strictEqual(checkEnvoyArgs(["--base-id 3"])?.expected, "epochd's own --base-id");
   strictEqual(checkEnvoyArgs(["--base-id=3"])?.expected, "epochd's own --base-id");
   strictEqual(checkEnvoyArgs(["-l debug"]), undefined);
   strictEqual(checkEnvoyArgs(["--"])?.expected, "no end-of-flags marker: Envoy would ignore the remaining arguments");
 });
 
-Deno.test("checkEnvoyArgs: says how --foo=bar is written", () => {
+Deno.test("an Envoy argument in --flag=value form is rejected with the correct spelling", () => {
   deepStrictEqual(checkEnvoyArgs(["--log-level=debug"]), {
     field: "--envoy-arg",
     value: "--log-level=debug",
@@ -163,14 +163,14 @@ Deno.test("checkEnvoyArgs: says how --foo=bar is written", () => {
   });
 });
 
-Deno.test("checkEnvoyArgs: refuses repeated flags, by either name, and forgotten values", () => {
+Deno.test("repeated Envoy flags, missing values and stray arguments are rejected", () => {
   match(checkEnvoyArgs(["-l", "debug", "--log-level", "info"])?.expected ?? "", /--log-level once/);
   match(checkEnvoyArgs(["--cpuset-threads", "--cpuset-threads"])?.expected ?? "", /once/);
   strictEqual(checkEnvoyArgs(["--service-node"])?.expected, "a value after --service-node");
   strictEqual(checkEnvoyArgs(["stray"])?.value, "stray");
 });
 
-Deno.test("ENVOY_FLAGS: what epochd itself passes is reserved, the log format aside", () => {
+Deno.test("every Envoy flag that epochd passes is reserved, except --log-format", () => {
   const own = buildEpochArgs(flags, 1, "a.yaml").filter((item) => item.startsWith("-"));
   for (const flag of own) strictEqual(ENVOY_FLAGS[flag]?.reserved !== undefined, flag !== "--log-format", flag);
 });

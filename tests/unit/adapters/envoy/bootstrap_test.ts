@@ -14,7 +14,7 @@ function addressOf(text: string, path?: string, configYaml?: string) {
 const socket = (address: string, port: string) =>
   `admin: {address: {socket_address: {address: "${address}", port_value: ${port}}}}`;
 
-Deno.test("parseBootstrap: admin on TCP, in YAML and in JSON, in both spellings of proto JSON", () => {
+Deno.test("a TCP admin address is read from YAML and JSON, in snake_case and camelCase", () => {
   const expected = { kind: "tcp", host: "127.0.0.1", port: 9901 };
   deepStrictEqual(addressOf(socket("127.0.0.1", "9901")), expected);
   deepStrictEqual(addressOf(socket("127.0.0.1", '"9901"')), expected);
@@ -23,18 +23,18 @@ Deno.test("parseBootstrap: admin on TCP, in YAML and in JSON, in both spellings 
   deepStrictEqual(addressOf(JSON.stringify(camel), "envoy.yaml"), expected);
 });
 
-Deno.test("parseBootstrap: admin on a unix socket", () => {
+Deno.test("an admin address on a unix socket is read from the bootstrap", () => {
   deepStrictEqual(addressOf("admin: {address: {pipe: {path: /run/a.sock}}}"), { kind: "unix", path: "/run/a.sock" });
 });
 
-Deno.test("parseBootstrap: an address for all interfaces is reached by loopback", () => {
+Deno.test("a wildcard admin address is mapped to loopback", () => {
   deepStrictEqual(addressOf(socket("0.0.0.0", "1")), { kind: "tcp", host: "127.0.0.1", port: 1 });
   deepStrictEqual(addressOf(socket("::", "1")), { kind: "tcp", host: "::1", port: 1 });
   deepStrictEqual(addressOf(socket("0:0:0:0:0:0:0:0", "1")), { kind: "tcp", host: "::1", port: 1 });
   deepStrictEqual(addressOf(socket("::1", "1")), { kind: "tcp", host: "::1", port: 1 });
 });
 
-Deno.test("parseBootstrap: says why there is no admin address", () => {
+Deno.test("a bootstrap without a usable admin address gives the reason", () => {
   strictEqual(addressOf("static_resources: {}"), "it has no admin");
   strictEqual(addressOf("admin: {}"), "its admin has no address");
   match(String(addressOf(socket("127.0.0.1", "0"))), /port_value is 0/);
@@ -44,7 +44,7 @@ Deno.test("parseBootstrap: says why there is no admin address", () => {
   match(String(addressOf("admin: {address: {envoy_internal_address: {}}}")), /neither/);
 });
 
-Deno.test("parseBootstrap: --config-yaml wins over the file, as in Envoy", () => {
+Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () => {
   deepStrictEqual(addressOf(socket("127.0.0.1", "1"), "a.yaml", socket("127.0.0.1", "2")), {
     kind: "tcp",
     host: "127.0.0.1",
@@ -57,7 +57,7 @@ Deno.test("parseBootstrap: --config-yaml wins over the file, as in Envoy", () =>
   });
 });
 
-Deno.test("parseBootstrap: goes by the extension, as Envoy does", () => {
+Deno.test("the bootstrap format is chosen by file extension, as it is in Envoy", () => {
   const yaml = socket("127.0.0.1", "1");
   for (const path of ["a.yaml", "a.yml", "a.YAML"]) strictEqual(parseBootstrap(yaml, path).kind, "parsed", path);
   for (const path of ["a.json", "a.conf", "a"]) strictEqual(parseBootstrap(yaml, path).kind, "malformed", path);
@@ -65,7 +65,7 @@ Deno.test("parseBootstrap: goes by the extension, as Envoy does", () => {
   strictEqual(parseBootstrap("", "a.pb").kind, "opaque");
 });
 
-Deno.test("parseBootstrap: one line about what is malformed", () => {
+Deno.test("a malformed bootstrap is reported in one line", () => {
   for (const text of ["admin: {address\n", "a: b: c", "\tadmin: 1", "just text", "- 1"]) {
     const result = parseBootstrap(text, "a.yaml");
     strictEqual(result.kind, "malformed", text);
@@ -77,13 +77,13 @@ Deno.test("parseBootstrap: one line about what is malformed", () => {
   match(JSON.stringify(parseBootstrap("{}", "a.json", "a: b: c")), /--config-yaml: not YAML/);
 });
 
-Deno.test("parseBootstrap: what Envoy may take is left to Envoy", () => {
+Deno.test("duplicate keys and many aliases in a bootstrap are left for Envoy to judge", () => {
   strictEqual(parseBootstrap(`${socket("127.0.0.1", "1")}\nnode: {id: a}\nnode: {id: b}`, "a.yaml").kind, "parsed");
   const anchors = `node: &n {id: a}\nlist: [${Array(200).fill("*n").join(",")}]\n${socket("127.0.0.1", "1")}`;
   strictEqual(parseBootstrap(anchors, "a.yaml").kind, "parsed");
 });
 
-Deno.test("parseBootstrap: the clusters of the control plane, in both spellings, and no other gRPC service's", () => {
+Deno.test("control plane clusters are found in both spellings, and other gRPC services are ignored", () => {
   const text = `
 admin: {address: {pipe: {path: /run/admin.sock}}}
 dynamic_resources:
@@ -101,7 +101,7 @@ stats_sinks: [{typed_config: {grpc_service: {envoy_grpc: {cluster_name: metrics}
   deepStrictEqual(parsed.controlPlaneClusters, ["ads", "lds"]);
 });
 
-Deno.test("parseBootstrap: the files that Envoy reads, and none that it writes or listens on", () => {
+Deno.test("the bootstrap's referenced files include those that Envoy reads, but not logs or sockets", () => {
   const text = `
 admin: {access_log: [{typed_config: {path: /var/log/admin}}], address: {pipe: {path: /run/admin.sock}}}
 dynamic_resources: {cds_config: {path_config_source: {path: /etc/cds.yaml, watched_directory: {path: /etc}}}}
@@ -118,7 +118,7 @@ static_resources:
   deepStrictEqual([...parsed.namedFiles].sort(), ["/etc", "/etc/cds.yaml", "/etc/key.pem", "/etc/more", "cert.pem"]);
 });
 
-Deno.test("parseBootstrap: tags, further documents and YAML's own spellings are left to Envoy", () => {
+Deno.test("a bootstrap may use YAML tags, multiple documents and hexadecimal numbers", () => {
   const tagged = `!ignore x: 1\nnode: !ignore {id: a}\nlist: !mine [1, !ignore 2]\n${socket("127.0.0.1", "1")}`;
   strictEqual(parseBootstrap(tagged, "a.yaml").kind, "parsed");
   const several = `${socket("127.0.0.1", "1")}\n---\nadmin: {}\n`;
@@ -127,7 +127,7 @@ Deno.test("parseBootstrap: tags, further documents and YAML's own spellings are 
   deepStrictEqual(addressOf(odd, "a.yaml"), { kind: "tcp", host: "127.0.0.1", port: 9901 });
 });
 
-Deno.test("parseBootstrap: aliases of aliases, circles and depths take no time and end nothing", () => {
+Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor crash the parser", () => {
   const bomb = ["a0: &a0 {path: /etc/a}"];
   for (let level = 1; level <= 60; level++) {
     const one = `*a${level - 1}`;

@@ -8,10 +8,10 @@ import { until, within } from "../../../support/until.ts";
 
 const flags: EpochFlags = { baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] };
 const never = new AbortController().signal;
-/** A shell on a busy machine may take longer than Envoy is given. */
+/** On a busy machine the fake Envoy, a shell script, may need longer than the default timeout. */
 const patient = { versionTimeoutMs: 60_000 };
 
-/** A program that counts its runs in the file `runs`, and then does what the text says. */
+/** Returns a plan whose Envoy is a shell script that appends its arguments to the file `runs` and then runs `text`. */
 function planOf(dir: TempDir, text: string, digest = "d"): Plan {
   const binaryPath = writeProgram(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
   const admin = { kind: "tcp", host: "127.0.0.1", port: 1 } as const;
@@ -33,7 +33,7 @@ function runs(dir: TempDir): number {
   }
 }
 
-Deno.test("hotRestartVersion: asks a binary once, also when asked twice at a time", async () => {
+Deno.test("--hot-restart-version runs once per binary, even for concurrent calls", async () => {
   await using dir = tempDir();
   const plan = planOf(dir, "echo 11.104");
   const checks = new EnvoyChecks(patient);
@@ -51,14 +51,14 @@ Deno.test("hotRestartVersion: asks a binary once, also when asked twice at a tim
   strictEqual(runs(dir), 2);
 });
 
-Deno.test("hotRestartVersion: a warning before it is no part of it (Envoy 1.40.0 where cgroup v1 is not whole)", async () => {
+Deno.test("a warning before the hot restart version is ignored (Envoy 1.40.0 with incomplete cgroup v1)", async () => {
   await using dir = tempDir();
   const warning = "echo '[2026-01-01 00:00:00.000][67][warning][misc] files not accessible' >&2; echo 11.104 >&2";
   const printed = await new EnvoyChecks(patient).readHotRestartVersion(planOf(dir, warning), never);
   deepStrictEqual(printed, { kind: "printed", version: "11.104" });
 });
 
-Deno.test("hotRestartVersion: what is not Envoy, what fails, what hangs", async () => {
+Deno.test("the hot restart version check refuses a binary that is not Envoy, fails or hangs", async () => {
   await using dir = tempDir();
   const ask = async (text: string, digest: string, versionTimeoutMs = 30_000) => {
     const printed = await new EnvoyChecks({ versionTimeoutMs }).readHotRestartVersion(
@@ -76,7 +76,7 @@ Deno.test("hotRestartVersion: what is not Envoy, what fails, what hangs", async 
   );
 });
 
-Deno.test("hotRestartVersion: waits for a binary that is still open for writing", async () => {
+Deno.test("the hot restart version check waits while the binary is still open for writing", async () => {
   await using dir = tempDir();
   const plan = { ...planOf(dir, ""), binaryPath: dir.at("copy") };
   Deno.copyFileSync(await Deno.realPath("/bin/echo"), plan.binaryPath);
@@ -90,7 +90,7 @@ Deno.test("hotRestartVersion: waits for a binary that is still open for writing"
   deepStrictEqual(await asked, { kind: "printed", version: "--hot-restart-version" });
 });
 
-Deno.test("validate: remembers the verdict for a bootstrap, flags, binary and named files, good or bad", async () => {
+Deno.test("validation results are cached by bootstrap, flags, binary and referenced files", async () => {
   await using dir = tempDir();
   const plan = planOf(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
   const checks = new EnvoyChecks();
@@ -110,7 +110,7 @@ Deno.test("validate: remembers the verdict for a bootstrap, flags, binary and na
   strictEqual(runs(dir), 5);
 });
 
-Deno.test("validate: of a hundred at once sixteen run", async () => {
+Deno.test("at most 16 validations run concurrently", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("now"));
   const now = dir.at("now");
@@ -123,10 +123,10 @@ Deno.test("validate: of a hundred at once sixteen run", async () => {
   strictEqual((await Promise.all(asked)).filter(({ refusal }) => refusal === undefined).length, 100);
   const seen = Deno.readTextFileSync(dir.at("seen")).trim().split("\n").map(Number);
   strictEqual(seen.length, 100);
-  strictEqual(Math.max(...seen) <= 16, true, `${Math.max(...seen)} at once`);
+  strictEqual(Math.max(...seen) <= 16, true, `${Math.max(...seen)} ran concurrently`);
 });
 
-Deno.test("validate: what is true today only is asked again", async () => {
+Deno.test("a validation that timed out or was killed is not cached", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks({ validateTimeoutMs: 2_000 });
   const hangs = planOf(dir, "exec sleep 600");
@@ -144,29 +144,29 @@ Deno.test("validate: what is true today only is asked again", async () => {
   });
 });
 
-Deno.test("validate: an abort ends the program, and who asks next gets an answer of his own", async () => {
+Deno.test("aborting a validation kills the process, and the next caller starts a new one", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
   const plan = planOf(dir, `[ -e ${dir.at("second")} ] || exec sleep 600`);
   const abort = new AbortController();
   const first = checks.validate(plan, flags, "", abort.signal);
-  await until("the program runs", () => runs(dir) === 1);
+  await until("the validation is running", () => runs(dir) === 1);
   dir.write("second", "");
   abort.abort();
   const second = checks.validate(plan, flags, "", never);
-  strictEqual((await within("the first", first)).refusal?.name, "stopping");
-  deepStrictEqual(await within("the second", second), { refusal: undefined, cached: false });
+  strictEqual((await within("the first validation", first)).refusal?.name, "stopping");
+  deepStrictEqual(await within("the second validation", second), { refusal: undefined, cached: false });
 });
 
-Deno.test("validate: an abort of one of two who wait leaves the other its verdict", async () => {
+Deno.test("a shared validation continues if only one of its two callers aborts", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
   const plan = planOf(dir, `while ! [ -e ${dir.at("go")} ]; do sleep 0.02; done`);
   const abort = new AbortController();
   const asked = [checks.validate(plan, flags, "", abort.signal), checks.validate(plan, flags, "", never)];
-  await until("the program runs", () => runs(dir) === 1);
+  await until("the validation is running", () => runs(dir) === 1);
   abort.abort();
   dir.write("go", "");
-  strictEqual((await within("the verdict", Promise.all(asked)))[1]?.refusal, undefined);
+  strictEqual((await within("the validation result", Promise.all(asked)))[1]?.refusal, undefined);
   strictEqual(runs(dir), 1);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { findFreeBaseId, releaseBaseId } from "../../../../lib/adapters/envoy/free_base_id.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-Deno.test("findFreeBaseId + not one with a socket, not one with a segment; undefined when none is found", async () => {
+Deno.test("a free base id has neither hot restart sockets nor a shared memory segment", async () => {
   await using dir = tempDir();
   const draws = [0, 0.25, 0.5];
   const line = "0000000000000000: 00000002 00000000 00000000 0002 01 4711 @envoy_domain_socket_parent_1000001";
@@ -14,7 +14,7 @@ Deno.test("findFreeBaseId + not one with a socket, not one with a segment; undef
   assert.equal(await findFreeBaseId({ ...places, random: () => 0 }), undefined);
 });
 
-Deno.test("leaveBaseId + removes the segment, but not of an Envoy that lives", async () => {
+Deno.test("releasing a base id removes its shared memory segment unless an Envoy still uses it", async () => {
   await using dir = tempDir();
   const places = { shmDir: dir.at("shm"), procDir: dir.at("proc") };
   const segment = dir.write("shm/envoy_shared_memory_1000000", "");

@@ -16,7 +16,7 @@ function names(text: string, baseId: number): string[] {
   return parseHotRestartSockets(text, baseId).map(({ role, udp, slot }) => `${role}${udp ? " udp" : ""} ${slot}`);
 }
 
-Deno.test("parseHotRestartSockets: the four of a generation, with the kernel's padding", () => {
+Deno.test("an epoch's four hot restart sockets are parsed from /proc/net/unix despite name padding", () => {
   const text = [
     "Num       RefCount Protocol Flags    Type St Inode Path",
     line(padded("envoy_domain_socket_child_7711"), 1),
@@ -30,7 +30,7 @@ Deno.test("parseHotRestartSockets: the four of a generation, with the kernel's p
   deepStrictEqual(parseHotRestartSockets(text, 771).map(({ inode }) => inode), [1, 2, 3, 4]);
 });
 
-Deno.test("parseHotRestartSockets: another base id's sockets are not taken for this one's", () => {
+Deno.test("hot restart sockets of another base id are ignored", () => {
   const text = ["77100", "771", "17710", "7713", "7719", "7720", "7709"].map((id) =>
     line(padded(`envoy_domain_socket_parent_${id}`))
   ).join("\n");
@@ -38,16 +38,16 @@ Deno.test("parseHotRestartSockets: another base id's sockets are not taken for t
   deepStrictEqual(names(text, 7710), ["parent 0"]);
 });
 
-Deno.test("parseHotRestartSockets: base id 0 has the numbers 0 to 2", () => {
+Deno.test("base id 0 uses the socket numbers 0 to 2", () => {
   const text = ["0", "2", "3", "10"].map((id) => line(padded(`envoy_domain_socket_parent_${id}`))).join("\n");
   deepStrictEqual(names(text, 0), ["parent 0", "parent 2"]);
   deepStrictEqual(names(text, 1), ["parent 0"]);
 });
 
-Deno.test("parseHotRestartSockets: from 2^31 on the names have the number with its sign extended to 64 bits", () => {
+Deno.test("socket numbers from 2^31 up are sign-extended to 64 bits in hot restart socket names", () => {
   const sockets = (...numbers: string[]) =>
     numbers.map((number) => line(padded(`envoy_domain_socket_parent_${number}`))).join("\n");
-  // As Envoy 1.40.0 names them for --base-id 262729538, and at both ends of what a base id may be.
+  // These are the names that Envoy 1.40.0 uses for --base-id 262729538, followed by the boundary cases.
   deepStrictEqual(names(sockets("18446744072041879700", "18446744072041879701"), 262_729_538), [
     "parent 0",
     "parent 1",
@@ -60,11 +60,11 @@ Deno.test("parseHotRestartSockets: from 2^31 on the names have the number with i
   ]);
 });
 
-Deno.test("parseHotRestartSockets: the number without its sign names no socket from 2^31 on", () => {
+Deno.test("a socket number from 2^31 up does not match without sign extension", () => {
   deepStrictEqual(names(line(padded("envoy_domain_socket_parent_2627295380")), 262_729_538), []);
 });
 
-Deno.test("parseHotRestartSockets: names that only begin alike are others", () => {
+Deno.test("socket names that only resemble hot restart sockets are ignored", () => {
   const others = [
     "@envoy_domain_socket_parent_70x",
     "@my_envoy_domain_socket_parent_70",
@@ -74,7 +74,7 @@ Deno.test("parseHotRestartSockets: names that only begin alike are others", () =
   deepStrictEqual(names(line("@envoy_domain_socket_parent_70"), 7), ["parent 0"]);
 });
 
-Deno.test("holders: finds the process that holds a socket", async () => {
+Deno.test("the process that holds a socket is found by the socket's inode", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const local = `:${listener.addr.port.toString(16).toUpperCase().padStart(4, "0")}`;
   const rows = Deno.readTextFileSync("/proc/net/tcp").split("\n").map((row) => row.trim().split(/\s+/));
@@ -83,11 +83,11 @@ Deno.test("holders: finds the process that holds a socket", async () => {
   deepStrictEqual(await findSocketOwnerPids([{ inode: 1 }]), []);
 });
 
-Deno.test("readHotRestartSockets: reads this machine's list", async () => {
+Deno.test("hot restart sockets can be read from the real /proc", async () => {
   deepStrictEqual(await readHotRestartSockets(399_999_999), []);
 });
 
-Deno.test("holders: where those that are likely hold them all, no other process is looked at", async () => {
+Deno.test("other processes are not scanned if the likely ones hold all the sockets", async () => {
   await using dir = tempDir();
   for (const [pid, fd, inode] of [[7, 3, 100], [7, 4, 101], [8, 3, 100], [9, 5, 102]]) {
     Deno.mkdirSync(dir.at(`proc/${pid}/fd`), { recursive: true });

@@ -14,7 +14,9 @@ const never = new AbortController().signal;
 const first: PreflightRequest = { depth: "first", provenKeys: [], joining: false };
 const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
 const BOOTSTRAP = "admin: {address: {socket_address: {address: 127.0.0.1, port_value: 9901}}}\n";
-/** Prints its version; validates what has no `bad` in it. */
+/**
+ * A fake Envoy shell script. It prints a hot restart version, and accepts any bootstrap that does not contain `bad`.
+ */
 const ENVOY = `[ "$1" = --hot-restart-version ] && echo 11.104 && exit
 grep -q bad "$4" && echo "error initializing configuration 'x': it is bad" >&2 && exit 1
 exit 0`;
@@ -40,7 +42,7 @@ class Fixture {
     this.preflight = new EnvoyPreflight(this.options);
   }
 
-  /** Replaced as an installer does it. */
+  /** Replaces the fake Envoy with the shell script `text`, by rename, as a package manager would. */
   envoy(text: string): void {
     const path = this.dir.write("envoy.new", `#!/bin/sh\necho "$1" >> ${this.dir.at("runs")}\n${text}\n`);
     Deno.chmodSync(path, 0o755);
@@ -79,11 +81,11 @@ function passed(outcome: PreflightOutcome) {
 }
 
 function no(outcome: PreflightOutcome) {
-  if (outcome.kind === "passed") throw new Error("it passed");
+  if (outcome.kind === "passed") throw new Error("the preflight passed");
   return outcome;
 }
 
-Deno.test("preflight: a plan of what was looked at, run from its snapshot", () =>
+Deno.test("a passed preflight returns a plan that runs from a snapshot of the bootstrap", () =>
   withFixture(async ({ dir, preflight }) => {
     const { plan, cached } = passed(await preflight.run(full, never));
     strictEqual(cached, false);
@@ -99,7 +101,7 @@ Deno.test("preflight: a plan of what was looked at, run from its snapshot", () =
     strictEqual(Deno.readTextFileSync(plan.bootstrapPath), BOOTSTRAP);
   }));
 
-Deno.test("preflight: at depth first nothing is executed", () =>
+Deno.test("the preflight of a first start does not run Envoy", () =>
   withFixture(async (fixture) => {
     passed(await fixture.preflight.run(first, never));
     fixture.bootstrap(`${BOOTSTRAP}bad: true\n`);
@@ -107,7 +109,7 @@ Deno.test("preflight: at depth first nothing is executed", () =>
     deepStrictEqual(fixture.runs, []);
   }));
 
-Deno.test("preflight: in full the version comes first, then validation, each once for the same content", () =>
+Deno.test("a full preflight checks the hot restart version, then validates, and caches both results", () =>
   withFixture(async (fixture) => {
     passed(await fixture.preflight.run(full, never));
     deepStrictEqual(fixture.runs, ["--hot-restart-version", "--mode"]);
@@ -118,7 +120,7 @@ Deno.test("preflight: in full the version comes first, then validation, each onc
     deepStrictEqual(fixture.runs.slice(2), ["--mode"]);
   }));
 
-Deno.test("preflight: the key is equal for the same Envoy and no other", () =>
+Deno.test("the plan key changes exactly when the bootstrap, binary or flags change", () =>
   withFixture(async (fixture) => {
     const key = async () => passed(await fixture.preflight.run(first, never)).plan.key;
     const before = await key();
@@ -135,7 +137,7 @@ Deno.test("preflight: the key is equal for the same Envoy and no other", () =>
     notStrictEqual(await key(), before);
   }));
 
-Deno.test("preflight: a plan that was LIVE is not validated again, unless a file that it names changed", () =>
+Deno.test("a plan that has been LIVE is not validated again unless a file that it references has changed", () =>
   withFixture(async (fixture) => {
     const key = fixture.dir.write("key.pem", "secret");
     fixture.bootstrap(`${BOOTSTRAP}named: {filename: ${key}}\n`);
@@ -146,12 +148,12 @@ Deno.test("preflight: a plan that was LIVE is not validated again, unless a file
     deepStrictEqual(fixture.runs, []);
     Deno.removeSync(key);
     strictEqual(passed(await fixture.preflight.run(proven, never)).cached, false);
-    // After a change of settings another preflight answers, which has not seen the files before.
+    // A settings change creates a new preflight instance, which has no record of the referenced files.
     strictEqual(passed(await new EnvoyPreflight(fixture.options).run(proven, never)).known, "checked_before");
     strictEqual(fixture.runs.length, 2);
   }));
 
-Deno.test("preflight: what Envoy refuses is refused with its reason and what was looked at, and not asked again", () =>
+Deno.test("an invalid bootstrap is refused with Envoy's reason and the checked digests, and the result is cached", () =>
   withFixture(async (fixture) => {
     const good = passed(await fixture.preflight.run(first, never)).plan;
     fixture.bootstrap(`${BOOTSTRAP}bad: true\n`);
@@ -168,7 +170,7 @@ Deno.test("preflight: what Envoy refuses is refused with its reason and what was
     strictEqual(passed(await fixture.preflight.run(full, never)).plan.key, good.key);
   }));
 
-Deno.test("preflight: a binary that can't take over is refused before its validation", () =>
+Deno.test("a binary with another hot restart version is refused before validation", () =>
   withFixture(async (fixture) => {
     fixture.envoy("echo 12.200");
     const outcome = no(await fixture.preflight.run(full, never));
@@ -180,7 +182,7 @@ Deno.test("preflight: a binary that can't take over is refused before its valida
     strictEqual(no(await fixture.preflight.run(full, never)).refusal.name, "spawn_failed");
   }));
 
-Deno.test("preflight: a bootstrap or binary that can't be used, each by its own name", () =>
+Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
   withFixture(async (fixture) => {
     const { dir, preflight } = fixture;
     const name = async () => {
@@ -208,7 +210,7 @@ Deno.test("preflight: a bootstrap or binary that can't be used, each by its own 
     strictEqual(await name(), "binary_missing");
   }));
 
-Deno.test("preflight: --admin-address wins, and doesn't make up for a bootstrap without an admin or with a port that Envoy chooses", () =>
+Deno.test("--admin-address overrides the bootstrap's address, but the bootstrap still needs an admin with a fixed port", () =>
   withFixture(async (fixture) => {
     const admin = { kind: "tcp", host: "10.0.0.5", port: 9901 };
     deepStrictEqual(passed(await fixture.preflight.run(first, never)).plan.admin, admin);
@@ -220,7 +222,7 @@ Deno.test("preflight: --admin-address wins, and doesn't make up for a bootstrap 
     }
   }, { adminAddress: { kind: "tcp", host: "10.0.0.5", port: 9901 } }));
 
-Deno.test("preflight: allow_paths that leaves out what epochd asks of admin is refused with what is missing", () =>
+Deno.test("the preflight lists the admin paths that epochd needs and allow_paths blocks", () =>
   withFixture(async (fixture) => {
     const allow = (paths: string) => fixture.bootstrap(BOOTSTRAP.replace(/\}\n$/, `, allow_paths: ${paths}}\n`));
     allow("[{exact: /ready}, {prefix: /stats}, {safe_regex: {regex: '/drain.*'}}, {exact: /config_dump}]");
@@ -238,7 +240,7 @@ Deno.test("preflight: allow_paths that leaves out what epochd asks of admin is r
     passed(await fixture.preflight.run(first, never));
   }));
 
-Deno.test("preflight: a bootstrap whose admin is elsewhere than --admin-address is refused: its epoch would be LIVE unseen", () =>
+Deno.test("the preflight refuses a bootstrap whose admin address conflicts with --admin-address", () =>
   withFixture(async (fixture) => {
     for (const depth of [first, full]) {
       const { name, detail } = no(await fixture.preflight.run(depth, never)).refusal;
@@ -247,7 +249,7 @@ Deno.test("preflight: a bootstrap whose admin is elsewhere than --admin-address 
     }
   }, { adminAddress: { kind: "unix", path: "/run/admin.sock" } }));
 
-Deno.test("preflight: says how to give an admin address", () =>
+Deno.test("the preflight explains that the bootstrap needs an admin address", () =>
   withFixture(async (fixture) => {
     fixture.bootstrap("static_resources: {}\n");
     match(
@@ -256,7 +258,7 @@ Deno.test("preflight: says how to give an admin address", () =>
     );
   }));
 
-Deno.test("preflight: a snapshot that can't be written is not held against the content", () =>
+Deno.test("a failure to write the snapshot is not blamed on the bootstrap's content", () =>
   withFixture(async (fixture) => {
     fixture.dir.write("state", "a file in the way");
     const outcome = no(await fixture.preflight.run(full, never));
@@ -264,7 +266,7 @@ Deno.test("preflight: a snapshot that can't be written is not held against the c
     strictEqual(outcome.looked, undefined);
   }));
 
-Deno.test("preflight: an obstacle to epoch 0 counts at depth first only", async () => {
+Deno.test("a base id that is in use is refused only in the preflight of a first start", async () => {
   let layout: string | undefined;
   await withFixture(async (fixture) => {
     passed(await fixture.preflight.run(full, never));
@@ -279,18 +281,18 @@ Deno.test("preflight: an obstacle to epoch 0 counts at depth first only", async 
   });
 });
 
-Deno.test("preflight: an abort ends what it started, within its time", () =>
+Deno.test("aborting a preflight promptly kills the process that it started", () =>
   withFixture(async (fixture) => {
     fixture.envoy("exec sleep 600");
     const outcome = await within(
-      "the end of an aborted preflight",
+      "the aborted preflight to finish",
       fixture.preflight.run(full, AbortSignal.timeout(100)),
     );
     strictEqual(no(outcome).refusal.name, "stopping");
     strictEqual(no(outcome).looked, undefined);
   }));
 
-Deno.test("preflight: prune removes the snapshots of other digests", () =>
+Deno.test("pruning removes the snapshots of bootstraps that are no longer needed", () =>
   withFixture(async (fixture) => {
     const digests: string[] = [];
     for (let i = 0; i < 4; i++) {
@@ -303,7 +305,7 @@ Deno.test("preflight: prune removes the snapshots of other digests", () =>
     strictEqual(left.includes(digests[1] ?? ""), false);
   }));
 
-Deno.test("preflight: a changed --config-yaml is read although the bootstrap is the same", () =>
+Deno.test("a changed --config-yaml is read even if the bootstrap is unchanged", () =>
   withFixture(async (fixture) => {
     const port = async () => {
       const { admin } = passed(await fixture.preflight.run(first, never)).plan;

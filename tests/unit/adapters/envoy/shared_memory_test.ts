@@ -9,7 +9,7 @@ interface Fake {
   readonly segment: SharedMemory;
 }
 
-/** A segment, and a /proc, of files. */
+/** Runs `act` with a temporary directory that replaces /dev/shm and /proc. */
 async function withFake(act: (fake: Fake) => Promise<void>): Promise<void> {
   await using dir = tempDir();
   dir.write("proc/net/unix", "");
@@ -31,11 +31,11 @@ function write(
 
 const socketLine = (name: string) => `0: 00000002 00000000 00000000 0002 01 4242 @${name}`.padEnd(140, "@");
 
-Deno.test("SharedMemory: the path that Envoy gives the segment", () => {
+Deno.test("the shared memory segment has the path that Envoy uses", () => {
   strictEqual(new SharedMemory(12).path, "/dev/shm/envoy_shared_memory_120");
 });
 
-Deno.test("repair: clears INITIALIZING and nothing else", () =>
+Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
   withFake(async (fake) => {
     const before = write(fake, { flags: 0x0102_0305 });
     deepStrictEqual(await fake.segment.repair(), { kind: "cleared" });
@@ -44,7 +44,7 @@ Deno.test("repair: clears INITIALIZING and nothing else", () =>
     deepStrictEqual(await fake.segment.repair(), { kind: "clean" });
   }));
 
-Deno.test("repair: leaves a segment of another size or layout alone and says what it found", () =>
+Deno.test("a segment of another size or layout is not repaired, and the error describes it", () =>
   withFake(async (fake) => {
     const cases = [{ size: 112, flags: 1 }, { header: 112, flags: 1 }, { layout: 12, flags: 1 }, { size: 16 }, {
       size: 0,
@@ -59,7 +59,7 @@ Deno.test("repair: leaves a segment of another size or layout alone and says wha
     }
   }));
 
-Deno.test("repair: a segment that is gone can't be repaired", () =>
+Deno.test("repairing a missing segment fails", () =>
   withFake(async ({ segment }) => {
     deepStrictEqual(await segment.repair(), {
       kind: "failed",
@@ -67,7 +67,7 @@ Deno.test("repair: a segment that is gone can't be repaired", () =>
     });
   }));
 
-Deno.test("look: absent, clean, initialising, foreign", () =>
+Deno.test("inspecting the segment distinguishes absent, clean, initialising, unknown layout and unreadable", () =>
   withFake(async (fake) => {
     deepStrictEqual(await fake.segment.inspect(), { kind: "absent" });
     write(fake, { flags: 1 });
@@ -103,7 +103,7 @@ Deno.test("look: absent, clean, initialising, foreign", () =>
     deepStrictEqual(await fake.segment.inspect(), { kind: "unreadable", why: "not a regular file" });
   }));
 
-Deno.test("vitals: alive needs a running process and its own generation's parent socket", () =>
+Deno.test("an epoch counts as alive only if its process is running and its parent socket exists", () =>
   withFake(async (fake) => {
     const vitals = async (state: string, sockets: string[]) => {
       fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
@@ -139,13 +139,13 @@ Deno.test("vitals: alive needs a running process and its own generation's parent
     deepStrictEqual(await fake.segment.vitals(43, 4), { alive: false, detail: "process 43 is gone" });
   }));
 
-Deno.test("vitals: a process that was well is known by its sockets, until one of them is another", () =>
+Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
   withFake(async ({ dir, segment }) => {
     const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
     const row = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
     dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
     dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_71"));
-    // 26ad: 9901.
+    // 0x26AD is port 9901.
     dir.write("proc/42/net/tcp", [" sl", row("26AD", 100), row("1F90", 101), ""].join("\n"));
     Deno.mkdirSync(dir.at("proc/42/fd"));
     for (const [fd, inode] of [[3, 4242], [4, 100], [5, 101]]) {
@@ -153,7 +153,7 @@ Deno.test("vitals: a process that was well is known by its sockets, until one of
     }
     const well = await segment.vitals(42, 4, admin);
     deepStrictEqual([well.alive, well.listens], [true, { admin: true, traffic: true }]);
-    // The kernel's tables are not asked again.
+    // The result comes from the cache, so emptying /proc/net/unix has no effect.
     dir.write("proc/net/unix", "");
     deepStrictEqual(await segment.vitals(42, 4, admin), well);
     Deno.removeSync(dir.at("proc/42/fd/5"));
@@ -161,7 +161,7 @@ Deno.test("vitals: a process that was well is known by its sockets, until one of
     deepStrictEqual([after.alive, after.listens?.traffic], [false, false]);
   }));
 
-Deno.test("startObstacle: nothing there, a clean segment and a poisoned one are none", () =>
+Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>
   withFake(async (fake) => {
     strictEqual(await fake.segment.checkFirstStart(), undefined);
     write(fake);
@@ -170,7 +170,7 @@ Deno.test("startObstacle: nothing there, a clean segment and a poisoned one are 
     strictEqual(await fake.segment.checkFirstStart(), undefined);
   }));
 
-Deno.test("startObstacle: what an Envoy left that died before it wrote to its segment is none", () =>
+Deno.test("an empty segment left by an Envoy that died early does not block epoch 0", () =>
   withFake(async (fake) => {
     for (const bytes of [new Uint8Array(104), new Uint8Array(0)]) {
       Deno.writeFileSync(fake.segment.path, bytes, { mode: 0o600 });
@@ -182,7 +182,7 @@ Deno.test("startObstacle: what an Envoy left that died before it wrote to its se
     ]);
   }));
 
-Deno.test("startObstacle: a living generation of this base id holds it, another base id's doesn't", () =>
+Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =>
   withFake(async (fake) => {
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_80"));
     strictEqual(await fake.segment.checkFirstStart(), undefined);
@@ -195,7 +195,7 @@ Deno.test("startObstacle: a living generation of this base id holds it, another 
     match((await fake.segment.checkFirstStart())?.detail ?? "", /held by process 4711;/);
   }));
 
-Deno.test("startObstacle: waits for the end of a generation whose supervisor was killed", () =>
+Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
   withFake(async (fake) => {
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_72"));
     const service = new SharedMemory(BASE_ID, {
@@ -208,7 +208,7 @@ Deno.test("startObstacle: waits for the end of a generation whose supervisor was
     strictEqual(await asked, undefined);
   }));
 
-Deno.test("startObstacle: what no Envoy made is named, with what to do", () =>
+Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on what to do", () =>
   withFake(async (fake) => {
     for (const options of [{ header: 4096 }, { size: 200, header: 104 }, { size: 8 + 8, header: 15 }]) {
       write(fake, options);
@@ -218,7 +218,7 @@ Deno.test("startObstacle: what no Envoy made is named, with what to do", () =>
     }
   }));
 
-Deno.test("startObstacle: another layout is foreign unless the binary has it too", () =>
+Deno.test("a segment with another layout blocks epoch 0 unless the binary uses that layout", () =>
   withFake(async (fake) => {
     write(fake, { size: 120, layout: 12 });
     strictEqual(await fake.segment.checkFirstStart(() => Promise.resolve("12.120")), undefined);
@@ -228,19 +228,19 @@ Deno.test("startObstacle: another layout is foreign unless the binary has it too
     match((await fake.segment.checkFirstStart(() => Promise.resolve(undefined)))?.detail ?? "", /has layout 12\.120/);
   }));
 
-Deno.test("handoffObstacle: a segment that was removed under a living Envoy, told with its pid, and none that only this process lacks", () =>
+Deno.test("a handoff is refused if the segment of a running Envoy was removed", () =>
   withFake(async (fake) => {
-    strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy lives");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy is running");
     fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_70"));
-    strictEqual(await fake.segment.checkHandoff(), undefined, "whose it is can't be seen");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "the socket's owner is not visible");
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/3"));
     const refused = await fake.segment.checkHandoff();
     strictEqual(refused?.name, "segment_missing");
     match(refused.detail, /envoy_shared_memory_70 was removed.*take over from Envoy 4711 without it/);
     fake.dir.write(`proc/4711/root${fake.segment.path}`, "");
-    strictEqual(await fake.segment.checkHandoff(), undefined, "it has another /dev/shm");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "the Envoy uses another /dev/shm");
     Deno.removeSync(fake.dir.at("proc/4711/root"), { recursive: true });
     write(fake);
-    strictEqual(await fake.segment.checkHandoff(), undefined, "it is there");
+    strictEqual(await fake.segment.checkHandoff(), undefined, "the segment exists");
   }));

@@ -12,7 +12,7 @@ async function take(snapshots: Snapshots, text: string, original = "/etc/envoy/e
   return taken.path;
 }
 
-Deno.test("Snapshots: a copy named by its digest, with the extension, for this user alone", async () => {
+Deno.test("a bootstrap snapshot is named by its digest and readable only by its owner", async () => {
   await using dir = tempDir();
   const path = await take(new Snapshots(dir.path), "admin: {}");
   strictEqual(path, dir.at("bootstrap", `${sha256("admin: {}")}.yaml`));
@@ -22,7 +22,7 @@ Deno.test("Snapshots: a copy named by its digest, with the extension, for this u
   deepStrictEqual(files(dir), [`${sha256("admin: {}")}.yaml`]);
 });
 
-Deno.test("Snapshots: the extension is the original's, since Envoy goes by it", async () => {
+Deno.test("a snapshot keeps the original file extension, from which Envoy infers the format", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   match(await take(snapshots, "a", "/x/envoy.json"), /[0-9a-f]{64}\.json$/);
@@ -30,7 +30,7 @@ Deno.test("Snapshots: the extension is the original's, since Envoy goes by it", 
   match(await take(snapshots, "c", "/x.y/envoy"), /[0-9a-f]{64}$/);
 });
 
-Deno.test("Snapshots: the same content is written once, a damaged copy again", async () => {
+Deno.test("an existing snapshot is rewritten only if it is damaged", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   const path = await take(snapshots, "content");
@@ -44,7 +44,7 @@ Deno.test("Snapshots: the same content is written once, a damaged copy again", a
   }
 });
 
-Deno.test("Snapshots: two takes of one content at the same time", async () => {
+Deno.test("concurrent snapshots of the same content share one file", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   const [one, two] = await Promise.all([take(snapshots, "content"), take(snapshots, "content")]);
@@ -52,7 +52,7 @@ Deno.test("Snapshots: two takes of one content at the same time", async () => {
   deepStrictEqual(files(dir).length, 1);
 });
 
-Deno.test("Snapshots: prune keeps what may be started again and what is being written", async () => {
+Deno.test("pruning keeps the snapshots that may be needed again and those being written", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   await snapshots.prune([]);
@@ -65,21 +65,21 @@ Deno.test("Snapshots: prune keeps what may be started again and what is being wr
   deepStrictEqual(files(dir), [...kept, "x.yaml.1.tmp"].sort());
 });
 
-Deno.test("Snapshots: a copy that is taken while others are pruned stays", async () => {
+Deno.test("a snapshot taken during pruning is not removed", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   for (let round = 0; round < 50; round++) {
     const back = await take(snapshots, "back");
     await take(snapshots, "x");
     await take(snapshots, "y");
-    // "back" is not kept by name, and comes back at the moment of the prune.
+    // The snapshot "back" is not in the list to keep, and is taken again while the pruning runs.
     const [, path] = await Promise.all([snapshots.prune([]), take(snapshots, "back")]);
     strictEqual(path, back);
     strictEqual(Deno.readTextFileSync(path), "back");
   }
 });
 
-Deno.test("Snapshots: says why it can't write, and leaves nothing behind", async () => {
+Deno.test("a snapshot that cannot be written returns the reason", async () => {
   await using dir = tempDir();
   dir.write("bootstrap", "a file in the way");
   const taken = await new Snapshots(dir.path).save(sha256("a"), "a.yaml", bytesOf("a"));
@@ -89,7 +89,7 @@ Deno.test("Snapshots: says why it can't write, and leaves nothing behind", async
   }
 });
 
-Deno.test("Snapshots: in a shared directory, prune leaves what another supervisor has just taken or restored", async () => {
+Deno.test("in a shared directory, pruning keeps snapshots that another supervisor has just taken or restored", async () => {
   await using dir = tempDir();
   const [serving, standby] = [new Snapshots(dir.path, { isShared: true }), new Snapshots(dir.path, { isShared: true })];
   for (const text of ["old", "again"]) Deno.utimeSync(await take(standby, text), 1000, 1000);

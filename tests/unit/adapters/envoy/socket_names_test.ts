@@ -10,7 +10,7 @@ function names(baseId: number, stateDir: string, more: { kind?: "files" | "abstr
   return new SocketNames({ baseId, stateDir, kind: "files", isShared: true, ...more });
 }
 
-/** What stands for an Envoy: a process that lives on for a while. */
+/** Spawns a long-running process in place of Envoy. */
 function sleeper(): Deno.ChildProcess {
   return new Deno.Command("sleep", { args: ["600"], stdin: "null", stdout: "null", stderr: "null" }).spawn();
 }
@@ -20,7 +20,7 @@ async function end(child: Deno.ChildProcess): Promise<void> {
   await child.status;
 }
 
-Deno.test("SocketNames: an Envoy with files has its abstract name for life, and no other can have it", async () => {
+Deno.test("an Envoy with socket files also reserves its abstract socket name until it exits", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
@@ -31,10 +31,10 @@ Deno.test("SocketNames: an Envoy with files has its abstract name for life, and 
   ok("refusal" in second);
   strictEqual(second.refusal.name, "base_id_held");
   await end(first.started);
-  await until("the name is free", () => domainSockets(baseId).length === 0);
+  await until("the abstract socket name is released", () => domainSockets(baseId).length === 0);
 });
 
-Deno.test("SocketNames: a later epoch starts although another process has taken its abstract name, but not beside an Envoy that has its files", async () => {
+Deno.test("a later epoch starts even if its abstract name is taken, but not if another Envoy holds its socket files", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);
@@ -49,7 +49,7 @@ Deno.test("SocketNames: a later epoch starts although another process has taken 
   strictEqual(refused.refusal.name, "spawn_failed");
 });
 
-Deno.test("SocketNames: a chain that is joined keeps its names, whatever is asked for; epoch 0 begins another one", async () => {
+Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoch 0 uses the configured kind", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
   const path = getSocketPathPrefix(dir.path);
@@ -65,7 +65,8 @@ Deno.test("SocketNames: a chain that is joined keeps its names, whatever is aske
       path,
       "abstract",
     ]);
-    // In place no other supervisor can have begun it: the name is of any process.
+    // If the base id is not shared, no peer can have started an epoch, so the abstract name belongs to an unrelated
+    // process.
     strictEqual(names(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
   await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").untilBound();
@@ -76,7 +77,7 @@ Deno.test("SocketNames: a chain that is joined keeps its names, whatever is aske
   ]);
 });
 
-Deno.test("readHotRestartSockets: files count while a process has them, and in place of the abstract name beside them", async () => {
+Deno.test("hot restart socket files count only while bound, and take precedence over the reserved abstract name", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
   const path = getSocketPathPrefix(dir.path);
@@ -88,11 +89,11 @@ Deno.test("readHotRestartSockets: files count while a process has them, and in p
     await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10 + 2}`, "/x").untilBound();
     deepStrictEqual(await read(), [["child", 2, true], ["parent", 2, true]]);
   }
-  await until("they are closed", async () => (await read()).length === 0);
-  deepStrictEqual([...Deno.readDirSync(dir.path)].length, 2, "the files are still there");
+  await until("the sockets are closed", async () => (await read()).length === 0);
+  deepStrictEqual([...Deno.readDirSync(dir.path)].length, 2, "the socket files must still exist");
 });
 
-Deno.test("SocketNames: says what its names had to do with an end", async () => {
+Deno.test("an Envoy's exit is explained by a removed socket file or a socket name held by another process", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
   const own = names(baseId, dir.path);

@@ -5,7 +5,7 @@ import {
   summarizeTraffic,
 } from "../../../../lib/adapters/envoy/traffic_stats.ts";
 
-/** As Envoy 1.40.0 names them. */
+/** Counter names as Envoy 1.40.0 reports them. */
 const COUNTERS = {
   "cluster.outbound|80||a.b.svc.external.upstream_rq_5xx": 7,
   "cluster.outbound|80||a.b.svc.external.upstream_rq_completed": 90,
@@ -28,7 +28,7 @@ const COUNTERS = {
   "server.uptime": 30,
 };
 
-Deno.test("trafficIn adds up what all listeners and clusters count, without admin's and without what is counted twice", () => {
+Deno.test("traffic totals sum all listeners and clusters, excluding admin and duplicate counters", () => {
   assert.deepEqual(summarizeTraffic(new Map(Object.entries(COUNTERS))), {
     flush: 30,
     requests: { all: 110, bad: 9 },
@@ -39,7 +39,7 @@ Deno.test("trafficIn adds up what all listeners and clusters count, without admi
   });
 });
 
-Deno.test("Envoy is asked for these statistics and no others", () => {
+Deno.test("the stats filter matches the traffic counters and no others", () => {
   const filter = new RegExp(
     new URL(buildTrafficStatsUrl({ withFlush: true }), "http://admin").searchParams.get("filter")!,
   );
@@ -49,7 +49,7 @@ Deno.test("Envoy is asked for these statistics and no others", () => {
   }
 });
 
-Deno.test("slowRequestsIn counts bins from the bound on, rounded to two digits, without admin's", () => {
+Deno.test("slow requests are counted from the histogram bins at or above the threshold, excluding admin", () => {
   const bins = (...bins: [from: number, width: number, count: number][]) =>
     bins.map(([lower_bound, width, count]) => ({ lower_bound, width, count }));
   const details = [
@@ -67,7 +67,7 @@ Deno.test("slowRequestsIn counts bins from the bound on, rounded to two digits, 
   assert.deepEqual(countSlowRequests([], 250), { boundMs: 250, all: 0, bad: 0 });
 });
 
-Deno.test("Envoy is asked for its histograms only where slow requests count", () => {
+Deno.test("histograms are requested from Envoy only if a slow request threshold is set", () => {
   const asks = (slowRequestMs?: number) => {
     const { searchParams } = new URL(
       buildTrafficStatsUrl(slowRequestMs === undefined ? {} : { slowRequestMs }),

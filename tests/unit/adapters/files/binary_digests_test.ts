@@ -3,10 +3,10 @@ import { match, notStrictEqual, strictEqual } from "node:assert/strict";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
-/** As if every file had been written an hour ago. */
+/** A clock that is an hour ahead, so that no file counts as recently written. */
 const later = () => Date.now() + 3_600_000;
 
-/** A clock that stands still, however long a busy machine takes between a write and a look. */
+/** The time of a frozen clock, so that a file counts as just written however slow the machine is. */
 const loadedAtMs = Date.now();
 const whenLoaded = () => loadedAtMs;
 
@@ -32,7 +32,7 @@ async function using(test: (digests: BinaryDigests, dir: TempDir) => Promise<voi
   }
 }
 
-Deno.test("BinaryDigests: the first binary is never hashed while it stays as it is", () =>
+Deno.test("the first binary is identified by its stat and not hashed while it is unchanged", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     const first = await digestOf(digests, path);
@@ -42,7 +42,7 @@ Deno.test("BinaryDigests: the first binary is never hashed while it stays as it 
     strictEqual(digests.hashedCount, 0);
   }));
 
-Deno.test("BinaryDigests: the sha256 of what was named by its stat is known once there was time", () =>
+Deno.test("the SHA-256 of a binary identified by its stat becomes available later", () =>
   using(async (digests, dir) => {
     const first = await digestOf(digests, binary(dir, "envoy", "#!one"));
     strictEqual(digests.resolveSha256(first), first);
@@ -51,7 +51,7 @@ Deno.test("BinaryDigests: the sha256 of what was named by its stat is known once
     strictEqual(digests.resolveSha256("another"), "another");
   }));
 
-Deno.test("BinaryDigests: touch, copy and reinstall of the same bytes keep the digest", () =>
+Deno.test("touching or reinstalling a binary with the same bytes keeps its digest", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     const first = await digestOf(digests, path);
@@ -66,7 +66,7 @@ Deno.test("BinaryDigests: touch, copy and reinstall of the same bytes keep the d
     strictEqual(digests.hashedCount, hashed, "an unchanged file was hashed again");
   }));
 
-Deno.test("BinaryDigests: other bytes of the same length are another binary, and the first's return is noticed", () =>
+Deno.test("a binary of the same size with other bytes gets another digest, and the original is recognised again", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     const first = await digestOf(digests, path);
@@ -77,7 +77,7 @@ Deno.test("BinaryDigests: other bytes of the same length are another binary, and
     strictEqual(await digestOf(digests, path), first);
   }));
 
-Deno.test("BinaryDigests: a replaced first binary is still known when its bytes return", () =>
+Deno.test("the first binary is recognised when it is reinstalled after being removed", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     const first = await digestOf(digests, path);
@@ -88,7 +88,7 @@ Deno.test("BinaryDigests: a replaced first binary is still known when its bytes 
     strictEqual(await digestOf(digests, binary(dir, "envoy", "#!one")), first);
   }));
 
-Deno.test("BinaryDigests: bytes written over in place are another binary", () =>
+Deno.test("a binary that is overwritten in place gets another digest", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     Deno.utimeSync(path, 1000, 1000);
@@ -99,7 +99,7 @@ Deno.test("BinaryDigests: bytes written over in place are another binary", () =>
     notStrictEqual(await digestOf(digests, path), first);
   }));
 
-Deno.test("BinaryDigests: a file written this moment is told by its bytes, not by its stat", () =>
+Deno.test("a binary that was just written is identified by its content, not by its stat", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     Deno.utimeSync(path, new Date(loadedAtMs), new Date(loadedAtMs));
@@ -108,17 +108,17 @@ Deno.test("BinaryDigests: a file written this moment is told by its bytes, not b
     strictEqual(digests.hasDigest(path, first), false);
   }, whenLoaded));
 
-Deno.test("BinaryDigests: looks at the same time hash a content once", () =>
+Deno.test("concurrent checks hash a binary only once", () =>
   using(async (digests, dir) => {
     const path = binary(dir, "envoy", "#!one");
     await digestOf(digests, path);
     const other = binary(dir, "other", "#!two");
     const [one, two] = await Promise.all([digestOf(digests, other), digestOf(digests, other)]);
     strictEqual(one, two);
-    strictEqual(digests.hashedCount, 2, "the first binary and the other, once each");
+    strictEqual(digests.hashedCount, 2, "each of the two binaries must be hashed once");
   }));
 
-Deno.test("BinaryDigests: says what is wrong with a path", () =>
+Deno.test("a missing, empty, truncated or non-executable binary is reported with the reason", () =>
   using(async (digests, dir) => {
     const why = async (path: string) => {
       const look = await digests.inspect(path);
@@ -138,7 +138,7 @@ Deno.test("BinaryDigests: says what is wrong with a path", () =>
     match(await why(cut), /^not_executable: is truncated: 100000 of at least \d+ bytes$/);
   }));
 
-Deno.test("BinaryDigests: holds at most one file open", () =>
+Deno.test("the binary digest cache holds at most one file open", () =>
   using(async (digests, dir) => {
     const open = () =>
       [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {

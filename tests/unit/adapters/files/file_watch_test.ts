@@ -7,7 +7,7 @@ import type { Content } from "../../../../lib/core/model/event.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
-/** Polls are off unless a test is about them: what is seen was seen by events. */
+/** A poll interval that disables polling, so that a detected change must have come from inotify. */
 const NEVER_MS = 3_600_000;
 
 class Watched {
@@ -20,13 +20,13 @@ class Watched {
       .watch(path, (content) => this.reports.push(content), (mode, why) => this.modes.push(`${mode}: ${why}`));
   }
 
-  /** The last report, in short. */
+  /** The digest in the latest report, or its error message if the file was unusable. */
   get last(): string | undefined {
     const content = this.reports.at(-1);
     return content?.kind === "usable" ? content.digest : content?.problem.replace(`read ${this.path}: `, "");
   }
 
-  /** The end of everything that one change can cause: a further change is seen. */
+  /** Waits until the latest report is for the content `text`. By then all earlier changes have been processed. */
   async saw(text: string): Promise<void> {
     await until(`"${text.slice(0, 40)}" was reported`, () => this.last === sha256(text));
   }
@@ -41,18 +41,18 @@ function replace(dir: TempDir, name: string, text: string): void {
   Deno.renameSync(draft, dir.at(name));
 }
 
-Deno.test("ContentWatch: tells the content once at the start, and how it watches", async () => {
+Deno.test("a file watch reports the initial content once, and its watch mode", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"));
   await watched.saw("one");
-  await until("the mode was told", () => watched.modes.length > 0);
+  await until("the watch mode is reported", () => watched.modes.length > 0);
   deepStrictEqual(watched.modes, [`events: ${dir.path}`]);
   replace(dir, "envoy.yaml", "two");
   await watched.saw("two");
   deepStrictEqual(watched.reports.length, 2);
 });
 
-Deno.test("ContentWatch: a write in place, a rename over it, and a new file after its removal", async () => {
+Deno.test("a file watch detects an in-place write, a rename and a recreated file", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"));
   await watched.saw("one");
@@ -61,12 +61,12 @@ Deno.test("ContentWatch: a write in place, a rename over it, and a new file afte
   replace(dir, "envoy.yaml", "three");
   await watched.saw("three");
   Deno.removeSync(watched.path);
-  await until("its removal was reported", () => watched.last === "no such file or directory");
+  await until("the removal is reported", () => watched.last === "no such file or directory");
   dir.write("envoy.yaml", "four");
   await watched.saw("four");
 });
 
-Deno.test("ContentWatch: nothing for a touch, the same bytes and files beside it", async () => {
+Deno.test("a file watch ignores a touch, identical content and other files in the directory", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"));
   await watched.saw("one");
@@ -80,11 +80,11 @@ Deno.test("ContentWatch: nothing for a touch, the same bytes and files beside it
   deepStrictEqual(watched.reports.map((content) => content.kind), ["usable", "usable"]);
 });
 
-Deno.test("ContentWatch: other bytes behind the same stat are seen", async () => {
+Deno.test("a file watch detects new content with the same size and mtime", async () => {
   await using dir = tempDir();
   const write = (text: string) => {
     Deno.writeTextFileSync(dir.at("envoy.yaml"), text);
-    // As two writes in one tick of the kernel's clock leave it.
+    // Simulates two writes within one tick of the kernel's clock, which get the same mtime.
     Deno.utimeSync(dir.at("envoy.yaml"), 1000, 1000);
   };
   write("0");
@@ -96,7 +96,7 @@ Deno.test("ContentWatch: other bytes behind the same stat are seen", async () =>
   }
 });
 
-Deno.test("ContentWatch: the swap of a ConfigMap, again and again", async () => {
+Deno.test("a file watch detects repeated ConfigMap symlink swaps", async () => {
   await using dir = tempDir();
   const publish = (generation: number, text: string) => {
     dir.write(`cm/..gen${generation}/envoy.yaml`, text);
@@ -116,7 +116,7 @@ Deno.test("ContentWatch: the swap of a ConfigMap, again and again", async () => 
   strictEqual(watched.modes.length, 1);
 });
 
-Deno.test("ContentWatch: a directory that goes just before its watch begins is no reason to poll", async () => {
+Deno.test("a file watch keeps using inotify if a directory disappears just before it is watched", async () => {
   await using dir = tempDir();
   Deno.symlinkSync(dir.write("old/envoy.yaml", "one"), dir.at("envoy.yaml"));
   const swapsFirst: typeof watchDirectories = (directories, hear) => {
@@ -129,13 +129,13 @@ Deno.test("ContentWatch: a directory that goes just before its watch begins is n
   };
   using watched = new Watched(dir.at("envoy.yaml"), { watchDirectories: swapsFirst });
   await watched.saw("two");
-  await until("the mode was told", () => watched.modes.length > 0);
+  await until("the watch mode is reported", () => watched.modes.length > 0);
   deepStrictEqual(watched.modes.map((mode) => mode.split(":")[0]), ["events"]);
   replace(dir, "new/envoy.yaml", "three");
   await watched.saw("three");
 });
 
-Deno.test("ContentWatch: a link's target is watched where it lies", async () => {
+Deno.test("a file watch follows a symlink to its target's directory", async () => {
   await using dir = tempDir();
   dir.write("real/envoy.yaml", "one");
   Deno.mkdirSync(dir.at("etc"));
@@ -146,23 +146,23 @@ Deno.test("ContentWatch: a link's target is watched where it lies", async () => 
   await watched.saw("two");
 });
 
-Deno.test("ContentWatch: missing, empty and a directory are unusable, each in its words, and it recovers", async () => {
+Deno.test("a file watch reports a missing file, an empty file or a directory, and recovers", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.at("envoy.yaml"));
-  await until("missing was reported", () => watched.last === "no such file or directory");
+  await until("the missing file is reported", () => watched.last === "no such file or directory");
   dir.write("envoy.yaml", "");
-  await until("empty was reported", () => watched.last === "is empty");
+  await until("the empty file is reported", () => watched.last === "is empty");
   dir.write("envoy.yaml", "one");
   await watched.saw("one");
   Deno.removeSync(watched.path);
   Deno.mkdirSync(watched.path);
-  await until("the directory was reported", () => watched.last === "is a directory, expected a file");
+  await until("the directory is reported", () => watched.last === "is a directory, expected a file");
   Deno.removeSync(watched.path);
   dir.write("envoy.yaml", "one");
   await watched.saw("one");
 });
 
-Deno.test("ContentWatch: an editor that truncates before it writes is no news", async () => {
+Deno.test("a file watch does not report the brief truncation when an editor saves", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"), { settleMs: 400 });
   await watched.saw("one");
@@ -173,12 +173,12 @@ Deno.test("ContentWatch: an editor that truncates before it writes is no news", 
   deepStrictEqual(watched.reports.map(({ kind }) => kind), ["usable", "usable"]);
 });
 
-Deno.test("ContentWatch: the directory is removed, comes back, is replaced", async () => {
+Deno.test("a file watch survives its directory being removed, recreated or replaced", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("a/b/envoy.yaml", "one"));
   await watched.saw("one");
   Deno.removeSync(dir.at("a"), { recursive: true });
-  await until("its removal was reported", () => watched.reports.at(-1)?.kind === "unusable");
+  await until("the removal is reported", () => watched.reports.at(-1)?.kind === "unusable");
   dir.write("a/b/envoy.yaml", "two");
   await watched.saw("two");
   dir.write("new/envoy.yaml", "three");
@@ -189,7 +189,7 @@ Deno.test("ContentWatch: the directory is removed, comes back, is replaced", asy
   await watched.saw("four");
 });
 
-Deno.test("ContentWatch: without inotify it polls, says why, and gets the watch back", async () => {
+Deno.test("a file watch falls back to polling if inotify fails, and returns to inotify later", async () => {
   await using dir = tempDir();
   let failing = true;
   const failsAtFirst: typeof watchDirectories = (directories, hear) => {
@@ -202,13 +202,13 @@ Deno.test("ContentWatch: without inotify it polls, says why, and gets the watch 
   dir.write("envoy.yaml", "two");
   await watched.saw("two");
   failing = false;
-  await until("the watch is back", () => watched.modes.length === 2);
+  await until("inotify is in use again", () => watched.modes.length === 2);
   match(watched.modes[1] ?? "", /^events: /);
   dir.write("envoy.yaml", "three");
   await watched.saw("three");
 });
 
-Deno.test("ContentWatch: a watch that sees nothing is made up for by the poll", async () => {
+Deno.test("polling detects a change that inotify missed", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"), { pollMs: 20, watchDirectories: () => ({ close() {} }) });
   await watched.saw("one");
@@ -217,19 +217,19 @@ Deno.test("ContentWatch: a watch that sees nothing is made up for by the poll", 
   strictEqual(watched.modes.length, 1);
 });
 
-Deno.test("ContentWatch: a FIFO in a watched directory, which any user may make in /tmp, takes nothing", async () => {
+Deno.test("a FIFO in a watched directory does not block the watch", async () => {
   await using dir = tempDir();
   using watched = new Watched(dir.write("envoy.yaml", "one"));
   await watched.saw("one");
   assert(new Deno.Command("mkfifo", { args: [dir.at("fifo")] }).outputSync().success);
   dir.write("envoy.yaml", "two");
   await watched.saw("two");
-  // Beginning and closing a watch waited for the FIFO's writer, on the only thread.
+  // Regression test: starting or closing a watch used to block the main thread until the FIFO had a writer.
   using other = new Watched(dir.write("other.yaml", "three"));
   await other.saw("three");
 });
 
-Deno.test("ContentWatch: after its close nothing is reported", async () => {
+Deno.test("a closed file watch reports nothing", async () => {
   await using dir = tempDir();
   const path = dir.write("envoy.yaml", "one");
   using other = new Watched(path);
@@ -246,27 +246,27 @@ Deno.test("ContentWatch: after its close nothing is reported", async () => {
   strictEqual(immediately.reports.length, 0);
 });
 
-Deno.test("ContentWatch: a binary is reported when it rests, and only for other bytes", async () => {
+Deno.test("a watched binary is reported once writes have stopped, and only if its content changed", async () => {
   await using dir = tempDir();
   const binaries = new BinaryDigests();
   try {
     const path = dir.write("envoy", "#!old");
     Deno.chmodSync(path, 0o755);
     using watched = new Watched(path, { binaries, settleMs: 150 });
-    await until("the first was reported", () => watched.reports.length === 1);
-    // A copy in pieces, each well within the rest that is waited for.
+    await until("the initial binary is reported", () => watched.reports.length === 1);
+    // Copy the binary in chunks, with pauses much shorter than the settle time.
     const file = Deno.openSync(path, { write: true, truncate: true });
     for (let i = 0; i < 10; i++) {
       file.writeSync(new TextEncoder().encode("#!new piece\n"));
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
     file.close();
-    await until("the second was reported", () => watched.reports.length === 2);
+    await until("the new binary is reported", () => watched.reports.length === 2);
     const look = await binaries.inspect(path);
     deepStrictEqual(watched.reports[1], look);
     Deno.utimeSync(path, 1000, 1000);
     Deno.removeSync(path);
-    await until("the removal was reported", () => watched.reports.length === 3);
+    await until("the removal is reported", () => watched.reports.length === 3);
     strictEqual(watched.reports[2]?.kind, "unusable");
   } finally {
     binaries.close();

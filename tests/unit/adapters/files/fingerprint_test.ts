@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { fingerprintExecutable } from "../../../../lib/adapters/files/binary_digests.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-Deno.test("fingerprint + equal for equal content in another file; other for another size, head or end; none for what can't be read", async () => {
+Deno.test("a file's fingerprint depends on its size and its first and last bytes", async () => {
   await using dir = tempDir();
   const bytes = new Uint8Array(300_000).map((_, index) => index % 251);
   const write = (name: string, change: (bytes: Uint8Array<ArrayBuffer>) => void = () => {}, size = bytes.length) => {

@@ -9,14 +9,17 @@ function replace(path: string, text: string): void {
   Deno.renameSync(`${path}.new`, path);
 }
 
-/** As kubelet keeps a ConfigMap: files are links into `..data`, and that is swapped. */
+/**
+ * Updates `directory` as kubelet updates a ConfigMap volume: the files are symlinks into `..data`, which is swapped
+ * atomically.
+ */
 function publish(directory: string, version: string, files: Readonly<Record<string, string>>): void {
   Deno.mkdirSync(`${directory}/..${version}`, { recursive: true });
   for (const [name, text] of Object.entries(files)) {
     Deno.writeTextFileSync(`${directory}/..${version}/${name}`, text);
     try {
       Deno.symlinkSync(`..data/${name}`, `${directory}/${name}`);
-    } catch { /* It is there. */ }
+    } catch { /* The symlink already exists. */ }
   }
   Deno.symlinkSync(`..${version}`, `${directory}/..data_tmp`);
   Deno.renameSync(`${directory}/..data_tmp`, `${directory}/..data`);
@@ -44,7 +47,7 @@ static_resources:
 `;
 }
 
-Deno.test("namedFiles + when Envoy reads each again, through the files with resources", async () => {
+Deno.test("files referenced by the bootstrap or its resource files are classified by when Envoy reloads them", async () => {
   await using dir = tempDir();
   dir.write("sds.yaml", sds(dir));
   const found = findReferencedFiles(dir.write("envoy.yaml", bootstrap(dir)), `{x: {filename: ${dir.at("more")}}}`);
@@ -61,7 +64,7 @@ Deno.test("namedFiles + when Envoy reads each again, through the files with reso
   assert.deepEqual(findReferencedFiles(dir.write("broken.yaml", "{filename: [")), []);
 });
 
-Deno.test("NamedFilesWatch + tells what Envoy would not notice, and nothing else", async () => {
+Deno.test("only changes to referenced files that Envoy would not reload itself are reported", async () => {
   await using dir = tempDir();
   for (const name of ["body", "static.crt", "sds.crt"]) dir.write(name, "one");
   dir.write("sds.yaml", sds(dir));
@@ -77,38 +80,39 @@ Deno.test("NamedFilesWatch + tells what Envoy would not notice, and nothing else
   try {
     await until("the files are watched", () => watching.length === 6);
     const sees = async (...names: string[]) => {
-      await until(`changes of ${names.join(", ")}`, () => names.every((name) => changed.includes(name)));
-      // What else was to come of it has come before the next change is seen.
+      await until(`changes to ${names.join(", ")} are reported`, () => names.every((name) => changed.includes(name)));
+      // Change a sentinel file. Once that is reported, any unexpected report for the earlier change has arrived too.
       replace(dir.at("body"), crypto.randomUUID());
-      await until("a change after it", () => changed.includes("body"));
+      await until("the sentinel change is reported", () => changed.includes("body"));
       assert.deepEqual([...new Set(changed.filter((name) => name !== "body"))].sort(), [...names].sort());
       changed.length = 0;
     };
     replace(dir.at("static.crt"), "two");
     await sees("static.crt");
-    // Envoy reads these by itself when they are moved, ...
+    // Envoy reloads these files itself when they are replaced by a rename.
     replace(dir.at("sds.crt"), "two");
     replace(dir.at("sds.yaml"), `${sds(dir)}# two\n`);
     await sees();
-    // ... and not when they are written in place, ...
+    // Envoy does not reload them when they are written in place.
     dir.write("sds.crt", "three");
     dir.write("sds.yaml", `${sds(dir)}# three\n`);
     await sees("sds.crt", "sds.yaml");
-    // ... also where one look finds the move and what was written after it, ...
+    // An in-place write is reported even if the watcher sees it together with an earlier rename.
     for (const [name, text] of [["sds.crt", ""], ["sds.yaml", sds(dir)]] as const) {
       replace(dir.at(name), `${text}# four\n`);
       dir.write(name, `${text}# five\n`);
     }
     await sees("sds.crt", "sds.yaml");
-    // ... or made anew in their place, as install(1) does.
+    // Envoy does not reload a file that is deleted and recreated, as install(1) does.
     Deno.removeSync(dir.at("sds.crt"));
     dir.write("sds.crt", "six");
     await sees("sds.crt");
-    // What is written before the move came with it.
+    // An in-place write followed by a rename is not reported, because the rename makes Envoy reload.
     dir.write("sds.crt", "seven");
     replace(dir.at("sds.crt"), "eight");
     await sees();
-    // kubelet's swap moves nothing over the path itself.
+    // kubelet's symlink swap does not rename anything onto the path itself, so Envoy notices it only with
+    // watched_directory.
     publish(dir.at("map"), "two", { "lds.yaml": "{a: 1}", "cds.yaml": "{a: 1}" });
     await sees("map/lds.yaml");
   } finally {

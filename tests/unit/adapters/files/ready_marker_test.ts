@@ -5,7 +5,7 @@ import { pause } from "../../../support/until.ts";
 
 const names = (path: string) => [...Deno.readDirSync(path)].map(({ name }) => name);
 
-Deno.test("FileReadyMarker: writes time, epoch and pid, whole, and leaves nothing else", async () => {
+Deno.test("the ready marker contains time, epoch and pid, and no temporary file is left", async () => {
   await using dir = tempDir();
   const path = dir.at("ready");
   const marker = new FileReadyMarker(path, { wallMs: () => 1_700_000_000_123, pid: 42 });
@@ -14,7 +14,7 @@ Deno.test("FileReadyMarker: writes time, epoch and pid, whole, and leaves nothin
   deepStrictEqual(names(dir.path), ["ready"]);
 });
 
-Deno.test("FileReadyMarker: a reader never sees half a marker", async () => {
+Deno.test("a reader never sees a partially written ready marker", async () => {
   await using dir = tempDir();
   const path = dir.at("ready");
   const marker = new FileReadyMarker(path);
@@ -34,7 +34,7 @@ Deno.test("FileReadyMarker: a reader never sees half a marker", async () => {
   strictEqual(reads > 10, true, `${reads}`);
 });
 
-Deno.test("FileReadyMarker: what was asked last is what remains", async () => {
+Deno.test("ready marker writes and removals are applied in order", async () => {
   await using dir = tempDir();
   const marker = new FileReadyMarker(dir.at("ready"));
   const asked = [marker.write(1), marker.remove(), marker.write(2), marker.write(3)];
@@ -44,7 +44,7 @@ Deno.test("FileReadyMarker: what was asked last is what remains", async () => {
   deepStrictEqual(names(dir.path), []);
 });
 
-Deno.test("FileReadyMarker: removes its own and no other supervisor's", async () => {
+Deno.test("a supervisor removes only the ready marker that it wrote", async () => {
   await using dir = tempDir();
   const path = dir.at("ready");
   const [ours, theirs] = [new FileReadyMarker(path, { pid: 42 }), new FileReadyMarker(path, { pid: 43 })];
@@ -52,7 +52,7 @@ Deno.test("FileReadyMarker: removes its own and no other supervisor's", async ()
   await theirs.write(1);
   strictEqual(await ours.remove(), undefined);
   deepStrictEqual(names(dir.path), ["ready"]);
-  // As two containers of one pod have it, whose main processes have the same pid.
+  // Two containers in one pod can have main processes with the same pid.
   const twin = new FileReadyMarker(path, { pid: 43 });
   strictEqual(await twin.remove(), undefined);
   deepStrictEqual(names(dir.path), ["ready"]);
@@ -60,7 +60,7 @@ Deno.test("FileReadyMarker: removes its own and no other supervisor's", async ()
   deepStrictEqual(names(dir.path), []);
 });
 
-Deno.test("FileReadyMarker: at the start another run's marker goes, whatever is in it", async () => {
+Deno.test("a stale ready marker is removed at startup, whatever it contains", async () => {
   await using dir = tempDir();
   const marker = new FileReadyMarker(dir.at("ready"));
   strictEqual(await marker.removeStale(), undefined);
@@ -71,7 +71,7 @@ Deno.test("FileReadyMarker: at the start another run's marker goes, whatever is 
   }
 });
 
-Deno.test("FileReadyMarker: at the start a marker that a living supervisor keeps fresh stays, and is a problem", async () => {
+Deno.test("a ready marker that a running supervisor keeps fresh is kept and reported at startup", async () => {
   await using dir = tempDir();
   const path = dir.at("ready");
   const main = "setTimeout(() => {}, 60_000);";
@@ -81,7 +81,7 @@ Deno.test("FileReadyMarker: at the start a marker that a living supervisor keeps
   const other = new Deno.Command(Deno.execPath(), { args, stdin: "null" }).spawn();
   const stranger = new Deno.Command("sleep", { args: ["60"] }).spawn();
   const { pid } = other;
-  // Its start and the marker are told apart by hundredths of a second.
+  // Process start times have a resolution of 10 ms, so wait until the marker is clearly newer than the process.
   await pause(300);
   const write = (ageMs: number) => dir.write("ready", `${Date.now() - ageMs} 3 ${pid}\n`);
   const marker = new FileReadyMarker(path);
@@ -94,23 +94,23 @@ Deno.test("FileReadyMarker: at the start a marker that a living supervisor keeps
   deepStrictEqual(names(dir.path), ["ready"]);
   strictEqual(await isGone(new FileReadyMarker(path, { isPodLocal: true })), true, "pod-local");
   write(0);
-  strictEqual(await isGone(new FileReadyMarker(path, { pid })), true, "this process' own");
+  strictEqual(await isGone(new FileReadyMarker(path, { pid })), true, "the marker has this process's own pid");
   write(11_000);
-  strictEqual(await isGone(marker), true, "not fresh");
+  strictEqual(await isGone(marker), true, "the marker is stale");
   write(Date.now() - beganMs + 4_000);
-  strictEqual(await isGone(marker), true, "of before the process began: its pid was another's");
+  strictEqual(await isGone(marker), true, "the marker predates the process, so the pid was reused");
   write(0);
   dir.write("ready", `${Date.now()} 3 ${stranger.pid}\n`);
-  strictEqual(await isGone(marker), true, "a pid that is no supervisor's here");
+  strictEqual(await isGone(marker), true, "the pid is not a supervisor's");
   write(0);
   for (const child of [other, stranger]) {
     child.kill("SIGKILL");
     await child.status;
   }
-  strictEqual(await isGone(marker), true, "of a process that has ended");
+  strictEqual(await isGone(marker), true, "the process has exited");
 });
 
-Deno.test("FileReadyMarker: refuses a symbolic link and a directory, and touches neither", async () => {
+Deno.test("a symlink or directory at the ready marker's path is rejected and left alone", async () => {
   await using dir = tempDir();
   const target = dir.write("target", "precious");
   Deno.symlinkSync(target, dir.at("link"));
@@ -128,7 +128,7 @@ Deno.test("FileReadyMarker: refuses a symbolic link and a directory, and touches
   deepStrictEqual(names(dir.path).sort(), ["dangling", "directory", "link", "target"]);
 });
 
-Deno.test("FileReadyMarker: a link in the temporary file's place is not followed", async () => {
+Deno.test("a symlink at the ready marker's temporary path is not followed", async () => {
   await using dir = tempDir();
   const target = dir.write("target", "precious");
   Deno.symlinkSync(target, dir.at("ready.42.tmp"));
@@ -137,7 +137,7 @@ Deno.test("FileReadyMarker: a link in the temporary file's place is not followed
   strictEqual(Deno.lstatSync(dir.at("ready")).isFile, true);
 });
 
-Deno.test("FileReadyMarker: says what is wrong, and goes on when it is mended", async () => {
+Deno.test("a failed ready marker write returns the reason and succeeds once the cause is fixed", async () => {
   await using dir = tempDir();
   const marker = new FileReadyMarker(dir.at("missing/ready"));
   match(await marker.write(1) ?? "", /^cannot write ready marker .*\/missing\/ready: no such file or directory$/);
@@ -148,7 +148,7 @@ Deno.test("FileReadyMarker: says what is wrong, and goes on when it is mended", 
   match(await full.write(1) ?? "", /^cannot write ready marker \/proc\/self\/ready: \S+/);
 });
 
-Deno.test("parseMarker: a whole marker or nothing", () => {
+Deno.test("only a complete ready marker is parsed", () => {
   deepStrictEqual(parseMarker("17 2 3\n"), { unixMs: 17, epoch: 2, pid: 3 });
   for (const text of ["", "17 2 3", "17 2\n", "17 2 3 4\n", "17 -2 3\n", "x 2 3\n", "17 2 3\n\n"]) {
     strictEqual(parseMarker(text), undefined, JSON.stringify(text));

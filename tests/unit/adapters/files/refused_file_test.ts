@@ -1,4 +1,8 @@
-/** What a supervisor finds of the bootstraps that the one before it has taken back. */
+/**
+ * Tests refused.json, which tells the next supervisor which bootstraps were rolled back.
+ *
+ * @module
+ */
 import assert from "node:assert/strict";
 import { RefusedFile } from "../../../../lib/adapters/files/refused_file.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
@@ -7,7 +11,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const BAD = { digest: sha256("bad"), refusal: refusal("verdict_bad", "all requests failed") };
 
-Deno.test("a refused bootstrap that is configured + the good one starts instead, twice, and again once it was LIVE", async () => {
+Deno.test("if the configured bootstrap was rolled back, the last good one is tried for up to two starts", async () => {
   await using directory = tempDir();
   const bootstrap = directory.write("envoy.yaml", "bad");
   const begin = () => new RefusedFile(directory.path).loadAtStartup(bootstrap);
@@ -21,7 +25,7 @@ Deno.test("a refused bootstrap that is configured + the good one starts instead,
   assert.deepEqual(await begin(), { refused: [BAD] });
 });
 
-Deno.test("a record that is none + nothing is refused", async () => {
+Deno.test("a corrupt refused.json counts as empty", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"refused":7}`, `{"refused":[7,{"digest":1},null]}`]) {
     directory.write("refused.json", text);

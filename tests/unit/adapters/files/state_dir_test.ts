@@ -4,7 +4,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const modeOf = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o777).toString(8);
 
-Deno.test("prepareStateDir: makes it with its parents, for this user alone", async () => {
+Deno.test("the state directory is created with its parents and mode 0700", async () => {
   await using dir = tempDir();
   const path = dir.at("run/epochd/state");
   strictEqual(await prepareStateDir(path), undefined);
@@ -13,7 +13,7 @@ Deno.test("prepareStateDir: makes it with its parents, for this user alone", asy
   strictEqual(await prepareStateDir(path), undefined);
 });
 
-Deno.test("prepareStateDir: a directory that others may write to is refused and left as it is, also through a link", async () => {
+Deno.test("a state directory that others can write to is rejected and not modified, also through a symlink", async () => {
   await using dir = tempDir();
   const shared = dir.at("shared");
   Deno.mkdirSync(shared);
@@ -27,7 +27,7 @@ Deno.test("prepareStateDir: a directory that others may write to is refused and 
   deepStrictEqual([...Deno.readDirSync(shared)], []);
 });
 
-Deno.test("prepareStateDir: a directory that others may only read is used as it is", async () => {
+Deno.test("a state directory that others can only read is used unchanged", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("state"));
   Deno.chmodSync(dir.at("state"), 0o755);
@@ -35,7 +35,7 @@ Deno.test("prepareStateDir: a directory that others may only read is used as it 
   strictEqual(modeOf(dir.at("state")), "755");
 });
 
-Deno.test("prepareStateDir: names what is in the way", async () => {
+Deno.test("a state directory that cannot be created is reported with the reason", async () => {
   await using dir = tempDir();
   const file = dir.write("file", "x");
   strictEqual(await prepareStateDir(file), `cannot use state directory ${file}: is not a directory`);

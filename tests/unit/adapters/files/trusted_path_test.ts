@@ -8,7 +8,7 @@ import {
 import { tempDir } from "../../../support/tempdir.ts";
 
 const trust = { uid: Deno.uid(), inPod: false };
-/** Another user than the one who runs the test; root is trusted by every user. */
+/** Trust settings for a user other than the one that runs the test. Every user also trusts root. */
 const stranger = { uid: 12_345, inPod: false };
 const isRoot = Deno.uid() === 0;
 
@@ -19,7 +19,7 @@ function directory(path: string, mode: number, uid?: number): string {
   return path;
 }
 
-Deno.test("distrust: a directory in /tmp of this user's own is sound, one that others write to on the way is not", async () => {
+Deno.test("a path is untrusted if others can write to an ancestor that has no sticky bit", async () => {
   await using dir = tempDir();
   strictEqual(findUntrustedComponent(dir.path, trust), undefined);
   directory(dir.at("open"), 0o777);
@@ -30,7 +30,7 @@ Deno.test("distrust: a directory in /tmp of this user's own is sound, one that o
   match(findUntrustedComponent(dir.at("open"), trust) ?? "", /has mode 1777/);
 });
 
-Deno.test("distrust: a link is followed to where it leads, and what is missing can't be replaced", async () => {
+Deno.test("the path trust check follows symlinks and accepts a missing path", async () => {
   await using dir = tempDir();
   directory(dir.at("open"), 0o777);
   directory(dir.at("open/own"), 0o700);
@@ -41,7 +41,7 @@ Deno.test("distrust: a link is followed to where it leads, and what is missing c
   strictEqual(findUntrustedComponent(dir.at("absent/state"), trust), undefined);
 });
 
-Deno.test("distrust: another user's directory is named with its owner", { ignore: !isRoot }, async () => {
+Deno.test("a path below another user's directory is untrusted, and the error names the owner", { ignore: !isRoot }, async () => {
   await using dir = tempDir();
   directory(dir.at("theirs"), 0o755, 65_534);
   directory(dir.at("theirs/own"), 0o700, 0);
@@ -51,12 +51,12 @@ Deno.test("distrust: another user's directory is named with its owner", { ignore
   );
 });
 
-Deno.test("foreignLink: root follows no link of another user, nor writes in a directory that is theirs", {
+Deno.test("root does not follow another user's symlink or write into their directory", {
   ignore: !isRoot,
 }, async () => {
   await using dir = tempDir();
   const log = dir.write("epochd.log", "");
-  // As logrotate may create it.
+  // logrotate may create the log file with another owner.
   Deno.chownSync(log, 65_534, 65_534);
   strictEqual(findUntrustedLogPath(log, trust), undefined);
   strictEqual(findUntrustedLogPath(dir.at("absent"), trust), undefined);
@@ -68,7 +68,7 @@ Deno.test("foreignLink: root follows no link of another user, nor writes in a di
   match(findUntrustedLogPath(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
 });
 
-Deno.test("prepareStateDir: root takes no directory of another user, nor one below it, and leaves nothing there", {
+Deno.test("root rejects a state directory in or below another user's directory and creates nothing there", {
   ignore: !isRoot,
 }, async () => {
   await using dir = tempDir();
@@ -81,7 +81,7 @@ Deno.test("prepareStateDir: root takes no directory of another user, nor one bel
   strictEqual([...Deno.readDirSync(theirs)].length, 0);
 });
 
-Deno.test("prepareStateDir: in a pod what fsGroup opened is closed again, and the message names a directory below a volume", async () => {
+Deno.test("in a pod, a state directory that fsGroup made group-writable is reset to 0700", async () => {
   await using dir = tempDir();
   const pod = { ...trust, inPod: true };
   const state = directory(dir.at("state"), 0o2770);
@@ -93,7 +93,7 @@ Deno.test("prepareStateDir: in a pod what fsGroup opened is closed again, and th
   match(await prepareStateDir(state, trust) ?? "", /has mode 2770, others may write to it: expected 0700$/);
 });
 
-Deno.test("distrust resolves .. in a link's target after the links before it, as the kernel does", async () => {
+Deno.test("the path trust check resolves .. after symlinks, as the kernel does", async () => {
   await using dir = tempDir();
   directory(dir.at("open"), 0o777);
   directory(dir.at("open/own"), 0o700);

@@ -9,7 +9,7 @@ async function points(dir: TempDir, path: string) {
   return { directories: relative(directories.keys()), paths: relative(paths) };
 }
 
-Deno.test("watchPoints: a plain file's directory", async () => {
+Deno.test("a regular file is watched through its directory", async () => {
   await using dir = tempDir();
   deepStrictEqual(await points(dir, dir.write("a/b/envoy.yaml", "x")), {
     directories: ["/a/b"],
@@ -17,7 +17,7 @@ Deno.test("watchPoints: a plain file's directory", async () => {
   });
 });
 
-Deno.test("watchPoints: a ConfigMap's links and what they lead to", async () => {
+Deno.test("a ConfigMap file is watched through its symlinks and their targets", async () => {
   await using dir = tempDir();
   dir.write("cm/..2024_1/envoy.yaml", "x");
   Deno.symlinkSync("..2024_1", dir.at("cm/..data"));
@@ -28,7 +28,7 @@ Deno.test("watchPoints: a ConfigMap's links and what they lead to", async () => 
   });
 });
 
-Deno.test("watchPoints: a link among the directories, and one that leads elsewhere absolutely", async () => {
+Deno.test("an absolute symlink in the middle of a path is watched together with its target", async () => {
   await using dir = tempDir();
   dir.write("releases/1.40/bin/envoy", "x");
   Deno.symlinkSync(dir.at("releases/1.40"), dir.at("current"));
@@ -38,7 +38,7 @@ Deno.test("watchPoints: a link among the directories, and one that leads elsewhe
   });
 });
 
-Deno.test("watchPoints: where a part is missing, the last directory that is there", async () => {
+Deno.test("a missing path is watched through its nearest existing ancestor", async () => {
   await using dir = tempDir();
   deepStrictEqual(await points(dir, dir.at("a/b/envoy.yaml")), { directories: ["/"], paths: ["/a"] });
   Deno.mkdirSync(dir.at("a"));
@@ -47,14 +47,14 @@ Deno.test("watchPoints: where a part is missing, the last directory that is ther
   deepStrictEqual(await points(dir, dir.at("a/b")), { directories: ["/a"], paths: ["/a/b", "/a/nowhere"] });
 });
 
-Deno.test("watchPoints: links in a circle end", async () => {
+Deno.test("resolving the directories to watch terminates on a symlink loop", async () => {
   await using dir = tempDir();
   Deno.symlinkSync("two", dir.at("one"));
   Deno.symlinkSync("one", dir.at("two"));
   deepStrictEqual(await points(dir, dir.at("one/envoy.yaml")), { directories: ["/"], paths: ["/one", "/two"] });
 });
 
-Deno.test("sameDirectories: a directory that was replaced is another one", async () => {
+Deno.test("a replaced directory counts as a different watch target", async () => {
   await using dir = tempDir();
   const path = dir.write("a/envoy.yaml", "x");
   const before = await findWatchPoints(path);

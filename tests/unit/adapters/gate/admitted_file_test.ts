@@ -1,4 +1,8 @@
-// Which bootstraps a file lets through: the one that runs always, another one by its digest.
+/**
+ * Tests the gate that reads approved bootstrap digests from a file. The running bootstrap is always approved.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { ApprovalFile } from "../../../../lib/adapters/gate/approval_file.ts";
@@ -8,7 +12,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const OTHER = "0123456789abcdef".repeat(4);
 
-Deno.test("a bootstrap + let through as the file says", async () => {
+Deno.test("a new bootstrap is approved only if the approval file lists its digest or *", async () => {
   await using directory = tempDir();
   const [bootstrapPath, path] = [directory.at("envoy.yaml"), directory.at("admitted")];
   Deno.writeTextFileSync(bootstrapPath, "admin: {}\n");

@@ -1,11 +1,18 @@
-// What a FleetLock server says, and what only a broken way to it says: a handoff may go on without a gate that is away.
+/**
+ * Tests the FleetLock client.
+ *
+ * A denied lock must be distinguished from an unreachable server, because a handoff may be configured to proceed if the
+ * gate is unreachable.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { FleetLock } from "../../../../lib/adapters/gate/fleet_lock.ts";
 import { FleetLockServer } from "../../../support/peers/fleet_lock.ts";
 import { freePort } from "../../../support/ports.ts";
 
-Deno.test("a place + taken, taken again by the same node, given back to another", async () => {
+Deno.test("a fleet lock can be acquired again by its holder, and by another node after its release", async () => {
   await using server = new FleetLockServer(1);
   const [one, other] = ["a", "b"].map((id) => new FleetLock({ url: server.url, group: "edge", id }));
   assert.deepEqual([await one!.requestApproval(), await one!.requestApproval()], [{ kind: "open" }, { kind: "open" }]);
@@ -17,20 +24,20 @@ Deno.test("a place + taken, taken again by the same node, given back to another"
 });
 
 for (const trouble of ["no_server", "no_etcd"] as const) {
-  Deno.test(`${trouble} + away, and no word of the fleet`, async () => {
+  Deno.test(`a FleetLock failure (${trouble}) counts as unreachable, not as a denied lock`, async () => {
     await using server = new FleetLockServer(1);
     server.fault = trouble;
     assert.equal((await new FleetLock({ url: server.url, group: "edge", id: "a" }).requestApproval()).kind, "away");
   });
 }
 
-Deno.test("no server listens + away, with the address", async () => {
+Deno.test("a refused FleetLock connection counts as unreachable and names the URL", async () => {
   const url = `http://127.0.0.1:${freePort()}`;
   const answer = await new FleetLock({ url, group: "edge", id: "a" }).requestApproval();
   assert.ok(answer.kind === "away" && answer.problem.includes(`${url}/v1/pre-reboot`), JSON.stringify(answer));
 });
 
-Deno.test("a server that says nothing + away in time", async () => {
+Deno.test("a FleetLock request that times out counts as unreachable", async () => {
   const listener = Deno.listen({ port: 0, hostname: "127.0.0.1" });
   try {
     const url = `http://127.0.0.1:${(listener.addr as Deno.NetAddr).port}`;
@@ -41,7 +48,7 @@ Deno.test("a server that says nothing + away in time", async () => {
   }
 });
 
-Deno.test("an answer in JSON, as Poseidon's fleetlock has it + its text", async () => {
+Deno.test("the message is extracted from a JSON error response, as sent by Poseidon's fleetlock", async () => {
   await using server = Deno.serve(
     { port: 0, hostname: "127.0.0.1", onListen: () => {} },
     () => Response.json({ kind: "locked", value: "reboot lease unavailable" }, { status: 423 }),

@@ -1,4 +1,9 @@
-// What a supervisor leaves to the next one of its node: a place that it may hold, and the bootstrap to start with.
+/**
+ * Tests gate.json, which tells a node's next supervisor whether it may hold a fleet lock and which bootstrap to start
+ * with.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { GateResponse } from "../../../../lib/core/model/gate.ts";
@@ -22,7 +27,7 @@ class Backend implements GateBackend {
   }
 }
 
-Deno.test("a place + known to the next supervisor until it is given back, or was not to be had", async () => {
+Deno.test("a fleet lock that may be held stays recorded until it is released", async () => {
   await using directory = tempDir();
   const backend = new Backend();
   const found = async () => (await new RecordedGate(directory.path, backend).load()).record.place;
@@ -36,7 +41,7 @@ Deno.test("a place + known to the next supervisor until it is given back, or was
   assert.deepEqual(await found(), {});
   backend.answer = { kind: "closed", why: "429" };
   await gate.ask(undefined);
-  assert.deepEqual(await found(), {}, "the request without a response may have got the lock");
+  assert.deepEqual(await found(), {}, "the request that got no response may have acquired the lock");
   backend.answer = { kind: "open" };
   await gate.ask(undefined);
   await gate.keepPlace("it died");
@@ -47,7 +52,7 @@ Deno.test("a place + known to the next supervisor until it is given back, or was
   assert.equal(await found(), undefined);
 });
 
-Deno.test("a clean end + gives back what was asked for last", async () => {
+Deno.test("a clean shutdown releases a fleet lock that was just requested", async () => {
   await using directory = tempDir();
   const backend = new Backend();
   const gate = new RecordedGate(directory.path, backend);
@@ -58,20 +63,20 @@ Deno.test("a clean end + gives back what was asked for last", async () => {
   assert.equal(backend.left, 1);
 });
 
-Deno.test("a place that can't be written down + not asked for", async () => {
+Deno.test("the fleet lock is not requested if gate.json cannot be written", async () => {
   await using directory = tempDir();
   const answer = await new RecordedGate(directory.at("gone"), new Backend()).ask(undefined);
   assert.ok(answer.kind === "away" && answer.problem.startsWith("write "), JSON.stringify(answer));
 });
 
-Deno.test("the bootstrap that was let through last + started from twice in vain, then what there is", async () => {
+Deno.test("the last approved bootstrap is tried for two starts, and then the configured one", async () => {
   await using directory = tempDir();
   const start = () => new RecordedGate(directory.path, new Backend()).load();
   const admitted = async () => (await start()).record.admitted;
   const gate = new RecordedGate(directory.path, new Backend());
   await gate.keepAdmitted("b0.yaml");
   assert.equal(await admitted(), "b0.yaml");
-  // It was LIVE.
+  // Recording the bootstrap again, as happens when it goes LIVE, resets the count of starts.
   await gate.keepAdmitted("b0.yaml");
   assert.deepEqual([await admitted(), await admitted()], ["b0.yaml", "b0.yaml"]);
   assert.deepEqual(await start(), { record: { place: undefined }, first: { from: "configured", givenUp: "b0.yaml" } });
@@ -80,7 +85,7 @@ Deno.test("the bootstrap that was let through last + started from twice in vain,
   assert.deepEqual(slot, { record: { place: undefined } });
 });
 
-Deno.test("a node without a record + starts with what the fleet had last, as each of its slots does, or says why not", async () => {
+Deno.test("a node without gate.json starts with the fleet's last bootstrap, or reports why it cannot", async () => {
   await using directory = tempDir();
   const copy = directory.at("fleet/envoy.yaml");
   const start = (isSlot: boolean) => {
@@ -100,7 +105,7 @@ Deno.test("a node without a record + starts with what the fleet had last, as eac
   assert.equal(Deno.readTextFileSync(directory.at(`bootstrap/${name}`)), "{}");
 });
 
-Deno.test("a record that is none + nothing is known", async () => {
+Deno.test("a corrupt gate.json counts as empty", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"place":7,"admitted":[]}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);

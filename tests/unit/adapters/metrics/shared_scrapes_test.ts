@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { SharedScrapes } from "../../../../lib/adapters/metrics/shared_scrapes.ts";
 import type { ScrapeRequest } from "../../../../lib/observe/observed.ts";
 
-/** Scrapes of an Envoy that needs `queryMs` for each query, on a virtual clock. Results are numbered by their query. */
+/**
+ * Simulates scrapes of an Envoy that takes `queryMs` per query, on a virtual clock. Each result carries the number of
+ * its query.
+ */
 function simulate(queryMs: number) {
   let nowMs = 0;
   const timers: { atMs: number; fire: () => void }[] = [];
@@ -23,7 +26,7 @@ function simulate(queryMs: number) {
   return {
     queries,
     scrapes,
-    /** The result is filled in when the scrape finishes. */
+    /** Starts a scrape and returns an object that is filled in when the scrape finishes. */
     scrape(request: Partial<ScrapeRequest> = {}) {
       const result: { query?: string; atMs?: number } = {};
       const { signal: gone } = new AbortController();
@@ -55,13 +58,13 @@ Deno.test("concurrent scrapes share one query", async () => {
   assert.equal(envoy.queries.length, 1);
 });
 
-Deno.test("scrapes without a login use a quarter of the time, however many arrive", async () => {
+Deno.test("unauthenticated scrapes use at most a quarter of Envoy's time, however many arrive", async () => {
   const envoy = simulate(1_000);
   for (let count = 0; count < 400; count++) {
     envoy.scrape();
     await envoy.advance(100);
   }
-  assert.equal(envoy.queries.length, 11, "one every 4 s, from 0 s to 40 s");
+  assert.equal(envoy.queries.length, 11, "expected one query every 4 s, from 0 s to 40 s");
 });
 
 Deno.test("a throttled scrape waits up to a second for a new query, and otherwise gets the last result", async () => {
@@ -75,7 +78,7 @@ Deno.test("a throttled scrape waits up to a second for a new query, and otherwis
   assert.deepEqual([early, late], [{ query: "1", atMs: 2_000 }, { query: "2", atMs: 5_000 }]);
 });
 
-Deno.test("a queue full of filters delays neither unfiltered nor authenticated scrapes", async () => {
+Deno.test("a queue of filtered scrapes delays neither unfiltered nor authenticated scrapes", async () => {
   const envoy = simulate(1_000);
   for (let count = 0; count < 20; count++) envoy.scrape({ filter: `a${count}` });
   await envoy.advance(1_500);
@@ -88,7 +91,7 @@ Deno.test("a queue full of filters delays neither unfiltered nor authenticated s
   assert.deepEqual(others.map(({ atMs }) => atMs), [2_500, 2_500, 2_500]);
 });
 
-Deno.test("a query whose clients have all left is not sent", async () => {
+Deno.test("a query is not sent if all its clients have disconnected", async () => {
   const envoy = simulate(1_000);
   const client = new AbortController();
   for (const filter of ["a", "b"]) envoy.scrape({ filter, gone: client.signal });
@@ -98,7 +101,7 @@ Deno.test("a query whose clients have all left is not sent", async () => {
   assert.deepEqual(envoy.queries, ["a", "c"]);
 });
 
-Deno.test("a new epoch is queried without the previous one's idle time", async () => {
+Deno.test("a new epoch is queried immediately, regardless of the previous epoch's throttling", async () => {
   const envoy = simulate(1_000);
   envoy.scrape();
   await envoy.advance(1_500);

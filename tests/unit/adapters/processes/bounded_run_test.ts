@@ -7,9 +7,9 @@ import { until, within } from "../../../support/until.ts";
 
 const never = new AbortController().signal;
 const sh = (script: string, run = { timeoutMs: 60_000, signal: never }) =>
-  within("the run", runWithTimeout("/bin/sh", ["-c", script], run));
+  within("the command to finish", runWithTimeout("/bin/sh", ["-c", script], run));
 
-Deno.test("runBounded: exit code and both streams", async () => {
+Deno.test("a command's exit code, stdout and stderr are returned", async () => {
   deepStrictEqual(await sh("echo out; echo err >&2; exit 3"), {
     kind: "ended",
     code: 3,
@@ -19,23 +19,23 @@ Deno.test("runBounded: exit code and both streams", async () => {
   deepStrictEqual(await sh("kill -9 $$"), { kind: "ended", code: 137, stdout: "", stderr: "" });
 });
 
-Deno.test("runBounded: keeps the end of what is too long, and never blocks the writer", async () => {
+Deno.test("only the end of long output is kept, and the command never blocks on its pipe", async () => {
   const ran = await sh("head -c 3000000 /dev/zero | tr '\\0' x >&2; printf END >&2");
   if (ran.kind !== "ended") throw new Error(ran.kind);
   strictEqual(ran.stderr.length, 65_536);
   strictEqual(ran.stderr.endsWith("xEND"), true);
 });
 
-Deno.test("runBounded: ends and reaps what takes too long", async () => {
+Deno.test("a command that exceeds its timeout is killed and reaped", async () => {
   const [script, run] = [`exec sleep 600.${Deno.pid}`, { timeoutMs: 150, signal: never }];
   strictEqual((await sh(script, run)).kind, "timeout");
   deepStrictEqual([...processesWithArgument("-c", script), ...processesWithArgument("sleep", `600.${Deno.pid}`)], []);
 });
 
-Deno.test("runBounded: what waits for a CPU is not ended, the machine is busy", async () => {
+Deno.test("time spent waiting for a CPU does not count towards a command's timeout", async () => {
   const cpu = /^Cpus_allowed_list:\s*(\d+)/m.exec(Deno.readTextFileSync("/proc/self/status"))![1]!;
   const on = (...args: string[]) => ["-c", cpu, ...args];
-  // Six want one CPU: 0.7 s of it take 4.2 s. The rest of the bound is for a disk that is busy too.
+  // Six processes share one CPU, so 0.7 s of CPU time takes 4.2 s. The 3 s timeout leaves room for a busy disk.
   const others = Array.from({ length: 5 }, () => {
     return new Deno.Command("taskset", { args: on("sh", "-c", "while :; do :; done"), detached: true }).spawn();
   });
@@ -49,7 +49,7 @@ Deno.test("runBounded: what waits for a CPU is not ended, the machine is busy", 
   }
 });
 
-Deno.test("runBounded: an abort ends and reaps at once, before the start and after it", async () => {
+Deno.test("an abort kills and reaps a running command, and prevents a new one from starting", async () => {
   await using dir = tempDir();
   const pid = dir.at("pid");
   const abort = new AbortController();
@@ -63,13 +63,13 @@ Deno.test("runBounded: an abort ends and reaps at once, before the start and aft
   strictEqual([...Deno.readDirSync(dir.path)].length, 0);
 });
 
-Deno.test("runBounded: a program that ended in time has ended, also where this process had no time to see it", async () => {
+Deno.test("a command that finished in time does not time out because the event loop was blocked", async () => {
   const run = sh("echo said", { timeoutMs: 300, signal: never });
   for (const beganMs = performance.now(); performance.now() - beganMs < 1_000;);
   deepStrictEqual(await run, { kind: "ended", code: 0, stdout: "said\n", stderr: "" });
 });
 
-Deno.test("runBounded: a grandchild that keeps the pipes open doesn't hold the answer", async () => {
+Deno.test("a grandchild that keeps the pipes open does not delay the result", async () => {
   await using dir = tempDir();
   const pid = dir.at("pid");
   const ran = await sh(`echo said; sleep 600 & echo $! > ${pid}; exit 0`);
@@ -80,7 +80,7 @@ Deno.test("runBounded: a grandchild that keeps the pipes open doesn't hold the a
   }
 });
 
-Deno.test("runBounded: what can't be started", async () => {
+Deno.test("a command that cannot be started returns the error", async () => {
   const ran = await runWithTimeout("/nowhere/envoy", [], { timeoutMs: 1000, signal: never });
   strictEqual(ran.kind === "failed" && ran.error instanceof Deno.errors.NotFound, true);
 });

@@ -45,11 +45,11 @@ function refusalOf(binaryPath: string) {
     epoch: 0,
     plan: planOf(binaryPath),
   });
-  if (spawned.kind === "spawned") throw new Error("it was started");
+  if (spawned.kind === "spawned") throw new Error("the process was spawned");
   return spawned.refusal;
 }
 
-Deno.test("EnvoyProcesses: hands over argv, RESTART_EPOCH, the environment and no stdin", async () => {
+Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited environment and no stdin", async () => {
   await using dir = tempDir();
   const out = dir.at("out");
   const path = script(
@@ -57,13 +57,13 @@ Deno.test("EnvoyProcesses: hands over argv, RESTART_EPOCH, the environment and n
     `{ printf '%s\\n' "$@" "$RESTART_EPOCH" "$HOME"; cat; } > ${out}.part; mv ${out}.part ${out}`,
   );
   const child = spawn({ epoch: 5, plan: planOf(path) });
-  deepStrictEqual(await within("its end", child.exit), { code: 0 });
+  deepStrictEqual(await within("the child to exit", child.exit), { code: 0 });
   const lines = Deno.readTextFileSync(out).trimEnd().split("\n");
   deepStrictEqual(lines.slice(0, 4), ["-c", "/state/b.yaml", "--restart-epoch", "5"]);
   deepStrictEqual(lines.slice(-4), ["-l", "debug", "5", Deno.env.get("HOME")]);
 });
 
-Deno.test("EnvoyProcesses: where memory runs out, a child is ended before all others until it serves", async () => {
+Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   await using dir = tempDir();
   const processes = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true });
   const spawned = processes.spawn({ epoch: 0, plan: planOf(script(dir, "exec sleep 600")) });
@@ -80,7 +80,7 @@ Deno.test("EnvoyProcesses: where memory runs out, a child is ended before all ot
   }
 });
 
-Deno.test("EnvoyProcesses: the child has a session of its own", async () => {
+Deno.test("Envoy runs in its own session", async () => {
   await using dir = tempDir();
   const child = spawn({ epoch: 0, plan: planOf(script(dir, "exec sleep 600")) });
   const sessionOf = (pid: number | "self") => Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ")[1]?.split(" ")[3];
@@ -92,20 +92,20 @@ Deno.test("EnvoyProcesses: the child has a session of its own", async () => {
   }
 });
 
-Deno.test("EnvoyProcesses: tells how it ended, and signals no pid that was reaped", async () => {
+Deno.test("Envoy's exit status is reported, and a reaped pid is never signalled", async () => {
   await using dir = tempDir();
   const plan = planOf(script(dir, "exec sleep 600"));
   for (const [signal, code] of [["SIGTERM", 143], ["SIGKILL", 137]] as const) {
     const child = spawn({ epoch: 0, plan });
     strictEqual(child.signal(signal), true);
-    deepStrictEqual(await within("its end", child.exit), { code, signal });
+    deepStrictEqual(await within("the child to exit", child.exit), { code, signal });
     strictEqual(child.signal(signal), false);
   }
   const exits = spawn({ epoch: 0, plan: planOf(script(dir, "exit 9")) });
-  deepStrictEqual(await within("its end", exits.exit), { code: 9 });
+  deepStrictEqual(await within("the child to exit", exits.exit), { code: 9 });
 });
 
-Deno.test("EnvoyProcesses: every refusal by name", async () => {
+Deno.test("each reason why Envoy cannot be spawned has its own refusal", async () => {
   await using dir = tempDir();
   const missing = refusalOf(dir.at("no"));
   deepStrictEqual(missing, { name: "binary_missing", detail: `cannot run ${dir.at("no")}: no such file` });
@@ -125,7 +125,7 @@ Deno.test("EnvoyProcesses: every refusal by name", async () => {
   });
 });
 
-Deno.test("execRefusal: a full process table is no fault of the binary", () => {
+Deno.test("a full process table is reported as spawn_failed, not blamed on the binary", () => {
   deepStrictEqual(
     execErrorToRefusal(
       "/bin/envoy",
@@ -138,24 +138,24 @@ Deno.test("execRefusal: a full process table is no fault of the binary", () => {
   );
 });
 
-Deno.test("headerProblem: this very Deno can run", () => {
+Deno.test("the executable header check accepts the running Deno binary", () => {
   strictEqual(checkBinaryHeader(Deno.execPath()), undefined);
 });
 
-Deno.test("EnvoyProcesses: takes the living process' image when the file is no longer it", async () => {
+Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or removed", async () => {
   await using dir = tempDir();
   const path = dir.at("envoy");
   const sleep = await Deno.realPath("/bin/sleep");
-  // As writeProgram does it, and why.
+  // Copy in a subprocess, so that this process never has the executable open for writing (ETXTBSY).
   new Deno.Command("cp", { args: [sleep, path] }).outputSync();
   const living = new Deno.Command(path, { args: ["600"], stdin: "null" }).spawn();
   try {
-    await until("sleep runs", () => Deno.readLinkSync(`/proc/${living.pid}/exe`) === path);
+    await until("sleep is running", () => Deno.readLinkSync(`/proc/${living.pid}/exe`) === path);
     Deno.removeSync(path);
     const request = { epoch: 1, plan: planOf(path), sameBinaryAsPid: living.pid };
     const again = spawn(request, false);
-    // It is sleep all the same, which refuses Envoy's flags.
-    deepStrictEqual(await within("its end", again.exit), { code: 1 });
+    // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
+    deepStrictEqual(await within("the child to exit", again.exit), { code: 1 });
     const gone = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn(request);
     strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
   } finally {

@@ -8,11 +8,11 @@ function binary(dir: TempDir, name: string, says: string): string {
 }
 
 function run(path: string | undefined): string {
-  ok(path !== undefined, "nothing is kept");
+  ok(path !== undefined, "the binary is not held open");
   return new TextDecoder().decode(new Deno.Command(path).outputSync().stdout).trim();
 }
 
-/** Descriptors of files in this directory. */
+/** Returns how many file descriptors this process has open on files in `dir`. */
 function open(dir: TempDir): number {
   return [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {
     try {
@@ -26,7 +26,7 @@ function open(dir: TempDir): number {
 const always = () => true;
 const never = () => false;
 
-Deno.test("OpenBinaries: runs what was kept although its file was replaced, and then removed", async () => {
+Deno.test("a binary that is held open can be run after its file is replaced or removed", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(always);
   const path = binary(dir, "envoy", "old");
@@ -39,7 +39,7 @@ Deno.test("OpenBinaries: runs what was kept although its file was replaced, and 
   kept.prune([]);
 });
 
-Deno.test("OpenBinaries: prune lets go of others, and closes them", async () => {
+Deno.test("pruning closes the binaries that are no longer needed", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(always);
   const before = open(dir);
@@ -53,7 +53,7 @@ Deno.test("OpenBinaries: prune lets go of others, and closes them", async () => 
   strictEqual(open(dir), before);
 });
 
-Deno.test("OpenBinaries: the same content is kept once", async () => {
+Deno.test("the same binary is held open only once", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(always);
   const path = binary(dir, "envoy", "old");
@@ -63,7 +63,7 @@ Deno.test("OpenBinaries: the same content is kept once", async () => {
   kept.prune([]);
 });
 
-Deno.test("OpenBinaries: the living image where the file is another one by now", async () => {
+Deno.test("the running process's executable is held open if the file has already changed", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(never);
   const path = binary(dir, "envoy", "new");
@@ -73,7 +73,7 @@ Deno.test("OpenBinaries: the living image where the file is another one by now",
   kept.prune([]);
 });
 
-Deno.test("OpenBinaries: what was written over in place is not what was kept", async () => {
+Deno.test("a held binary is discarded if it was overwritten in place", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(always);
   const path = binary(dir, "envoy", "old");
@@ -83,7 +83,7 @@ Deno.test("OpenBinaries: what was written over in place is not what was kept", a
   kept.prune([]);
 });
 
-Deno.test("OpenBinaries: says why it can't", async () => {
+Deno.test("a binary that cannot be opened is reported with the reason", async () => {
   await using dir = tempDir();
   const problem = new OpenBinaries(always).keep("d1", dir.at("none"), Deno.pid);
   match(problem ?? "", /keep the executable .*none open for a rollback: .*no such file/);

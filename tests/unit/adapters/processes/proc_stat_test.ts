@@ -4,7 +4,7 @@ import { until } from "../../../support/until.ts";
 
 const tail = "1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1 1";
 
-Deno.test("parseProcStat: a name with blanks and parentheses", () => {
+Deno.test("/proc/PID/stat is parsed even if the name contains spaces and parentheses", () => {
   deepStrictEqual(parseProcStat(`42 (a) b (c) S ${tail}`), {
     pid: 42,
     name: "a) b (c",
@@ -17,29 +17,29 @@ Deno.test("parseProcStat: a name with blanks and parentheses", () => {
   strictEqual(parseProcStat(`42 (x) ) R) T ${tail}`)?.state, "T");
 });
 
-Deno.test("parseProcStat: half a line is nothing", () => {
+Deno.test("a truncated /proc/PID/stat is rejected", () => {
   for (const text of ["", "42 (a", "42 (a) S", "x (a) S 1"]) strictEqual(parseProcStat(text), undefined, text);
 });
 
-Deno.test("readProcStat: this process, and one that is not", async () => {
+Deno.test("/proc/PID/stat is read for this process, and is undefined for a nonexistent one", async () => {
   const self = await readProcStat(Deno.pid);
   strictEqual(self?.pid, Deno.pid);
   strictEqual(self?.parentPid, Deno.ppid);
   strictEqual(await readProcStat(2 ** 22 + 1), undefined);
 });
 
-Deno.test("readProcStat: sees a stopped child", async () => {
+Deno.test("a stopped child has state T in /proc/PID/stat", async () => {
   const child = new Deno.Command("sleep", { args: ["60"] }).spawn();
   try {
     child.kill("SIGSTOP");
-    await until("it is stopped", async () => (await readProcStat(child.pid))?.state === "T");
+    await until("the child is stopped", async () => (await readProcStat(child.pid))?.state === "T");
   } finally {
     child.kill("SIGKILL");
     await child.status;
   }
 });
 
-Deno.test("deadState: stopped, zombie and dead can't serve, waiting for a disk can", () => {
+Deno.test("stopped and zombie processes count as unable to serve, but those in disk wait do not", () => {
   strictEqual(describeHaltedState("Z"), "a zombie");
   strictEqual(describeHaltedState("T"), "stopped");
   for (const state of ["R", "S", "D", "I"]) strictEqual(describeHaltedState(state), undefined, state);

@@ -5,7 +5,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const FLAGS = { baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] };
 
-Deno.test("LastMessages + a bare reason and a panic are taken once; another log line, blanks and nothing are no reason", async () => {
+Deno.test("Envoy's last stderr message is used as its exit reason only if it is a bare error or a panic", async () => {
   await using dir = tempDir();
   const plan = { bootstrapPath: dir.write("b.yaml", "node: {id: hunter2hunter2}") } as unknown as Plan;
   const messages = new LastMessages(dir.path, () => FLAGS);

@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import { extractEnvoyError } from "../../../../lib/adapters/reasons/envoy_error.ts";
 
-Deno.test("statedReason: the one line that helps", () => {
+Deno.test("Envoy's error output is reduced to the one line that gives the cause", () => {
   const start = "error initializing configuration '/state/x.yaml': ";
   strictEqual(
     extractEnvoyError(`${start}yaml-cpp: error at line 2, column 1: end of map flow not found\n`),
@@ -30,7 +30,7 @@ Deno.test("statedReason: the one line that helps", () => {
   strictEqual(extractEnvoyError(start + "x".repeat(5000)).length, 603);
 });
 
-Deno.test("statedReason: the bootstrap's content, which may hold secrets, is never in it", () => {
+Deno.test("the reason extracted from Envoy's error never includes bootstrap content, which may hold secrets", () => {
   const said =
     "error initializing configuration 'x.yaml': Unable to parse JSON as proto (INVALID_ARGUMENT: could not find " +
     'type "nope")): {"static_resources":{"secrets":[{"generic_secret":{"secret":{"inline_string":"hunter2"}}}]}}\n';

@@ -9,19 +9,19 @@ const row = (port: number, state: string, inode: number) =>
   `   0: 0100007F:${port.toString(16).toUpperCase().padStart(4, "0")} 0100007F:1F90 ${state} 00000000:00000000 ` +
   `00:00000000 00000000     0        0 ${inode} 1 0 100 0 0 10 0`;
 
-Deno.test("countAccepted: in any state, of this process alone, without its connections to upstreams", async () => {
+Deno.test("a process's accepted connections are counted in any TCP state, excluding upstream and admin connections", async () => {
   await using dir = tempDir();
   const procDir = dir.at("proc");
   const rows = [
     row(40_000, "0A", 1),
-    // Accepted there, one half closed; the next has the port of a client.
+    // Two connections accepted on port 40000, one of them half closed, then an outgoing one from an ephemeral port.
     row(40_000, "01", 2),
     row(40_000, "08", 3),
     row(50_000, "01", 4),
-    // No socket listens at 443 any more, and no client has it.
+    // Nothing listens on 443 any more, but it is not an ephemeral port, so these were accepted.
     row(443, "01", 5),
     row(443, "01", 6),
-    // A scraper's, at its admin.
+    // A scraper's connection to the admin port.
     row(9901, "01", 7),
   ];
   dir.write("proc/7/net/tcp", [TCP, ...rows, ""].join("\n"));
@@ -40,12 +40,12 @@ Deno.test("countAccepted: in any state, of this process alone, without its conne
   }
   strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 4);
   strictEqual(await countAcceptedConnections(7, { kind: "unix", path: "/run/listener" }, procDir), 4);
-  // Which ports are a client's is not known: none is taken for one.
+  // If the ephemeral port range is unknown, no connection is treated as outgoing.
   Deno.removeSync(dir.at("proc/sys/net/ipv4/ip_local_port_range"));
   strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 5);
 });
 
-Deno.test("countAccepted: nothing is known without the kernel's tables, or of a process that is gone", async () => {
+Deno.test("the accepted connection count is unknown without /proc/net/tcp or if the process has exited", async () => {
   await using dir = tempDir();
   dir.write("proc/7/net/unix", `${UNIX}\n`);
   Deno.mkdirSync(dir.at("proc/7/fd"));

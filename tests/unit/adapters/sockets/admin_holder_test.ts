@@ -7,14 +7,14 @@ import { until } from "../../../support/until.ts";
 const HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
 const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 
-/** A row of a listening socket at port 9901 (26ad). */
+/** Returns a /proc/net/tcp row for a socket that listens on port 9901 (0x26AD). */
 const row = (inode: number, uid: number, host = "0100007F") =>
   `   0: ${host}:26AD 00000000:0000 0A 00000000:00000000 00:00000000 00000000  ${uid}        0 ${inode} 1 0 100 0 0 10 0`;
 
 function machine() {
   const dir = tempDir();
   dir.write("proc/7/fd/.keep", "");
-  // The socket that it inherits, and a hot restart socket.
+  // The fake Envoy starts with an inherited socket and a hot restart socket.
   Deno.symlinkSync("socket:[2]", dir.at("proc/7/fd/4"));
   Deno.symlinkSync("socket:[1]", dir.at("proc/7/fd/3"));
   return {
@@ -26,7 +26,7 @@ function machine() {
   };
 }
 
-Deno.test("admin holder: an Envoy's own descriptor is the proof, until it is closed", async () => {
+Deno.test("Envoy owns the admin address while it holds a file descriptor for the listening socket", async () => {
   await using here = machine();
   const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.listens(row(100, 65_534));
@@ -39,19 +39,19 @@ Deno.test("admin holder: an Envoy's own descriptor is the proof, until it is clo
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
 });
 
-Deno.test("admin holder: an Envoy with only its inherited socket has no admin, and the user that listens is named if that lasts", async () => {
+Deno.test("an Envoy with only its inherited socket has no admin yet, and another listener's uid is reported if that persists", async () => {
   await using here = machine();
   const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.letGo(3);
   here.listens(row(100, 65_534));
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
-  await until("the user is named", async () => {
+  await until("the listener's uid is reported", async () => {
     const seen = await holder.checkOwner(admin, 7);
     return seen.kind === "other" && seen.detail.includes("uid 65534");
   });
 });
 
-Deno.test("admin holder: a socket of the Envoy at another address or port is no proof", async () => {
+Deno.test("an Envoy socket on another address or port does not prove ownership of the admin address", async () => {
   await using here = machine();
   const holder = new AdminSocketVerifier({ procDir: here.procDir });
   here.hold(5, 100);
@@ -60,7 +60,7 @@ Deno.test("admin holder: a socket of the Envoy at another address or port is no 
   strictEqual((await holder.checkOwner({ ...admin, port: 9902 }, 7)).kind, "other");
 });
 
-Deno.test("admin holder: without a process the user of the socket decides", async () => {
+Deno.test("without a pid, ownership of the admin address is decided by the socket's uid", async () => {
   await using here = machine();
   const holder = new AdminSocketVerifier({ procDir: here.procDir, uids: () => [1000, 0] });
   here.listens(row(100, 1000));
@@ -73,12 +73,12 @@ Deno.test("admin holder: without a process the user of the socket decides", asyn
   );
 });
 
-Deno.test("admin holder: where the tables are missing nothing is proven, and nothing is denied", async () => {
+Deno.test("ownership of the admin address is unknown if /proc/net/tcp is missing", async () => {
   await using here = machine();
   strictEqual((await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner(admin, 7)).kind, "unseen");
 });
 
-Deno.test("admin holder: of two listeners on one path in a directory of others, neither is the Envoy's alone", async () => {
+Deno.test("an admin socket path with two listeners is not trusted in a directory that others can write to", async () => {
   await using dir = tempDir();
   Deno.chmodSync(dir.path, 0o777);
   const at = { kind: "unix", path: dir.at("admin.sock") } as const;
@@ -97,7 +97,7 @@ Deno.test("admin holder: of two listeners on one path in a directory of others, 
   }).spawn();
   const reader = thief.stdout.getReader();
   await reader.read();
-  // Another look than the one that has seen its own descriptor: what is proven once is not asked for again.
+  // Use a new instance, because the first one has cached that this process owns the socket.
   const seen = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
   Deno.chmodSync(dir.path, 0o700);
   const inPrivate = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
@@ -108,14 +108,14 @@ Deno.test("admin holder: of two listeners on one path in a directory of others, 
   deepStrictEqual(inPrivate, { kind: "own", by: "descriptor" });
 });
 
-Deno.test("admin holder: a link to another user's socket is not the Envoy's, where others may change the directory", async (t) => {
+Deno.test("a replaced admin socket file is not trusted in a directory that others can write to", async (t) => {
   await using dir = tempDir();
   Deno.chmodSync(dir.path, 0o777);
   const at = { kind: "unix", path: dir.at("admin with a blank.sock") } as const;
   const holder = new AdminSocketVerifier();
   using _mine = Deno.listen({ transport: "unix", path: at.path });
   deepStrictEqual(await holder.checkOwner(at, Deno.pid), { kind: "own", by: "descriptor" });
-  // It still listens, by the name that it was bound to; a connection to the path goes elsewhere.
+  // The socket still listens under the name that it was bound to, but connections to that path no longer reach it.
   Deno.renameSync(at.path, dir.at("away"));
   using _other = Deno.listen({ transport: "unix", path: dir.at("evil") });
   const gone = await holder.checkOwner(at, Deno.pid);
@@ -127,7 +127,7 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
     /is a symbolic link, and other users can write to the socket's directory/,
   );
   await t.step({
-    name: "a file of another user (needs root)",
+    name: "a file that belongs to another user (needs root)",
     ignore: Deno.uid() !== 0,
     async fn() {
       Deno.removeSync(at.path);
@@ -139,11 +139,11 @@ Deno.test("admin holder: a link to another user's socket is not the Envoy's, whe
   });
 });
 
-Deno.test("admin holder: of a port's sockets the one counts that a connection gets to", async () => {
+Deno.test("of several sockets on the admin port, the one that would receive the connection decides ownership", async () => {
   await using here = machine();
   here.hold(5, 100);
   const holder = new AdminSocketVerifier({ procDir: here.procDir });
-  // The Envoy's takes IPv6, and may take IPv4 too; the other one is nearer.
+  // Envoy's socket is the IPv6 wildcard, which may accept IPv4 too, but the other socket is a more specific match.
   here.listens(row(100, 0, "0".repeat(32)), row(101, 65_534));
   strictEqual((await holder.checkOwner(admin, 7)).kind, "other");
   strictEqual((await holder.checkOwner({ ...admin, host: "::1" }, 7)).kind, "own");
@@ -155,7 +155,7 @@ Deno.test("admin holder: of a port's sockets the one counts that a connection ge
   );
 });
 
-Deno.test("reached: the address itself, its mapped form, then any address of the machine; of a name all", () => {
+Deno.test("a connection reaches the exact address first, then its IPv4-mapped form, then a wildcard", () => {
   const [v4, other, any, mapped] = ["0100007F", "0200007F", "00000000", "0000000000000000FFFF00000100007F"] as const;
   const [v6, any6, global] = [
     "00000000000000000000000001000000",

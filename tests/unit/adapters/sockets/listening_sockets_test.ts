@@ -6,7 +6,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const tcp = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port } as const);
 
-Deno.test("readListening: this process' own sockets, the admin's and others", async () => {
+Deno.test("a process's listening sockets are classified as admin or traffic", async () => {
   const [adminPort, otherPort] = [freePort(), freePort()];
   const traffic = Deno.listen({ hostname: "127.0.0.1", port: otherPort });
   try {
@@ -19,7 +19,7 @@ Deno.test("readListening: this process' own sockets, the admin's and others", as
   strictEqual((await readListenerPresence(Deno.pid, tcp(otherPort)))?.admin, false);
 });
 
-Deno.test("readListening: an admin on a unix socket", async () => {
+Deno.test("an admin listener on a unix socket is detected", async () => {
   await using dir = tempDir();
   const path = dir.at("admin.sock");
   const listener = Deno.listen({ transport: "unix", path });
@@ -28,12 +28,12 @@ Deno.test("readListening: an admin on a unix socket", async () => {
   listener.close();
 });
 
-Deno.test("readListening: a connection, an ended listener and another process' socket don't count", async () => {
+Deno.test("connected sockets and other processes' listeners do not count as listening", async () => {
   await using dir = tempDir();
   const row = (port: string, state: string, inode: number) =>
     `   0: 0100007F:${port} 00000000:0000 ${state} 00000000:00000000 00:00000000 00000000     0        0 ${inode} 1 0 100 0 0 10 0`;
   const head = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
-  // 26ad: 9901.
+  // 0x26AD is port 9901.
   dir.write(
     "proc/7/net/tcp",
     [head, row("26AD", "0A", 100), row("1F90", "0A", 101), row("1F90", "01", 102), ""].join("\n"),
@@ -52,12 +52,12 @@ Deno.test("readListening: a connection, an ended listener and another process' s
   deepStrictEqual(await look(), { admin: true, traffic: true });
 });
 
-Deno.test("readListening: nothing is known of a process that is gone", async () => {
+Deno.test("the listening sockets of a process that has exited are unknown", async () => {
   await using dir = tempDir();
   strictEqual(await readListenerPresence(7, tcp(9901), dir.at("proc")), undefined);
 });
 
-Deno.test("readListeningTable: each of 60,000 sockets is found by its port, and no connection behind them is asked for", async () => {
+Deno.test("listeners are found by port among 60,000 sockets, without reading the connections that follow them", async () => {
   await using dir = tempDir();
   const row = (i: number, state: string) => {
     const address = `0100007F:${(i % 65_536).toString(16).toUpperCase().padStart(4, "0")}`;
@@ -67,14 +67,14 @@ Deno.test("readListeningTable: each of 60,000 sockets is found by its port, and 
   };
   const rows = (from: number, to: number, state: string) =>
     Array.from({ length: to - from }, (_, i) => row(from + i, state)).join("");
-  // By the square of their number it took minutes.
+  // Regression test: the lookup was quadratic in the number of sockets and took minutes.
   const table = dir.write(
     "tcp",
     `  sl  local_address rem_address   st\n${rows(0, 60_000, "0A")}${rows(60_000, 70_000, "01")}`,
   );
   for (const port of [1, 108, 109, 110, 4_711, 59_999]) {
     const found = parseListeningTcpRows(await readListeningTable(table, port));
-    // First: to say how 60,000 rows differ takes more memory than there is.
+    // Check the length first, because the assertion diff of 60,000 rows would exhaust memory.
     strictEqual(found.length, 1);
     deepStrictEqual(found, [{ inode: String(100_000 + port), port, host: "0100007F", uid: port % 7 }]);
   }

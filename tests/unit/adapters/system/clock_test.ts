@@ -2,7 +2,7 @@ import { strictEqual } from "node:assert/strict";
 import { SystemClock } from "../../../../lib/adapters/system/clock.ts";
 import { within } from "../../../support/until.ts";
 
-Deno.test("SystemClock: fires once and not before its time", async () => {
+Deno.test("a timer fires once and not early", async () => {
   const clock = new SystemClock();
   const asked = clock.nowMs();
   let fired = 0;
@@ -19,7 +19,7 @@ Deno.test("SystemClock: fires once and not before its time", async () => {
   strictEqual(fired, 1);
 });
 
-Deno.test("SystemClock: a cancelled timer never fires", async () => {
+Deno.test("a cancelled timer never fires", async () => {
   const clock = new SystemClock();
   let fired = false;
   const cancel = clock.after(5, () => fired = true);
@@ -28,7 +28,7 @@ Deno.test("SystemClock: a cancelled timer never fires", async () => {
   strictEqual(fired, false);
 });
 
-Deno.test("SystemClock: a wait of more than 24 days does not fire at once", async () => {
+Deno.test("a timer of more than 2^31 ms does not fire immediately", async () => {
   const clock = new SystemClock();
   let fired = false;
   const cancel = clock.after(2 ** 31 + 1000, () => fired = true);
@@ -37,7 +37,7 @@ Deno.test("SystemClock: a wait of more than 24 days does not fire at once", asyn
   strictEqual(fired, false);
 });
 
-Deno.test("SystemClock: a wall clock that jumps moves neither time nor timers", async () => {
+Deno.test("a wall clock jump affects neither monotonic time nor timers", async () => {
   const clock = new SystemClock();
   const now = Date.now;
   const before = clock.nowMs();

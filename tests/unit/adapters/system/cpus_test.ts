@@ -23,14 +23,14 @@ function fakeRoot(dir: TempDir, cpus: string, cgroup: string, mountinfo: string)
   dir.write("proc/self/mountinfo", mountinfo);
 }
 
-Deno.test("parseAffinity: ranges and single CPUs", () => {
+Deno.test("the CPU affinity list is parsed with ranges and single CPUs", () => {
   strictEqual(parseAffinity("Cpus_allowed_list:\t0-3\n"), 4);
   strictEqual(parseAffinity("A:\t1\nCpus_allowed_list:\t1,3,8-11\nB:\t2"), 6);
   strictEqual(parseAffinity("Cpus_allowed_list:\tnonsense\n"), undefined);
   strictEqual(parseAffinity(""), undefined);
 });
 
-Deno.test("parseCpuMax, parseCfs: a quota in CPUs, or none", () => {
+Deno.test("cgroup v1 and v2 CPU quotas are converted to a number of CPUs", () => {
   strictEqual(parseCpuMax("150000 100000\n"), 1.5);
   strictEqual(parseCpuMax("max 100000\n"), undefined);
   strictEqual(parseCpuMax(""), undefined);
@@ -39,14 +39,14 @@ Deno.test("parseCpuMax, parseCfs: a quota in CPUs, or none", () => {
   strictEqual(parseCfsQuota("", ""), undefined);
 });
 
-Deno.test("usableCpus: the tightest limit, rounded up, at least one", () => {
+Deno.test("the usable CPU count is the tightest limit, rounded up to at least one", () => {
   strictEqual(applyCpuQuotas(8, []), 8);
   strictEqual(applyCpuQuotas(8, [1.5, 4]), 2);
   strictEqual(applyCpuQuotas(8, [0.1]), 1);
   strictEqual(applyCpuQuotas(2, [64]), 2);
 });
 
-Deno.test("parseCgroupPaths, parseCgroupMounts: both versions", () => {
+Deno.test("cgroup paths and mounts are parsed for cgroup v1 and v2", () => {
   deepStrictEqual(parseCgroupPaths("0::/a/b\n"), { v2: "/a/b" });
   deepStrictEqual(parseCgroupPaths("5:cpuset:/x\n4:cpu,cpuacct:/docker/abc\n0::/\n"), { v1: "/docker/abc", v2: "/" });
   deepStrictEqual(parseCgroupPaths("4:cpuacct:/x\n"), {});
@@ -54,17 +54,17 @@ Deno.test("parseCgroupPaths, parseCgroupMounts: both versions", () => {
   deepStrictEqual(parseCgroupMounts(MOUNT_V1), { v1: { root: "/docker/abc", point: "/sys/fs/cgroup/cpu,cpuacct" } });
 });
 
-Deno.test("ancestry: from the own group to the mount, also where a container sees a part only", () => {
+Deno.test("cgroup ancestors are listed up to the mount point, even if a container sees only a subtree", () => {
   const mount = { root: "/", point: "/cg" };
   deepStrictEqual(listCgroupAncestors(mount, "/a/b"), ["/cg/a/b", "/cg/a", "/cg"]);
   deepStrictEqual(listCgroupAncestors(mount, "/"), ["/cg"]);
   deepStrictEqual(listCgroupAncestors({ root: "/docker/abc", point: "/cg" }, "/docker/abc"), ["/cg"]);
   deepStrictEqual(listCgroupAncestors({ root: "/docker/abc", point: "/cg" }, "/docker/abc/x"), ["/cg/x", "/cg"]);
-  // A cgroup namespace shows a group outside of it by climbing.
+  // In a cgroup namespace, the path of a cgroup outside the namespace starts with `..`.
   deepStrictEqual(listCgroupAncestors(mount, "/../../x"), ["/cg/x", "/cg"]);
 });
 
-Deno.test("countUsableCpus: version 2, a limit on any ancestor counts", async () => {
+Deno.test("with cgroup v2, a CPU limit on any ancestor applies", async () => {
   await using dir = tempDir();
   fakeRoot(dir, "0-7", "0::/kube/pod/container\n", MOUNT_V2);
   dir.write("sys/fs/cgroup/kube/pod/container/cpu.max", "max 100000\n");
@@ -75,7 +75,7 @@ Deno.test("countUsableCpus: version 2, a limit on any ancestor counts", async ()
   strictEqual(countUsableCpus(dir.path), 1);
 });
 
-Deno.test("countUsableCpus: version 1, the container's own group at the mount", async () => {
+Deno.test("with cgroup v1, the CPU limit is read from the container's cgroup at the mount point", async () => {
   await using dir = tempDir();
   fakeRoot(dir, "0,2,4,6", "4:cpu,cpuacct:/docker/abc\n", MOUNT_V1);
   strictEqual(countUsableCpus(dir.path), 4);
@@ -86,7 +86,7 @@ Deno.test("countUsableCpus: version 1, the container's own group at the mount", 
   strictEqual(countUsableCpus(dir.path), 2);
 });
 
-Deno.test("countUsableCpus: this machine, and one without /proc", async () => {
+Deno.test("the CPU count falls back to hardwareConcurrency without /proc", async () => {
   await using dir = tempDir();
   strictEqual(countUsableCpus(dir.path), navigator.hardwareConcurrency);
   const here = countUsableCpus();

@@ -3,7 +3,7 @@ import { ClientCredentialsReader } from "../../../../lib/adapters/system/client_
 import { socketClientOf } from "../../../../lib/api/auth/client_identity.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-Deno.test("AcceptedPeers: each connection's own process, also of those that waited to be accepted", async () => {
+Deno.test("each accepted unix connection is attributed to its client process, even if several were queued", async () => {
   await using dir = tempDir();
   const path = dir.at("api.sock");
   const listener = Deno.listen({ transport: "unix", path });
@@ -23,14 +23,14 @@ Deno.test("AcceptedPeers: each connection's own process, also of those that wait
     pids.push(peer?.pid);
   }
   deepStrictEqual(pids, [Deno.pid, Deno.pid, other.pid]);
-  strictEqual(peers.readLastAccepted(), undefined, "nothing was accepted since");
+  strictEqual(peers.readLastAccepted(), undefined, "no connection was accepted since the last call");
   for (const connection of [...own, ...accepted]) connection.close();
   await other.status;
   listener.close();
   strictEqual(peers.readLastAccepted(), undefined);
 });
 
-Deno.test("a local client is known by its process, whatever that calls itself", () => {
+Deno.test("a local API client is described by uid, gid, pid and a sanitised command name", () => {
   const client = socketClientOf({ pid: 7, uid: 1000, gid: 100, command: "a b\x1b[2J" });
   deepStrictEqual([client.who, client.role, client.peer], [
     "unix socket",

@@ -2,20 +2,20 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { installSignalHandlers } from "../../../../lib/adapters/system/signals.ts";
 import { until } from "../../../support/until.ts";
 
-Deno.test("onSignals: calls back for each signal until it is ended", async () => {
+Deno.test("signal handlers are called until they are removed", async () => {
   const heard: string[] = [];
   const end = installSignalHandlers({ SIGHUP: () => heard.push("HUP"), SIGUSR1: () => heard.push("USR1") });
-  // A second listener keeps the default action (death) away when the first has ended.
+  // A second handler prevents the default action, which would kill the test, once the first is removed.
   const keep = installSignalHandlers({ SIGHUP: () => heard.push("kept") });
   try {
     Deno.kill(Deno.pid, "SIGHUP");
-    await until("SIGHUP was heard by both", () => heard.includes("HUP") && heard.includes("kept"));
+    await until("both handlers have received SIGHUP", () => heard.includes("HUP") && heard.includes("kept"));
     Deno.kill(Deno.pid, "SIGUSR1");
-    await until("SIGUSR1 was heard", () => heard.includes("USR1"));
+    await until("SIGUSR1 is received", () => heard.includes("USR1"));
     end();
     heard.length = 0;
     Deno.kill(Deno.pid, "SIGHUP");
-    await until("SIGHUP was heard by the other", () => heard.includes("kept"));
+    await until("the remaining handler has received SIGHUP", () => heard.includes("kept"));
     deepStrictEqual(heard, ["kept"]);
     end();
   } finally {
@@ -23,7 +23,7 @@ Deno.test("onSignals: calls back for each signal until it is ended", async () =>
   }
 });
 
-Deno.test("onSignals: after its end a signal has its default action again", async () => {
+Deno.test("removing the last handler restores a signal's default action", async () => {
   const module = new URL("../../../../lib/adapters/system/signals.ts", import.meta.url).href;
   const code = `const { installSignalHandlers } = await import(${JSON.stringify(module)});
     const end = installSignalHandlers({ SIGUSR1: () => {} }); Deno.kill(Deno.pid, "SIGUSR1"); end();

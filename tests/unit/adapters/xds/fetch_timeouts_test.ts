@@ -16,7 +16,7 @@ function left(updated: Partial<Record<string, number>>, listener: unknown, lds =
   }).map(({ givesUp }) => givesUp);
 }
 
-Deno.test("withTimeouts + counts from when each is asked for: clusters, listeners, then what the listeners name", () => {
+Deno.test("each xDS fetch timeout counts from when Envoy subscribes: clusters, then listeners, then routes", () => {
   assert.deepEqual(left({}, undefined), [{ inMs: 11_000, ofMs: 15_000 }, { inMs: 26_000, ofMs: 30_000 }, undefined]);
   const listener = {
     warming_state: { listener: { filter: [{ rds: { config_source: ads("2s") } }, { sds_config: ads() }] } },
@@ -25,7 +25,7 @@ Deno.test("withTimeouts + counts from when each is asked for: clusters, listener
   assert.deepEqual(left(updated, listener), [undefined, undefined, { inMs: 1_000, ofMs: 2_000 }]);
 });
 
-Deno.test("withTimeouts + nothing for one that waits for ever; the listeners' own where Envoy does not show them", () => {
+Deno.test("a fetch timeout of 0s means no deadline, and routes use the LDS timeout if their own is unknown", () => {
   assert.deepEqual(left({ [names[0]]: 2_000 }, undefined, ads("0s")), [undefined, undefined, undefined]);
   const updated = { [names[0]]: 2_000, [names[1]]: 4_000 };
   assert.deepEqual(left(updated, undefined)[2], { inMs: 29_000, ofMs: 30_000 });
