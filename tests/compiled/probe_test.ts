@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { compile, distDir } from "../../tools/compile.ts";
-import { type ProbeCase, probeCases } from "../unit/native/cases.ts";
+import { createProbeCases, type ProbeCase } from "../unit/native/cases.ts";
 
 interface ProbeOutput {
   readonly code: number;
@@ -20,9 +20,9 @@ for (const form of forms) {
   Deno.test(`${form} passes every case in the table`, async (test) => {
     await compile();
     await using copy = await copyProbesToPublicDir();
-    await using table = probeCases();
+    await using table = createProbeCases();
     for (const probeCase of table.cases) {
-      const { name, exitCode, line, isBeyondDeno } = probeCase;
+      const { name, exitCode, line, isNativeOnly: isBeyondDeno } = probeCase;
       const isSkipped = needsMissingRoot(probeCase);
       await test.step({
         name: `${name}${isSkipped ? " (needs root)" : ""}`,
@@ -49,9 +49,9 @@ for (const form of forms) {
 Deno.test("both probes print the same output, apart from timings and the runtime name", async () => {
   await compile();
   await using copy = await copyProbesToPublicDir();
-  await using table = probeCases();
+  await using table = createProbeCases();
   for (const probeCase of table.cases) {
-    if (probeCase.isBeyondDeno || needsMissingRoot(probeCase)) continue;
+    if (probeCase.isNativeOnly || needsMissingRoot(probeCase)) continue;
     table.refresh();
     const native = await runProbe(copy.at("epochd-probe"), probeCase);
     const portable = await runProbe(copy.at("epochd-probe-portable"), probeCase);

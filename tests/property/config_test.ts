@@ -8,7 +8,7 @@ import { mergePatch } from "../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../lib/config/load.ts";
 import { configSchema } from "../../lib/config/fields/schema.ts";
 import { serializeConfig } from "../../lib/config/fields/serialize.ts";
-import { type ConfigScene, configScene } from "../unit/runtime/config_scene.ts";
+import { type ConfigFixture, createConfigFixture } from "../unit/runtime/config_scene.ts";
 
 const duration = fc.constantFrom("0s", "1s", "4s", "9s", "90s", "soon", null);
 const fields = fc.record({
@@ -35,7 +35,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-async function act({ configuration, path }: ConfigScene, asked: Step) {
+async function act({ configuration, path }: ConfigFixture, asked: Step) {
   const options = { who: "unix socket" } as const;
   switch (asked.kind) {
     case "patch":
@@ -58,22 +58,22 @@ async function act({ configuration, path }: ConfigScene, asked: Step) {
 Deno.test("a configuration that is asked for is taken whole or not at all, and the file says what it is told to say", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
-      await using scene = await configScene();
+      await using scene = await createConfigFixture();
       const { configuration, runningServices } = scene;
       let isForeign = false;
       for (const asked of steps) {
-        const before = { digest: configuration.digest, text: scene.text(), written: configuration.running.written };
+        const before = { digest: configuration.digest, text: scene.readYaml(), written: configuration.running.written };
         const entries = (await configuration.history()).length;
-        runningServices.done.length = 0;
+        runningServices.calls.length = 0;
         const outcome = await act(scene, asked);
         isForeign = asked.kind === "foreign edit" ||
           (isForeign && !(asked.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;
         const { written } = configuration.running;
-        const touched = runningServices.done.filter((text) => !text.startsWith("preflight"));
+        const touched = runningServices.calls.filter((text) => !text.startsWith("preflight"));
         if (outcome.kind === "refused") {
           assert.equal(configuration.digest, before.digest, "refused, and something changed");
-          assert.equal(scene.text(), before.text, "refused, and the file changed");
+          assert.equal(scene.readYaml(), before.text, "refused, and the file changed");
           assert.deepEqual(touched, [], "refused, and a service was touched");
           continue;
         }
@@ -84,14 +84,14 @@ Deno.test("a configuration that is asked for is taken whole or not at all, and t
         assert.deepEqual(serializeConfig(again), written, "what runs must be a configuration");
         // What another program wrote meanwhile is unknown until it is read.
         if (outcome.persisted && !isForeign) {
-          const parsed = parseConfig(scene.text(), "epochd.yaml");
+          const parsed = parseConfig(scene.readYaml(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
           const file = serializeConfig(configSchema.parse(parsed.sections));
           assert.ok(isUnchanged(diffConfigs(file, written)), "persisted, and the file says something else");
         }
-        if (scene.text() !== before.text) {
-          for (const comment of ["# what runs here", "# faces the world"]) {
-            assert.ok(scene.text().includes(comment), comment);
+        if (scene.readYaml() !== before.text) {
+          for (const comment of ["# a header comment", "# the public proxy"]) {
+            assert.ok(scene.readYaml().includes(comment), comment);
           }
         }
         assert.equal((await configuration.history()).length, entries + (isUnchanged(diff) ? 0 : 1));

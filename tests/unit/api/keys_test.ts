@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createKey, findKey, formatEntry, parseKeys } from "../../../lib/api/auth/keys.ts";
 
-function entriesOf(text: string) {
+function parseKeyEntries(text: string) {
   const parsed = parseKeys(text);
   return parsed.kind === "parsed" ? parsed.entries : assert.fail(parsed.problem);
 }
@@ -13,7 +13,7 @@ Deno.test("a new API key has 256 random bits, and only its hash is stored", () =
   const line = formatEntry(one.entry);
   assert.match(line, /^ci operate sha256:[0-9a-f]{64} deploys$/);
   assert.ok(!line.includes(one.key.slice(10)));
-  assert.deepEqual(entriesOf(`# keys\n\n${line}\n`), [one.entry]);
+  assert.deepEqual(parseKeyEntries(`# keys\n\n${line}\n`), [one.entry]);
 });
 
 Deno.test("an API key is accepted only on an exact match", () => {

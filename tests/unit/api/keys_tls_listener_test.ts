@@ -12,15 +12,15 @@ import { freePort } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
-async function listener(take: (connection: Connection) => void, bounds = computePortLimits(64)) {
+async function startTlsServer(onConnection: (connection: Connection) => void, limits = computePortLimits(64)) {
   const dir = tempDir();
   const caCerts = [Deno.readTextFileSync(makeAuthority(dir).certPath)];
   const { certPath, keyPath } = makeCertificate(dir, "server", { altNames: "IP:127.0.0.1" });
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
-  const told: string[] = [];
-  const to = { bounds, isFull: () => false, take };
-  const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => told.push(kind), to);
-  await until("the server is listening", () => told.includes("api_listening"));
+  const logged: string[] = [];
+  const to = { bounds: limits, isFull: () => false, take: onConnection };
+  const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => logged.push(kind), to);
+  await until("the server is listening", () => logged.includes("api_listening"));
   return {
     connect: () => Deno.connectTls({ hostname: address.host, port: address.port, caCerts }),
     async [Symbol.asyncDispose]() {
@@ -36,11 +36,15 @@ async function listener(take: (connection: Connection) => void, bounds = compute
  * The client awaits `beforeRead` before each read. The server closes the connection after writing the response and then
  * calls `afterClose`.
  */
-async function received(bytes: number, afterClose: () => void, beforeRead: () => Promise<void>): Promise<number> {
-  await using server = await listener(async (connection) => {
+async function countReceivedBytes(
+  bytes: number,
+  afterClose: () => void,
+  beforeRead: () => Promise<void>,
+): Promise<number> {
+  await using server = await startTlsServer(async (connection) => {
     await connection.read(new Uint8Array(1));
-    const answer = new Uint8Array(bytes);
-    for (let sent = 0; sent < bytes;) sent += await connection.write(answer.subarray(sent));
+    const response = new Uint8Array(bytes);
+    for (let sent = 0; sent < bytes;) sent += await connection.write(response.subarray(sent));
     connection.close();
     afterClose();
   });
@@ -59,10 +63,10 @@ Deno.test(
   "TLS with API keys: clients over the relay limit are disconnected until a relay is free",
   { ignore: !hasOpenssl },
   async () => {
-    const hold = (connection: Connection) =>
+    const holdUntilClosed = (connection: Connection) =>
       connection.read(new Uint8Array(1)).catch(() => {}).then(() => connection.close());
-    await using server = await listener(hold, { ...computePortLimits(64), relays: 1 });
-    const shakeHands = async () => {
+    await using server = await startTlsServer(holdUntilClosed, { ...computePortLimits(64), relays: 1 });
+    const completeHandshake = async () => {
       using client = await server.connect();
       await client.handshake();
       return true;
@@ -70,9 +74,9 @@ Deno.test(
     {
       using first = await server.connect();
       await first.handshake();
-      await assert.rejects(shakeHands);
+      await assert.rejects(completeHandshake);
     }
-    await until("a relay is free", () => shakeHands().catch(() => false));
+    await until("a relay is free", () => completeHandshake().catch(() => false));
   },
 );
 
@@ -83,7 +87,7 @@ Deno.test(
     let paused: Promise<void> | undefined;
     // Until the server closes the connection, the client reads more slowly than the server writes, so all buffers fill
     // up.
-    assert.equal(await received(12e6, () => paused = pause(1_000), () => paused ?? pause(1)), 12e6);
+    assert.equal(await countReceivedBytes(12e6, () => paused = pause(1_000), () => paused ?? pause(1)), 12e6);
   },
 );
 
@@ -91,7 +95,7 @@ Deno.test(
   "TLS with API keys: the response is delivered even if epochd gets no CPU time for a second",
   { ignore: !hasOpenssl },
   async () => {
-    const freeze = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);
-    assert.equal(await received(100, freeze, () => Promise.resolve()), 100);
+    const blockEventLoop = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);
+    assert.equal(await countReceivedBytes(100, blockEventLoop, () => Promise.resolve()), 100);
   },
 );

@@ -15,13 +15,13 @@ Deno.test("scrapes that are blocked on Envoy leave connections free for epochd's
   const times = { requestMs: 60_000, writeMs: 60_000, stallMs: 60_000, uploadMs: 60_000 };
   const limits = { ...times, connections: 8, headBytes: 8_192, bodyBytes: 0 };
   const listener = listenForMetrics({ kind: "tcp", host: "127.0.0.1", port }, observed, limits, () => {});
-  const statusOf = async (path: string) => (await fetchOnce({ port }, { path, timeoutMs: 60_000 })).status;
-  const scrape = () => statusOf("/v1/services/edge/envoy/metrics");
+  const fetchStatus = async (path: string) => (await fetchOnce({ port }, { path, timeoutMs: 60_000 })).status;
+  const scrape = () => fetchStatus("/v1/services/edge/envoy/metrics");
   try {
-    await until("the metrics server is listening", () => statusOf("/metrics"));
+    await until("the metrics server is listening", () => fetchStatus("/metrics"));
     const scrapes = Array.from({ length: 6 }, scrape);
     await until("six scrapes are pending", () => waiting === 6);
-    assert.deepEqual([await scrape(), await statusOf("/metrics")], [503, 200]);
+    assert.deepEqual([await scrape(), await fetchStatus("/metrics")], [503, 200]);
     envoy.resolve(observed.envoyScrape);
     assert.deepEqual(await Promise.all(scrapes), Array(6).fill(200));
     await until("another scrape is accepted", async () => await scrape() === 200);

@@ -12,16 +12,18 @@ for (const moment of ["before the handshake", "in the middle of the body"] as co
     const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
     const { certPath, keyPath } = makeCertificate(dir, "node", { altNames: "DNS:node.test" });
     const at = { hostname: "127.0.0.1", port: 0 };
-    const speaks = moment === "in the middle of the body";
-    using listener = speaks
+    const respondsPartially = moment === "in the middle of the body";
+    using listener = respondsPartially
       ? Deno.listenTls({ ...at, cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) })
       : Deno.listen(at);
     const address = { host: at.hostname, port: listener.addr.port, serverName: "node.test", authority };
-    const asked = getFromRemoteSupervisor(address, "/v1/status", 1_000);
+    const pending = getFromRemoteSupervisor(address, "/v1/status", 1_000);
     using connection = await within<Deno.Conn>("the client to connect", listener.accept());
-    if (speaks) await connection.write(new TextEncoder().encode('HTTP/1.1 200 OK\r\n\r\n{"serv')).catch(() => {});
-    assert.match(JSON.stringify(await within("the request to time out", asked)), /did not respond within/);
-    if (!speaks) return;
+    if (respondsPartially) {
+      await connection.write(new TextEncoder().encode('HTTP/1.1 200 OK\r\n\r\n{"serv')).catch(() => {});
+    }
+    assert.match(JSON.stringify(await within("the request to time out", pending)), /did not respond within/);
+    if (!respondsPartially) return;
     await until(
       "the client has closed the connection",
       async () => await connection.read(new Uint8Array(4_096)).catch(() => null) === null,

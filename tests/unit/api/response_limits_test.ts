@@ -17,7 +17,7 @@ import { tempDir } from "../../support/tempdir.ts";
 const LOCAL = { hostname: "127.0.0.1", port: 0, onListen() {} };
 const CHUNK = new Uint8Array(65_536).fill(32);
 
-function endless(): Response {
+function makeEndlessResponse(): Response {
   return new Response(new ReadableStream({ pull: (controller) => controller.enqueue(CHUNK) }));
 }
 
@@ -30,13 +30,13 @@ Deno.test("the FleetLock client uses only the status code if the decompressed re
   const lock = new FleetLock({ url, group: "edge", id: "a", timeoutMs: 60_000 });
   assert.deepEqual(await lock.requestApproval(), { kind: "open" });
   status = 500;
-  const why = `${url}/v1/pre-reboot returned status 500: the response is larger than 65536 bytes`;
-  assert.deepEqual(await lock.requestApproval(), { kind: "closed", why });
+  const reason = `${url}/v1/pre-reboot returned status 500: the response is larger than 65536 bytes`;
+  assert.deepEqual(await lock.requestApproval(), { kind: "closed", why: reason });
 });
 
 Deno.test("the API client stops reading an endless response or event", async () => {
   await using dir = tempDir();
-  await using _server = Deno.serve({ path: dir.at("api.sock"), onListen() {} }, () => endless());
+  await using _server = Deno.serve({ path: dir.at("api.sock"), onListen() {} }, () => makeEndlessResponse());
   const client = createApiClient(dir.at("api.sock"));
   assert.match(JSON.stringify(await client.status()), /"absent".*the response is larger than/);
   const events = await client.events();
@@ -49,7 +49,7 @@ Deno.test("the operator stops reading an endless status response from a pod", { 
   const authority = Deno.readTextFileSync(makeAuthority(dir).certPath);
   const { certPath, keyPath } = makeCertificate(dir, "pod", { altNames: "DNS:pod" });
   const tls = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
-  await using server = Deno.serve({ ...LOCAL, ...tls }, () => endless());
+  await using server = Deno.serve({ ...LOCAL, ...tls }, () => makeEndlessResponse());
   const address = { host: "127.0.0.1", port: server.addr.port, serverName: "pod", authority };
   assert.match(
     JSON.stringify(await getFromRemoteSupervisor(address, "/v1/status", 60_000)),
@@ -61,7 +61,7 @@ Deno.test(
   "the operator stops reading an endless response from the Kubernetes API server",
   { sanitizeResources: false },
   async () => {
-    await using server = Deno.serve(LOCAL, () => endless());
+    await using server = Deno.serve(LOCAL, () => makeEndlessResponse());
     const config = new KubeConfig();
     const cluster = { name: "test", server: `http://127.0.0.1:${server.addr.port}`, skipTLSVerify: false };
     config.loadFromClusterAndUser(cluster, { name: "test" });

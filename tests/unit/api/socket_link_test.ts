@@ -6,130 +6,130 @@ import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
 /** Long enough for each fake supervisor to poll the api.sock symlink several times. */
-const SOME_LOOKS_MS = 200;
+const SEVERAL_POLLS_MS = 200;
 
 /** Starts a fake supervisor that accepts connections on `api-<pid>.sock` and competes for the api.sock symlink. */
-function supervisor(dir: TempDir, pid: number, turn?: Promise<void>) {
-  const place = parseSocketLocation(dir.at("api.sock"));
+function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>) {
+  const paths = parseSocketLocation(dir.at("api.sock"));
   const socket = dir.at(`api-${pid}.sock`);
   const listener = Deno.listen({ transport: "unix", path: socket });
-  const asked = { times: 0 };
+  const probes = { times: 0 };
   void (async () => {
     for await (const connection of listener) {
-      asked.times++;
+      probes.times++;
       connection.close();
     }
   })();
-  const told: SupervisorFact[] = [];
-  const tell = (fact: SupervisorFact) => void told.push(fact);
-  const link = new SocketLink({ place, socket, tell, lookMs: 20, ...(turn === undefined ? {} : { turn }) });
-  let isOver = false;
+  const logged: SupervisorFact[] = [];
+  const log = (fact: SupervisorFact) => void logged.push(fact);
+  const link = new SocketLink({ place: paths, socket, tell: log, lookMs: 20, turn: takeover });
+  let isStopped = false;
   return {
-    told,
-    asked,
+    logged,
+    probes,
     begin: () => link.begin(),
     /** Simulates a killed supervisor: it stops accepting connections and leaves the symlink in place. */
-    end() {
-      if (isOver) return;
-      isOver = true;
+    stop() {
+      if (isStopped) return;
+      isStopped = true;
       link.close();
       listener.close();
     },
     [Symbol.dispose]() {
-      this.end();
+      this.stop();
     },
   };
 }
 
-function held(dir: TempDir, by: number, socket: number): SupervisorFact {
+function makeLinkHeldFact(dir: TempDir, holderPid: number, ownPid: number): SupervisorFact {
   return {
     kind: "api_link_held",
     path: dir.at("api.sock"),
-    holder: dir.at(`api-${by}.sock`),
-    pid: by,
-    socket: dir.at(`api-${socket}.sock`),
+    holder: dir.at(`api-${holderPid}.sock`),
+    pid: holderPid,
+    socket: dir.at(`api-${ownPid}.sock`),
   };
 }
 
-const leadsTo = (dir: TempDir) => Deno.readLinkSync(dir.at("api.sock"));
+const readLinkTarget = (dir: TempDir) => Deno.readLinkSync(dir.at("api.sock"));
 
 Deno.test("the api.sock link stays with its holder until the holder stops accepting connections", async () => {
   await using dir = tempDir();
-  using first = supervisor(dir, 1);
-  using second = supervisor(dir, 2);
+  using first = startFakeSupervisor(dir, 1);
+  using second = startFakeSupervisor(dir, 2);
   const listening = { kind: "api_listening", path: dir.at("api.sock") } as const;
   assert.equal(await first.begin(), undefined);
   assert.equal(await second.begin(), undefined);
-  await pause(SOME_LOOKS_MS);
-  assert.equal(leadsTo(dir), "api-1.sock");
-  assert.deepEqual([first.told, second.told], [[listening], [held(dir, 1, 2)]]);
-  assert.equal(second.asked.times, 0, "a supervisor that does not hold the link must not be probed");
-  first.end();
-  await until("the link points to the second supervisor", () => leadsTo(dir) === "api-2.sock");
-  assert.deepEqual(second.told, [held(dir, 1, 2), listening]);
+  await pause(SEVERAL_POLLS_MS);
+  assert.equal(readLinkTarget(dir), "api-1.sock");
+  assert.deepEqual([first.logged, second.logged], [[listening], [makeLinkHeldFact(dir, 1, 2)]]);
+  assert.equal(second.probes.times, 0, "a supervisor that does not hold the link must not be probed");
+  first.stop();
+  await until("the link points to the second supervisor", () => readLinkTarget(dir) === "api-2.sock");
+  assert.deepEqual(second.logged, [makeLinkHeldFact(dir, 1, 2), listening]);
 });
 
 Deno.test("the api.sock link is replaced if it dangles, loops, points to a file or is removed", async () => {
   await using dir = tempDir();
   dir.write("file", "");
-  using one = supervisor(dir, 1);
+  using one = startFakeSupervisor(dir, 1);
   Deno.symlinkSync("gone.sock", dir.at("api.sock"));
   assert.equal(await one.begin(), undefined);
-  assert.equal(leadsTo(dir), "api-1.sock");
+  assert.equal(readLinkTarget(dir), "api-1.sock");
   for (const target of ["api.sock", "file", "file/api.sock", dir.at("gone.sock"), undefined]) {
     Deno.removeSync(dir.at("api.sock"));
     if (target !== undefined) Deno.symlinkSync(target, dir.at("api.sock"));
-    await until(`the link is restored after pointing to ${target}`, () => leadsTo(dir) === "api-1.sock");
+    await until(`the link is restored after pointing to ${target}`, () => readLinkTarget(dir) === "api-1.sock");
   }
 });
 
 Deno.test("a supervisor that takes over claims the api.sock link, and the previous holder reclaims it only after that supervisor exits", async () => {
   await using dir = tempDir();
-  const [firstTurn, secondTurn] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  using first = supervisor(dir, 1, firstTurn.promise);
-  using second = supervisor(dir, 2, secondTurn.promise);
+  const [firstTakeover, secondTakeover] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  using first = startFakeSupervisor(dir, 1, firstTakeover.promise);
+  using second = startFakeSupervisor(dir, 2, secondTakeover.promise);
   await first.begin();
-  firstTurn.resolve();
-  await pause(SOME_LOOKS_MS);
+  firstTakeover.resolve();
+  await pause(SEVERAL_POLLS_MS);
   await second.begin();
-  await pause(SOME_LOOKS_MS);
-  assert.equal(leadsTo(dir), "api-1.sock");
-  secondTurn.resolve();
-  await until("the link points to the second supervisor", () => leadsTo(dir) === "api-2.sock");
-  await pause(SOME_LOOKS_MS);
-  assert.equal(leadsTo(dir), "api-2.sock");
-  assert.deepEqual(first.told.at(-1), held(dir, 2, 1));
-  second.end();
-  await until("the link points to the first supervisor again", () => leadsTo(dir) === "api-1.sock");
+  await pause(SEVERAL_POLLS_MS);
+  assert.equal(readLinkTarget(dir), "api-1.sock");
+  secondTakeover.resolve();
+  await until("the link points to the second supervisor", () => readLinkTarget(dir) === "api-2.sock");
+  await pause(SEVERAL_POLLS_MS);
+  assert.equal(readLinkTarget(dir), "api-2.sock");
+  assert.deepEqual(first.logged.at(-1), makeLinkHeldFact(dir, 2, 1));
+  second.stop();
+  await until("the link points to the first supervisor again", () => readLinkTarget(dir) === "api-1.sock");
 });
 
 Deno.test("a regular file that replaced the api.sock link is left alone and logged once", async () => {
   await using dir = tempDir();
-  using one = supervisor(dir, 1);
+  using one = startFakeSupervisor(dir, 1);
   await one.begin();
   Deno.removeSync(dir.at("api.sock"));
   dir.write("api.sock", "precious");
-  await until("the failure is logged", () => one.told.some(({ kind }) => kind === "api_failed"));
-  await pause(SOME_LOOKS_MS);
-  assert.equal(one.told.length, 2);
+  await until("the failure is logged", () => one.logged.some(({ kind }) => kind === "api_failed"));
+  await pause(SEVERAL_POLLS_MS);
+  assert.equal(one.logged.length, 2);
   assert.equal(Deno.readTextFileSync(dir.at("api.sock")), "precious");
 });
 
 Deno.test("a stopped supervisor does not recreate the api.sock link", async () => {
   await using dir = tempDir();
-  using first = supervisor(dir, 1);
+  using first = startFakeSupervisor(dir, 1);
   await first.begin();
-  first.end();
+  first.stop();
   Deno.removeSync(dir.at("api.sock"));
-  await pause(SOME_LOOKS_MS);
-  assert.throws(() => leadsTo(dir), Deno.errors.NotFound);
+  await pause(SEVERAL_POLLS_MS);
+  assert.throws(() => readLinkTarget(dir), Deno.errors.NotFound);
 });
 
 Deno.test("the owner's pid is parsed from the name of an API socket", () => {
-  const place = parseSocketLocation("/run/api.sock");
-  assert.equal(parseSocketPid(place, "/run/api-42.sock"), 42);
-  assert.equal(parseSocketPid(place, "/run/api-42-3.sock"), 42);
+  const paths = parseSocketLocation("/run/api.sock");
+  assert.equal(parseSocketPid(paths, "/run/api-42.sock"), 42);
+  assert.equal(parseSocketPid(paths, "/run/api-42-3.sock"), 42);
   for (const other of ["/run/other-42.sock", "/run/api-x.sock", "/elsewhere/api-42.sock", "/run/api.sock"]) {
-    assert.equal(parseSocketPid(place, other), undefined, other);
+    assert.equal(parseSocketPid(paths, other), undefined, other);
   }
 });

@@ -3,12 +3,12 @@ import { moveLink, prepareDirectory, removeStale, socketProblem } from "../../..
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
-function mode(path: string): number {
+function readMode(path: string): number {
   return Deno.lstatSync(path).mode! & 0o7777;
 }
 
 /** Creates a socket file that no process listens on, as a killed supervisor would leave it, and returns its path. */
-function deadSocket(dir: TempDir, name: string, ageMs: number): string {
+function createStaleSocket(dir: TempDir, name: string, ageMs: number): string {
   const listener = Deno.listen({ transport: "unix", path: dir.at("bound") });
   Deno.renameSync(dir.at("bound"), dir.at(name));
   listener.close();
@@ -17,31 +17,34 @@ function deadSocket(dir: TempDir, name: string, ageMs: number): string {
   return dir.at(name);
 }
 
-function names(dir: TempDir): readonly string[] {
+function listFileNames(dir: TempDir): readonly string[] {
   return [...Deno.readDirSync(dir.path)].map(({ name }) => name).sort();
 }
 
 Deno.test("per-process API sockets are named after the pid and placed next to the link", () => {
-  const place = parseSocketLocation("/run/epochd/api.sock");
-  assert.deepEqual(place, { directory: "/run/epochd", link: "/run/epochd/api.sock", stem: "api" });
-  assert.equal(supervisorSocketPath(place, 4711, 0), "/run/epochd/api-4711.sock");
-  assert.equal(supervisorSocketPath(place, 4711, 2), "/run/epochd/api-4711-2.sock");
+  const paths = parseSocketLocation("/run/epochd/api.sock");
+  assert.deepEqual(paths, { directory: "/run/epochd", link: "/run/epochd/api.sock", stem: "api" });
+  assert.equal(supervisorSocketPath(paths, 4711, 0), "/run/epochd/api-4711.sock");
+  assert.equal(supervisorSocketPath(paths, 4711, 2), "/run/epochd/api-4711-2.sock");
   assert.equal(parseSocketLocation("api.sock").directory, ".");
   assert.equal(parseSocketLocation("/api.sock").directory, "/");
 });
 
 Deno.test("a socket path that is too long for the pid suffix is rejected with the excess length", () => {
-  const room = 107 - "/api-4194304-9.sock".length;
-  assert.equal(checkSocketPath(`/${"d".repeat(room - 1)}/api.sock`), undefined);
-  assert.match(checkSocketPath(`/${"d".repeat(room)}/api.sock`) ?? "", /too long for a unix socket by 1 byte/);
-  assert.match(checkSocketPath(`/${"ü".repeat(room / 2)}/api.sock`) ?? "", /too long/);
+  const maxDirectoryBytes = 107 - "/api-4194304-9.sock".length;
+  assert.equal(checkSocketPath(`/${"d".repeat(maxDirectoryBytes - 1)}/api.sock`), undefined);
+  assert.match(
+    checkSocketPath(`/${"d".repeat(maxDirectoryBytes)}/api.sock`) ?? "",
+    /too long for a unix socket by 1 byte/,
+  );
+  assert.match(checkSocketPath(`/${"ü".repeat(maxDirectoryBytes / 2)}/api.sock`) ?? "", /too long/);
   assert.match(checkSocketPath("/run/epochd/") ?? "", /directory/);
 });
 
 Deno.test("the socket directory is created with mode 0700", async () => {
   await using dir = tempDir();
   assert.equal(prepareDirectory(parseSocketLocation(dir.at("a", "b", "api.sock"))), undefined);
-  assert.equal(mode(dir.at("a", "b")), 0o700);
+  assert.equal(readMode(dir.at("a", "b")), 0o700);
 });
 
 Deno.test("a socket directory that others can write to is rejected and not modified", async () => {
@@ -51,7 +54,7 @@ Deno.test("a socket directory that others can write to is rejected and not modif
     const problem = prepareDirectory(parseSocketLocation(dir.at("api.sock"))) ?? "";
     assert.match(problem, /others may write to it: expected 0700$/);
     assert.ok(problem.includes(wrong.toString(8).padStart(4, "0")), problem);
-    assert.equal(mode(dir.path), wrong);
+    assert.equal(readMode(dir.path), wrong);
   }
   Deno.chmodSync(dir.path, 0o755);
   assert.equal(prepareDirectory(parseSocketLocation(dir.at("api.sock"))), undefined);
@@ -85,37 +88,37 @@ Deno.test("a socket directory that is a regular file is rejected", async () => {
 
 Deno.test("the socket link is created and can be repointed to another socket", async () => {
   await using dir = tempDir();
-  const place = parseSocketLocation(dir.at("api.sock"));
-  assert.equal(moveLink(place, dir.at("api-1.sock")), undefined);
-  assert.equal(Deno.readLinkSync(place.link), "api-1.sock");
-  assert.equal(moveLink(place, dir.at("api-2.sock")), undefined);
-  assert.equal(Deno.readLinkSync(place.link), "api-2.sock");
-  assert.deepEqual(names(dir), ["api.sock"]);
+  const paths = parseSocketLocation(dir.at("api.sock"));
+  assert.equal(moveLink(paths, dir.at("api-1.sock")), undefined);
+  assert.equal(Deno.readLinkSync(paths.link), "api-1.sock");
+  assert.equal(moveLink(paths, dir.at("api-2.sock")), undefined);
+  assert.equal(Deno.readLinkSync(paths.link), "api-2.sock");
+  assert.deepEqual(listFileNames(dir), ["api.sock"]);
 });
 
 Deno.test("the socket link never replaces a regular file", async () => {
   await using dir = tempDir();
-  const place = parseSocketLocation(dir.write("api.sock", "precious"));
-  assert.match(moveLink(place, dir.at("api-1.sock")) ?? "", /exists and is no link of epochd/);
-  assert.equal(Deno.readTextFileSync(place.link), "precious");
+  const paths = parseSocketLocation(dir.write("api.sock", "precious"));
+  assert.match(moveLink(paths, dir.at("api-1.sock")) ?? "", /exists and is no link of epochd/);
+  assert.equal(Deno.readTextFileSync(paths.link), "precious");
 });
 
 Deno.test("only the stale sockets of exited supervisors are removed", async () => {
   await using dir = tempDir();
-  const place = parseSocketLocation(dir.at("api.sock"));
-  deadSocket(dir, "api-1.sock", 60_000);
-  deadSocket(dir, "api-2.sock", 0);
-  deadSocket(dir, "other-1.sock", 60_000);
+  const paths = parseSocketLocation(dir.at("api.sock"));
+  createStaleSocket(dir, "api-1.sock", 60_000);
+  createStaleSocket(dir, "api-2.sock", 0);
+  createStaleSocket(dir, "other-1.sock", 60_000);
   dir.write("api-3.sock", "a file");
-  const living = Deno.listen({ transport: "unix", path: dir.at("api-4.sock") });
+  const active = Deno.listen({ transport: "unix", path: dir.at("api-4.sock") });
   Deno.utimeSync(dir.at("api-4.sock"), 0, 0);
   try {
-    const accepted = living.accept();
-    assert.deepEqual(await removeStale(place), [dir.at("api-1.sock")]);
+    const accepted = active.accept();
+    assert.deepEqual(await removeStale(paths), [dir.at("api-1.sock")]);
     (await accepted).close();
-    assert.deepEqual(names(dir), ["api-2.sock", "api-3.sock", "api-4.sock", "other-1.sock"]);
+    assert.deepEqual(listFileNames(dir), ["api-2.sock", "api-3.sock", "api-4.sock", "other-1.sock"]);
   } finally {
-    living.close();
+    active.close();
   }
 });
 
@@ -137,6 +140,6 @@ Deno.test("the socket check explains why a path is unusable and leaves no files 
     path: supervisorSocketPath(parseSocketLocation(dir.at("api.sock")), Deno.pid, 0),
   });
   assert.equal(socketProblem(dir.at("api.sock")), undefined);
-  assert.deepEqual(names(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
+  assert.deepEqual(listFileNames(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
   other.close();
 });

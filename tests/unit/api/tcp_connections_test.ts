@@ -16,7 +16,7 @@ import { pause, until } from "../../support/until.ts";
 const never = new Promise<never>(() => {});
 const byte = new Uint8Array(1);
 
-function socket(hostname: string, written: Promise<number>, close = () => {}): Deno.TcpConn {
+function makeFakeSocket(hostname: string, written: Promise<number>, close = () => {}): Deno.TcpConn {
   const made = { remoteAddr: { hostname }, read: () => never, write: () => written, closeWrite: () => never, close };
   return made as unknown as Deno.TcpConn;
 }
@@ -25,9 +25,9 @@ Deno.test("the accept loop backs off when it runs out of file descriptors, but n
   let calls = 0;
   const accept = () =>
     Promise.reject(++calls <= 50 ? new Deno.errors.NotConnected() : new Error("Too many open files"));
-  const turn = pause(0);
+  const nextTick = pause(0);
   const listening = acceptAll({ accept, close() {} }, () => {});
-  await turn;
+  await nextTick;
   listening.close();
   assert.equal(calls, 51);
 });
@@ -36,7 +36,7 @@ Deno.test("at most 16 TCP connections linger after their response", async () => 
   const connections = new TcpConnections(computePortLimits(64));
   const closed: number[] = [];
   for (let at = 0; at < 100; at++) {
-    const connection = connections.wrapSocket(socket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)));
+    const connection = connections.wrapSocket(makeFakeSocket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)));
     await connection.write(byte);
     connection.close();
   }
@@ -47,16 +47,16 @@ Deno.test("at most 16 TCP connections linger after their response", async () => 
 Deno.test("writes that are still pending after close block new connections, first from their address and then from all", async () => {
   const connections = new TcpConnections(computePortLimits(64));
   const written = Promise.withResolvers<number>();
-  const stick = (address: string) => {
+  const fillWithStuckWrites = (address: string) => {
     for (let count = 0; count < 8; count++) {
       assert.ok(connections.hasRoomFor(address));
-      const connection = connections.wrapSocket(socket(address, written.promise));
+      const connection = connections.wrapSocket(makeFakeSocket(address, written.promise));
       void connection.write(byte);
       connection.close();
     }
     assert.ok(!connections.hasRoomFor(address));
   };
-  ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"].forEach(stick);
+  ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"].forEach(fillWithStuckWrites);
   assert.ok(!connections.hasRoomFor("10.0.0.5"));
   written.resolve(1);
   await until("the address is accepted again", () => connections.hasRoomFor("10.0.0.1"));

@@ -15,7 +15,7 @@ import { freePorts } from "../../support/ports.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 import { FakeControl } from "./support/fake_control.ts";
-import { request as onSocket, serve, type Serving } from "./support/serving.ts";
+import { sendRequest as onSocket, startTestApi, type TestApiServer } from "./support/serving.ts";
 
 const noTls = !hasOpenssl || isOlderVersion(Deno.version.deno, minDenoForClientCerts);
 
@@ -23,7 +23,7 @@ function testTls(name: string, fn: () => Promise<void>): void {
   Deno.test({ name, ignore: noTls, fn });
 }
 
-interface Call {
+interface TcpRequest {
   readonly port: number;
   readonly target?: string;
   readonly method?: string;
@@ -36,7 +36,9 @@ interface Call {
  * Sends one request over TCP or TLS. Resolves to the status and body, or to undefined if the connection closed without
  * a response.
  */
-function ask({ port, target = "/v1/status", method = "GET", hostHeader = "localhost", key, tls: secure }: Call) {
+function sendTcpRequest(
+  { port, target = "/v1/status", method = "GET", hostHeader = "localhost", key, tls: secure }: TcpRequest,
+) {
   return new Promise<{ readonly status: number; readonly body: string } | undefined>((resolve) => {
     const host = "127.0.0.1";
     const socket = secure === undefined ? net.connect({ host, port }) : tls.connect({
@@ -67,71 +69,78 @@ function ask({ port, target = "/v1/status", method = "GET", hostHeader = "localh
   });
 }
 
-async function statusOf(call: Call): Promise<number | undefined> {
-  return (await ask(call))?.status;
+async function fetchStatus(call: TcpRequest): Promise<number | undefined> {
+  return (await sendTcpRequest(call))?.status;
 }
 
-async function serveTcp(flags: FlagValues, limits = {}): Promise<Serving & { readonly port: number }> {
+async function startTcpApi(flags: FlagValues, limits = {}): Promise<TestApiServer & { readonly port: number }> {
   const [port] = freePorts(1) as [number];
-  const api = await serve({ acceptMs: 5, ...limits }, new FakeControl(), {
+  const api = await startTestApi({ acceptMs: 5, ...limits }, new FakeControl(), {
     flags: { "api-listen": `127.0.0.1:${port}`, ...flags },
   });
   await until(
     "the TCP listener is up",
-    () => api.told.some((fact) => fact.kind === "api_listening" && fact.path.includes(":")),
+    () => api.logged.some((fact) => fact.kind === "api_listening" && fact.path.includes(":")),
   );
   if (flags["api-keys-file"] !== undefined) {
-    await until("the API keys are loaded", () => api.told.some(({ kind }) => kind === "api_credentials_read"));
+    await until("the API keys are loaded", () => api.logged.some(({ kind }) => kind === "api_credentials_read"));
   }
   return Object.assign(api, { port });
 }
 
-function keysFile(dir: TempDir, ...entries: string[]): string {
+function writeKeysFile(dir: TempDir, ...entries: string[]): string {
   return dir.write("keys", `# keys\n${entries.join("\n")}\n`);
 }
 
 Deno.test("over TCP, the role of the API key limits what a client may do, and unknown clients get 401", async () => {
   await using dir = tempDir();
   const [read, operate, admin] = (["read", "operate", "admin"] as const).map((role) => createKey(role, role, ""));
-  const path = keysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatEntry(entry)));
-  await using api = await serveTcp({ "api-keys-file": path });
+  const path = writeKeysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatEntry(entry)));
+  await using api = await startTcpApi({ "api-keys-file": path });
   const { port } = api;
-  assert.equal(await statusOf({ port }), 401);
-  for (const target of ["/healthz", "/openapi.json", "/nothing"]) assert.equal(await statusOf({ port, target }), 401);
-  assert.equal(await statusOf({ port, key: "epochd_read_wrong" }), 401);
-  assert.equal(await statusOf({ port, key: read!.key }), 200);
+  assert.equal(await fetchStatus({ port }), 401);
+  for (const target of ["/healthz", "/openapi.json", "/nothing"]) {
+    assert.equal(await fetchStatus({ port, target }), 401);
+  }
+  assert.equal(await fetchStatus({ port, key: "epochd_read_wrong" }), 401);
+  assert.equal(await fetchStatus({ port, key: read!.key }), 200);
   const restart = { port, method: "POST", target: "/v1/services/edge/restart" };
   const rollback = { port, method: "POST", target: "/v1/config/rollback" };
   assert.deepEqual(
     await Promise.all([read!, operate!, admin!].map(async ({ key }) => [
-      await statusOf({ ...restart, key }),
-      await statusOf({ ...rollback, key }),
+      await fetchStatus({ ...restart, key }),
+      await fetchStatus({ ...rollback, key }),
     ])),
     [[403, 403], [202, 403], [202, 404]],
   );
-  const denials = api.told.flatMap((fact) => fact.kind === "api_audit" && fact.status > 400 ? [fact] : []);
+  const denials = api.logged.flatMap((fact) => fact.kind === "api_audit" && fact.status > 400 ? [fact] : []);
   assert.ok(denials.some(({ who, status }) => who === "a client without credentials from 127.0.0.1" && status === 401));
   assert.ok(denials.some(({ who }) => who === "an unknown key from 127.0.0.1"));
   assert.ok(denials.some(({ who, status }) => who === "key read from 127.0.0.1" && status === 403));
-  assert.ok(!JSON.stringify(api.told).includes(admin!.key.slice(-20)), "the log must not contain a key");
+  assert.ok(!JSON.stringify(api.logged).includes(admin!.key.slice(-20)), "the log must not contain a key");
 });
 
 Deno.test("API keys are reloaded on change: an invalid file is ignored and a deleted file revokes all keys", async () => {
   await using dir = tempDir();
   const [one, two] = [createKey("one", "read", ""), createKey("two", "read", "")];
-  const path = keysFile(dir, formatEntry(one.entry));
-  await using api = await serveTcp({ "api-keys-file": path });
-  const both =
-    async () => [await statusOf({ port: api.port, key: one.key }), await statusOf({ port: api.port, key: two.key })];
-  assert.deepEqual(await both(), [200, 401]);
-  keysFile(dir, "nonsense");
-  await until("the invalid keys file is logged", () => api.told.some(({ kind }) => kind === "api_credentials_failed"));
-  assert.deepEqual(await both(), [200, 401]);
-  keysFile(dir, formatEntry(two.entry));
-  await until("the second key is accepted", async () => (await both())[1] === 200);
-  assert.deepEqual(await both(), [401, 200]);
+  const path = writeKeysFile(dir, formatEntry(one.entry));
+  await using api = await startTcpApi({ "api-keys-file": path });
+  const fetchStatusWithBothKeys = async () => [
+    await fetchStatus({ port: api.port, key: one.key }),
+    await fetchStatus({ port: api.port, key: two.key }),
+  ];
+  assert.deepEqual(await fetchStatusWithBothKeys(), [200, 401]);
+  writeKeysFile(dir, "nonsense");
+  await until(
+    "the invalid keys file is logged",
+    () => api.logged.some(({ kind }) => kind === "api_credentials_failed"),
+  );
+  assert.deepEqual(await fetchStatusWithBothKeys(), [200, 401]);
+  writeKeysFile(dir, formatEntry(two.entry));
+  await until("the second key is accepted", async () => (await fetchStatusWithBothKeys())[1] === 200);
+  assert.deepEqual(await fetchStatusWithBothKeys(), [401, 200]);
   Deno.removeSync(path);
-  await until("the second key is revoked", async () => (await both())[1] === 401);
+  await until("the second key is revoked", async () => (await fetchStatusWithBothKeys())[1] === 401);
 });
 
 testTls(
@@ -145,23 +154,23 @@ testTls(
     const stranger = makeCertificate(dir, "stranger");
     makeAuthority(dir, "rogue");
     const forged = makeCertificate(dir, "forged", { subject: "/O=ops/CN=alice", issuer: "rogue" });
-    await using api = await serveTcp({
+    await using api = await startTcpApi({
       "api-tls-cert": server.certPath,
       "api-tls-key": server.keyPath,
       "api-client-ca": ca.certPath,
       "api-client-role": ["admin:CN=alice,O=ops", "operate:URI:spiffe://x/ci"],
     });
-    const by = (client?: Certificate, more: Partial<Call> = {}) =>
-      statusOf({ port: api.port, tls: { ca: ca.certPath, ...(client === undefined ? {} : { client }) }, ...more });
-    assert.equal(await by(ops), 200);
-    assert.equal(await by(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
-    assert.equal(await by(ci), 200);
-    assert.equal(await by(ci, { method: "POST", target: "/v1/config/rollback" }), 403);
-    assert.equal(await by(stranger), 401);
-    assert.equal(await by(undefined), undefined, "a client without a certificate must not get a response");
-    assert.equal(await by(forged), undefined, "a certificate from another CA must not get a response");
-    assert.equal(await statusOf({ port: api.port }), undefined, "a plaintext request must not get a response");
-    const audit = api.told.flatMap((fact) => fact.kind === "api_audit" ? [fact.who] : []);
+    const fetchStatusAs = (client?: Certificate, more: Partial<TcpRequest> = {}) =>
+      fetchStatus({ port: api.port, tls: { ca: ca.certPath, client }, ...more });
+    assert.equal(await fetchStatusAs(ops), 200);
+    assert.equal(await fetchStatusAs(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
+    assert.equal(await fetchStatusAs(ci), 200);
+    assert.equal(await fetchStatusAs(ci, { method: "POST", target: "/v1/config/rollback" }), 403);
+    assert.equal(await fetchStatusAs(stranger), 401);
+    assert.equal(await fetchStatusAs(undefined), undefined, "a client without a certificate must not get a response");
+    assert.equal(await fetchStatusAs(forged), undefined, "a certificate from another CA must not get a response");
+    assert.equal(await fetchStatus({ port: api.port }), undefined, "a plaintext request must not get a response");
+    const audit = api.logged.flatMap((fact) => fact.kind === "api_audit" ? [fact.who] : []);
     assert.ok(audit.includes("certificate O=ops,CN=alice from 127.0.0.1"), audit.join());
     assert.ok(audit.includes("certificate CN=stranger without a role from 127.0.0.1"), audit.join());
   },
@@ -172,43 +181,47 @@ testTls("a changed server certificate is loaded only once it matches the private
   const ca = makeAuthority(dir);
   const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
   const { key, entry } = createKey("a", "read", "");
-  await using api = await serveTcp({
+  await using api = await startTcpApi({
     "api-tls-cert": server.certPath,
     "api-tls-key": server.keyPath,
-    "api-keys-file": keysFile(dir, formatEntry(entry)),
+    "api-keys-file": writeKeysFile(dir, formatEntry(entry)),
   });
   const call = { port: api.port, key, tls: { ca: ca.certPath } };
-  assert.equal(await statusOf(call), 200);
+  assert.equal(await fetchStatus(call), 200);
   const next = makeAuthority(dir, "next");
   const other = makeCertificate(dir, "other", { altNames: "DNS:localhost", issuer: "next" });
   Deno.copyFileSync(other.certPath, server.certPath);
   await until(
     "the mismatched certificate is logged",
-    () => api.told.some((fact) => fact.kind === "api_credentials_failed"),
+    () => api.logged.some((fact) => fact.kind === "api_credentials_failed"),
   );
-  assert.equal(await statusOf(call), 200);
+  assert.equal(await fetchStatus(call), 200);
   Deno.copyFileSync(other.keyPath, server.keyPath);
   await until(
     "the new certificate is served",
-    async () => await statusOf({ ...call, tls: { ca: next.certPath } }) === 200,
+    async () => await fetchStatus({ ...call, tls: { ca: next.certPath } }) === 200,
   );
-  assert.equal(await statusOf(call), undefined);
+  assert.equal(await fetchStatus(call), undefined);
 });
 
 Deno.test("api.listen retries a port that is in use while the unix socket keeps serving", async () => {
   await using dir = tempDir();
   const { key, entry } = createKey("a", "read", "");
-  const path = keysFile(dir, formatEntry(entry));
+  const path = writeKeysFile(dir, formatEntry(entry));
   const [port] = freePorts(1) as [number];
   const holder = Deno.listen({ hostname: "127.0.0.1", port });
-  await using api = await serve({}, new FakeControl(), {
+  await using api = await startTestApi({}, new FakeControl(), {
     flags: { "api-listen": `127.0.0.1:${port}`, "api-keys-file": path },
   });
-  await until("the busy port is logged", () => api.told.some(({ kind }) => kind === "api_waits"));
+  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "api_waits"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("the API listens on the port", async () => await statusOf({ port, key }) === 200);
-  assert.equal(api.told.filter(({ kind }) => kind === "api_waits").length, 1, "the busy port must be logged only once");
+  await until("the API listens on the port", async () => await fetchStatus({ port, key }) === 200);
+  assert.equal(
+    api.logged.filter(({ kind }) => kind === "api_waits").length,
+    1,
+    "the busy port must be logged only once",
+  );
 });
 
 testTls(
@@ -218,12 +231,12 @@ testTls(
     const ca = makeAuthority(dir);
     const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
     const { key, entry } = createKey("a", "read", "");
-    await using api = await serveTcp({
+    await using api = await startTcpApi({
       "api-tls-cert": server.certPath,
       "api-tls-key": server.keyPath,
-      "api-keys-file": keysFile(dir, formatEntry(entry)),
+      "api-keys-file": writeKeysFile(dir, formatEntry(entry)),
     }, { connections: 8, requestMs: 300 });
-    const silent = await Promise.all(Array.from({ length: 100 }, async (_, i) => {
+    const idle = await Promise.all(Array.from({ length: 100 }, async (_, i) => {
       const connection = await Deno.connect({ hostname: "127.0.0.1", port: api.port }).catch(() => undefined);
       if (i % 3 === 0) await connection?.write(new TextEncoder().encode("\x16\x03\x01\x02")).catch(() => {});
       if (i % 3 === 1) await connection?.write(crypto.getRandomValues(new Uint8Array(500))).catch(() => {});
@@ -231,7 +244,7 @@ testTls(
     }));
     // Retry, because on a busy machine the 300 ms timeout may expire before the server has read a complete request.
     await until("the unix socket responds", async () => (await onSocket(api.path, "GET", "/healthz")).status === 200);
-    const ended = silent.map(async (connection) => {
+    const ended = idle.map(async (connection) => {
       if (connection === undefined) return;
       const buffer = new Uint8Array(100);
       for (let count: number | null = 0; count !== null;) count = await connection.read(buffer).catch(() => null);
@@ -240,9 +253,9 @@ testTls(
     await Promise.all(ended);
     await until(
       "a valid TLS client is served again",
-      async () => await statusOf({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
+      async () => await fetchStatus({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
     );
-    assert.deepEqual(api.told.filter(({ kind }) => kind === "bug"), []);
+    assert.deepEqual(api.logged.filter(({ kind }) => kind === "bug"), []);
   },
 );
 
@@ -253,11 +266,11 @@ testTls(
     const [operator, admin] = [createKey("operator", "operate", ""), createKey("boss", "admin", "")];
     const authority = makeAuthority(dir);
     const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
-    const keys = { "api-keys-file": keysFile(dir, formatEntry(operator.entry), formatEntry(admin.entry)) };
+    const keys = { "api-keys-file": writeKeysFile(dir, formatEntry(operator.entry), formatEntry(admin.entry)) };
     const content = new Uint8Array(3_000_000).map((_, at) => at % 251);
     for (const secure of [false, true]) {
       const files = { "api-tls-cert": server.certPath, "api-tls-key": server.keyPath };
-      await using api = await serveTcp(secure ? { ...keys, ...files } : keys);
+      await using api = await startTcpApi(secure ? { ...keys, ...files } : keys);
       const client = Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(authority.certPath)] });
       const put = async (key: string | undefined, body: BodyInit) => {
         const url = `${secure ? "https://localhost" : "http://127.0.0.1"}:${api.port}/v1/services/envoy/binary`;
@@ -281,30 +294,34 @@ testTls(
 
 Deno.test("metrics.listen serves only metrics, in plaintext and without authentication", async () => {
   const [port] = freePorts(1) as [number];
-  await using api = await serve({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
-  await until("the metrics listener is up", () => api.told.some(({ kind }) => kind === "metrics_listening"));
-  assert.deepEqual(await ask({ port, target: "/metrics?x=1" }), { status: 200, body: "epochd_ready 1\n" });
-  assert.deepEqual(await ask({ port, target: "/metrics", method: "HEAD" }), { status: 200, body: "" });
+  await using api = await startTestApi({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
+  await until("the metrics listener is up", () => api.logged.some(({ kind }) => kind === "metrics_listening"));
+  assert.deepEqual(await sendTcpRequest({ port, target: "/metrics?x=1" }), { status: 200, body: "epochd_ready 1\n" });
+  assert.deepEqual(await sendTcpRequest({ port, target: "/metrics", method: "HEAD" }), { status: 200, body: "" });
   for (const target of ["/", "/v1/status", "/metrics/", "/healthz", "/v1/config"]) {
-    assert.equal(await statusOf({ port, target }), 404, target);
+    assert.equal(await fetchStatus({ port, target }), 404, target);
   }
   for (const method of ["POST", "PUT", "DELETE", "OPTIONS", "TRACE"]) {
-    assert.equal(await statusOf({ port, method, target: "/metrics" }), 405, method);
+    assert.equal(await fetchStatus({ port, method, target: "/metrics" }), 405, method);
   }
-  assert.equal(await statusOf({ port, method: "POST", target: "/v1/services/edge/restart" }), 404);
+  assert.equal(await fetchStatus({ port, method: "POST", target: "/v1/services/edge/restart" }), 404);
   const rebound = { port, target: "/metrics", hostHeader: `evil.example:${port}` };
-  assert.equal(await statusOf(rebound), 403, "a DNS rebinding request must be rejected");
-  assert.deepEqual(api.control.asked, []);
+  assert.equal(await fetchStatus(rebound), 403, "a DNS rebinding request must be rejected");
+  assert.deepEqual(api.control.triggers, []);
   await api.close();
-  assert.equal(await statusOf({ port, target: "/metrics" }), undefined, "the metrics listener must close with the API");
+  assert.equal(
+    await fetchStatus({ port, target: "/metrics" }),
+    undefined,
+    "the metrics listener must close with the API",
+  );
 });
 
 Deno.test("metrics.listen retries a port that is in use while the unix socket keeps serving", async () => {
   const [port] = freePorts(1) as [number];
   const holder = Deno.listen({ hostname: "127.0.0.1", port });
-  await using api = await serve({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
-  await until("the busy port is logged", () => api.told.some(({ kind }) => kind === "metrics_waits"));
+  await using api = await startTestApi({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
+  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "metrics_waits"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("the metrics listener has the port", async () => await statusOf({ port, target: "/metrics" }) === 200);
+  await until("the metrics listener has the port", async () => await fetchStatus({ port, target: "/metrics" }) === 200);
 });

@@ -3,7 +3,7 @@ import { translateEnvoyArgs } from "../../../lib/app/drop_in/command_line.ts";
 import { addAdminAddress } from "../../../lib/app/drop_in/admin.ts";
 import { formatProblem } from "../../../lib/config/rules/problem.ts";
 
-function flagsOf(...args: string[]): Readonly<Record<string, unknown>> {
+function translateToFlags(...args: string[]): Readonly<Record<string, unknown>> {
   const translated = translateEnvoyArgs(args);
   return translated.kind === "supervised"
     ? { ...translated.flags, passed: translated.passed }
@@ -28,7 +28,7 @@ Deno.test("drop-in mode translates the Envoy flags that epochd manages and passe
     ],
     ...["--skip-hot-restart-parent-stats", "--", "--ignored"],
   ];
-  assert.deepEqual(flagsOf(...args), {
+  assert.deepEqual(translateToFlags(...args), {
     "envoy-config": "envoy.yaml",
     "base-id": "7",
     concurrency: "1",
@@ -49,31 +49,32 @@ Deno.test("drop-in mode derives drain time and parent shutdown time from each ot
     ["--drain-time-s 5 --parent-shutdown-time-s 60 --drain-strategy immediate", "5s", "1m"],
   ];
   for (const [given, drain, parent] of cases) {
-    const flags = flagsOf(...given.split(" ").filter((one) => one !== ""));
+    const flags = translateToFlags(...given.split(" ").filter((one) => one !== ""));
     assert.deepEqual([flags["drain-time"], flags["parent-shutdown-time"]], [drain, parent], given);
   }
 });
 
 Deno.test("drop-in mode rejects unsupported arguments using Envoy's flag names", () => {
-  const problem = (...args: string[]) => {
+  const expectRejection = (...args: string[]) => {
     const translated = translateEnvoyArgs(args);
     return translated.kind === "refused" ? formatProblem(translated.problem) : assert.fail("the arguments were accepted");
   };
-  assert.match(problem("--restart-epoch", "1"), /^--restart-epoch 1: expected 0/);
-  assert.match(problem("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
-  assert.match(problem("--socket-path", "@x"), /^--socket-path @x: expected none/);
-  assert.match(problem("-l", "info", "--log-level", "info"), /^--log-level: expected it once/);
+  assert.match(expectRejection("--restart-epoch", "1"), /^--restart-epoch 1: expected 0/);
+  assert.match(expectRejection("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
+  assert.match(expectRejection("--socket-path", "@x"), /^--socket-path @x: expected none/);
+  assert.match(expectRejection("-l", "info", "--log-level", "info"), /^--log-level: expected it once/);
 });
 
 Deno.test("drop-in mode adds an admin address if the bootstrap has none, and picks a free port for port 0", () => {
   const file = (text: string) => ({ file: { path: "envoy.yaml", text } });
-  const at = (port: number) => `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
-  assert.equal(addAdminAddress(file(at(9901)), "/admin.sock"), undefined);
-  assert.equal(addAdminAddress({ ...file("{}"), configYaml: at(9901) }, "/admin.sock"), undefined);
+  const makeAdminYaml = (port: number) =>
+    `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
+  assert.equal(addAdminAddress(file(makeAdminYaml(9901)), "/admin.sock"), undefined);
+  assert.equal(addAdminAddress({ ...file("{}"), configYaml: makeAdminYaml(9901) }, "/admin.sock"), undefined);
   assert.equal(addAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
   const added = JSON.parse(addAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!);
   assert.deepEqual(added, { node: { id: "no" }, admin: { address: { pipe: { path: "/admin.sock", mode: 0o600 } } } });
-  const { socket_address } = JSON.parse(addAdminAddress({ configYaml: at(0) }, "/admin.sock")!).admin.address;
+  const { socket_address } = JSON.parse(addAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
   assert.equal(socket_address.address, "127.0.0.1");
   assert.ok(socket_address.port_value > 0);
 });

@@ -14,21 +14,21 @@ Deno.test("reading a file returns its bytes and their SHA-256", async () => {
 
 Deno.test("reading a file distinguishes missing files, directories, empty files and special files", async () => {
   await using dir = tempDir();
-  const why = async (path: string) => {
+  const describeReadFailure = async (path: string) => {
     const read = await readContent(path);
     return read.kind === "unusable" ? `${read.why}: ${read.problem}` : "read";
   };
-  strictEqual(await why(dir.at("no")), `missing: read ${dir.at("no")}: no such file or directory`);
-  strictEqual(await why(dir.at("a")), `missing: read ${dir.at("a")}: no such file or directory`);
+  strictEqual(await describeReadFailure(dir.at("no")), `missing: read ${dir.at("no")}: no such file or directory`);
+  strictEqual(await describeReadFailure(dir.at("a")), `missing: read ${dir.at("a")}: no such file or directory`);
   const file = dir.write("file", "x");
-  strictEqual(await why(`${file}/below`), `missing: read ${file}/below: not a directory`);
-  strictEqual(await why(dir.path), `unreadable: read ${dir.path}: is a directory, expected a file`);
-  strictEqual(await why(dir.write("empty", "")), `empty: read ${dir.at("empty")}: is empty`);
+  strictEqual(await describeReadFailure(`${file}/below`), `missing: read ${file}/below: not a directory`);
+  strictEqual(await describeReadFailure(dir.path), `unreadable: read ${dir.path}: is a directory, expected a file`);
+  strictEqual(await describeReadFailure(dir.write("empty", "")), `empty: read ${dir.at("empty")}: is empty`);
   const fifo = dir.at("fifo");
   await new Deno.Command("mkfifo", { args: [fifo] }).output();
-  strictEqual(await why(fifo), `unreadable: read ${fifo}: is not a regular file`);
+  strictEqual(await describeReadFailure(fifo), `unreadable: read ${fifo}: is not a regular file`);
   Deno.symlinkSync(dir.at("loop"), dir.at("loop"));
-  match(await why(dir.at("loop")), /^unreadable: .*too many levels of symbolic links/);
+  match(await describeReadFailure(dir.at("loop")), /^unreadable: .*too many levels of symbolic links/);
 });
 
 Deno.test("a file's stat key changes with its mode, even within the same second", async () => {

@@ -20,7 +20,7 @@ trusted comment: legacy
 INQSkPzLsTg3P7HTLY+amaU8uIFpAlv3+5CSgQtX35figol8gj43BrHdRnuPzY8k+88Rx3qA0kTVZSJApkfnDw==
 `;
 
-async function problemOf(
+async function findSignatureError(
   signature: string,
   keys: readonly string[],
   bytes = content,
@@ -37,7 +37,9 @@ async function problemOf(
 
 Deno.test("prehashed and legacy signatures from minisign 0.11 verify with a base64 key or a key file", async () => {
   for (const signature of [prehashed, legacy]) {
-    for (const key of [publicKey, keyFile]) strictEqual(await problemOf(signature, [otherKey, key]), undefined);
+    for (const key of [publicKey, keyFile]) {
+      strictEqual(await findSignatureError(signature, [otherKey, key]), undefined);
+    }
   }
   strictEqual(parsePublicKey(keyFile)?.id, "50CC9478B32ED225");
 });
@@ -45,31 +47,34 @@ Deno.test("prehashed and legacy signatures from minisign 0.11 verify with a base
 Deno.test("a signature is rejected for different content", async () => {
   const other = new TextEncoder().encode("an executable, so to speak!\n");
   for (const signature of [prehashed, legacy]) {
-    strictEqual(await problemOf(signature, [publicKey], other), "does not match the content");
+    strictEqual(await findSignatureError(signature, [publicKey], other), "does not match the content");
   }
 });
 
 Deno.test("a signature by another key is rejected with both key ids", async () => {
   strictEqual(
-    await problemOf(prehashed, [otherKey]),
+    await findSignatureError(prehashed, [otherKey]),
     "was made with key 50CC9478B32ED225, expected one of 40E98031EB27C260",
   );
 });
 
 Deno.test("a signature is rejected if its trusted comment was changed or taken from another signature", async () => {
   const changed = prehashed.replace("1.40.0", "1.41.0");
-  strictEqual(await problemOf(changed, [publicKey]), "has a trusted comment that was not signed with it");
+  strictEqual(await findSignatureError(changed, [publicKey]), "has a trusted comment that was not signed with it");
   const [first, second] = prehashed.split("\n");
   const [, , third, fourth] = legacy.split("\n");
   const mixed = [first, second, third, fourth, ""].join("\n");
-  strictEqual(await problemOf(mixed, [publicKey]), "has a trusted comment that was not signed with it");
+  strictEqual(await findSignatureError(mixed, [publicKey]), "has a trusted comment that was not signed with it");
 });
 
 Deno.test("a signature is rejected if one of its characters is changed", async () => {
   const line = prehashed.split("\n")[1]!;
   for (const at of [20, 45, 70, 95]) {
     const swapped = line.slice(0, at) + (line[at] === "A" ? "B" : "A") + line.slice(at + 1);
-    ok(await problemOf(prehashed.replace(line, swapped), [publicKey]) !== undefined, `changed at offset ${at}`);
+    ok(
+      await findSignatureError(prehashed.replace(line, swapped), [publicKey]) !== undefined,
+      `changed at offset ${at}`,
+    );
   }
 });
 
@@ -93,15 +98,15 @@ Deno.test("malformed minisign keys and signatures are not parsed", () => {
 Deno.test("signatures from the test suite's own signer verify", async () => {
   const mine = createSigner();
   for (const legacy of [false, true]) {
-    strictEqual(await problemOf(mine.sign(content, { legacy }), [mine.publicKey]), undefined);
+    strictEqual(await findSignatureError(mine.sign(content, { legacy }), [mine.publicKey]), undefined);
   }
 });
 
 Deno.test("content that is too large to read into memory needs a prehashed signature", async () => {
   const large = 300_000_000;
-  strictEqual(await problemOf(prehashed, [publicKey], content, large), undefined);
+  strictEqual(await findSignatureError(prehashed, [publicKey], content, large), undefined);
   ok(
-    (await problemOf(legacy, [publicKey], content, large))?.startsWith(
+    (await findSignatureError(legacy, [publicKey], content, large))?.startsWith(
       "is a legacy signature, which is supported only up to 268435456 bytes, but the file has 300000000",
     ),
   );

@@ -10,50 +10,50 @@ import { applyStatsdLine } from "../../../bench/continuity/statsd.ts";
 import { countMismatches, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/deviation.ts";
 
 /** Returns `values` as samples taken every `stepMs`, starting at `fromMs`. */
-function points(values: readonly number[], stepMs = 1_000, fromMs = 0): Point[] {
+function makeSamples(values: readonly number[], stepMs = 1_000, fromMs = 0): Point[] {
   return values.map((value, at) => ({ atMs: fromMs + at * stepMs, value }));
 }
 
-function close(actual: number | undefined, expected: number): void {
+function assertClose(actual: number | undefined, expected: number): void {
   assert.ok(actual !== undefined && Math.abs(actual - expected) < 1e-9, `${actual} is not ${expected}`);
 }
 
 Deno.test("the rate of a steady counter is its slope, wherever the window lies", () => {
-  const steady = points(Array.from({ length: 20 }, (_, at) => 1_000 + 50 * at));
-  for (const atMs of [10_000, 10_100, 10_500, 10_900]) close(rate(steady, atMs, 5_000), 50);
+  const steady = makeSamples(Array.from({ length: 20 }, (_, at) => 1_000 + 50 * at));
+  for (const atMs of [10_000, 10_100, 10_500, 10_900]) assertClose(rate(steady, atMs, 5_000), 50);
 });
 
 Deno.test("increase extrapolates to the window's edges, but only by half a step where samples are missing", () => {
-  const samples = points([1_000, 1_010, 1_020, 1_030]);
+  const samples = makeSamples([1_000, 1_010, 1_020, 1_030]);
   // The window extends 300 ms before the first sample and 500 ms after the last, so both sides are extrapolated fully.
-  close(increase(samples, 3_500, 3_800), 38);
+  assertClose(increase(samples, 3_500, 3_800), 38);
   // The window starts 7 s before the first sample, so only half a step is added there.
-  close(increase(samples, 3_500, 10_500), 40);
+  assertClose(increase(samples, 3_500, 10_500), 40);
   // The window ends 4 s after the last sample.
-  close(increase(samples, 7_000, 7_300), 38);
+  assertClose(increase(samples, 7_000, 7_300), 38);
 });
 
 Deno.test("increase does not extrapolate a counter below zero", () => {
   // The counter starts at 2 and grows by 10 per second, so it was 0 just 0.2 s before the first sample.
-  close(increase(points([2, 12, 22]), 2_000, 2_900), 22);
+  assertClose(increase(makeSamples([2, 12, 22]), 2_000, 2_900), 22);
 });
 
 Deno.test("after a counter reset only the new values count, and the lost increments show as a dip", () => {
-  const reset = points([100, 110, 120, 5, 15]);
+  const reset = makeSamples([100, 110, 120, 5, 15]);
   assert.deepEqual(findResets(reset), [{ atMs: 3_000, before: 120, after: 5 }]);
   assert.equal(totalIncrease(reset), 35);
-  close(increase(reset, 4_500, 5_000), 35 * 5 / 4);
+  assertClose(increase(reset, 4_500, 5_000), 35 * 5 / 4);
 });
 
 Deno.test("a rate needs two samples, and a sample at the start of the window is excluded", () => {
   assert.equal(rate([], 1_000, 5_000), undefined);
-  assert.equal(rate(points([1]), 1_000, 5_000), undefined);
-  assert.equal(rate(points([1, 2]), 1_000, 1_000), undefined);
+  assert.equal(rate(makeSamples([1]), 1_000, 5_000), undefined);
+  assert.equal(rate(makeSamples([1, 2]), 1_000, 1_000), undefined);
   assert.deepEqual([totalIncrease([]), findResets([])], [0, []]);
 });
 
 Deno.test("the rate deviation is zero for identical series and shows a dip where scrapes missed increments", () => {
-  const truth = points(Array.from({ length: 40 }, (_, at) => 10_000 + 100 * at));
+  const truth = makeSamples(Array.from({ length: 40 }, (_, at) => 10_000 + 100 * at));
   const none = rateDeviation(truth, truth, { rangeMs: 5_000, scrapeEveryMs: 1_000 });
   assert.deepEqual([none.dip, none.spike], [0, 0]);
   assert.ok(none.windows > 100);
@@ -62,20 +62,20 @@ Deno.test("the rate deviation is zero for identical series and shows a dip where
   assert.ok(dip <= -20 && dip > -30, String(dip));
   assert.equal(spike, 0);
   // A gap in the scrapes that is longer than the window counts as a dip to zero. The window is not skipped.
-  const silent = truth.filter(({ atMs }) => atMs < 15_000 || atMs > 25_000);
-  assert.equal(rateDeviation(silent, truth, { rangeMs: 5_000, scrapeEveryMs: 1_000 }).dip, -100);
+  const withGap = truth.filter(({ atMs }) => atMs < 15_000 || atMs > 25_000);
+  assert.equal(rateDeviation(withGap, truth, { rangeMs: 5_000, scrapeEveryMs: 1_000 }).dip, -100);
 });
 
 Deno.test("increments lost at a reset are expressed in milliseconds of load, and double counting is negative", () => {
-  const truth = points([0, 100, 200, 300, 400]);
-  close(lostAtResetsMs(points([0, 100, 40, 140, 240]), truth)[0], 600);
-  close(lostAtResetsMs(points([0, 100, 99, 199, 120]), truth)[1], -200);
+  const truth = makeSamples([0, 100, 200, 300, 400]);
+  assertClose(lostAtResetsMs(makeSamples([0, 100, 40, 140, 240]), truth)[0], 600);
+  assertClose(lostAtResetsMs(makeSamples([0, 100, 99, 199, 120]), truth)[1], -200);
   assert.deepEqual(lostAtResetsMs(truth, truth), []);
 });
 
 Deno.test("a gauge's samples are compared with the true value at the same time", () => {
-  assert.equal(countMismatches(points([25, 25, 26]), points([25, 25, 25])), 1);
-  assert.equal(countMismatches(points([25], 1_000, 7_000), points([25])), 1);
+  assert.equal(countMismatches(makeSamples([25, 25, 26]), makeSamples([25, 25, 25])), 1);
+  assert.equal(countMismatches(makeSamples([25], 1_000, 7_000), makeSamples([25])), 1);
 });
 
 Deno.test("the Prometheus text format is parsed by series, skipping comments and invalid lines", () => {

@@ -18,15 +18,15 @@ import { until } from "../../support/until.ts";
 
 const encoder = new TextEncoder();
 const OK = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nok\n");
-const OK_AND_GO = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nok\n");
+const OK_WITH_CLOSE = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nok\n");
 
 /** The fake server's reaction after each read. `connection` and `reads` count from 0. */
-type Script = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
+type ServerScript = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
 
-async function meet(
+async function runClientAgainstScript(
   client: (desk: ClientContext) => Promise<void>,
-  script: Script | undefined,
-  enough: (tally: Tally) => boolean,
+  script: ServerScript | undefined,
+  isDone: (tally: Tally) => boolean,
 ): Promise<Counts> {
   const port = freePort();
   const listener = script === undefined ? undefined : Deno.listen({ hostname: "127.0.0.1", port });
@@ -62,7 +62,7 @@ async function meet(
   const runState = { stopping: false, signal: over.signal };
   const running = client({ endpoints, tally, runState, everyMs: 5, sessionMs: 200 });
   try {
-    await until("the client has recorded the expected outcomes", () => enough(tally), { everyMs: 5 });
+    await until("the client has recorded the expected outcomes", () => isDone(tally), { everyMs: 5 });
   } finally {
     over.abort();
     // Stop the client before closing the listener, or its requests in flight would be reset.
@@ -75,36 +75,39 @@ async function meet(
 }
 
 const write = (conn: Deno.Conn, bytes: Uint8Array) => conn.write(bytes);
-const kindsOf = (counts: Counts) => [...new Set(counts.losses.map(({ kind }) => kind))];
+const listLossKinds = (counts: Counts) => [...new Set(counts.losses.map(({ kind }) => kind))];
 const hasLoss = (tally: Tally) => tally.counts().losses.length > 0;
-const answered = (count: number) => (tally: Tally) => tally.counts().answered >= count;
+const hasResponses = (count: number) => (tally: Tally) => tally.counts().answered >= count;
 
 Deno.test("HTTP/1.1 meter client: `connection: close` is a graceful close, not a loss", async () => {
-  const counts = await meet(runKeepAliveClient, (conn) => write(conn, OK_AND_GO), answered(5));
+  const counts = await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, OK_WITH_CLOSE), hasResponses(5));
   assert.deepEqual(counts.losses, []);
   assert.ok(counts.toldToGo >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is counted separately, not as a loss", async () => {
-  const script: Script = async (conn) => {
+  const script: ServerScript = async (conn) => {
     await write(conn, OK);
     conn.close();
   };
-  const counts = await meet(runKeepAliveClient, script, (tally) => tally.counts().idleClosed >= 3);
+  const counts = await runClientAgainstScript(runKeepAliveClient, script, (tally) => tally.counts().idleClosed >= 3);
   assert.deepEqual([counts.losses, counts.toldToGo], [[], 0]);
 });
 
 Deno.test("HTTP/1.1 meter client: a connection closed before the response is a reset", async () => {
-  assert.deepEqual(kindsOf(await meet(runKeepAliveClient, (conn) => conn.close(), hasLoss)), ["reset"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => conn.close(), hasLoss)), ["reset"]);
 });
 
 Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong response", async () => {
   const bad = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 3\r\n\r\nno\n";
   const other = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nno\n";
   for (const text of [bad, other]) {
-    assert.deepEqual(kindsOf(await meet(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss)), [
+    assert.deepEqual(
+      listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss)),
+      [
       "wrong",
-    ]);
+    ],
+    );
   }
 });
 
@@ -119,8 +122,8 @@ for (
   })
 ) {
   Deno.test(`meter client ${name}: a port without a listener counts as refused`, async () => {
-    const counts = await meet(client, undefined, hasLoss);
-    assert.deepEqual([kindsOf(counts), counts.answered], [["refused"], 0]);
+    const counts = await runClientAgainstScript(client, undefined, hasLoss);
+    assert.deepEqual([listLossKinds(counts), counts.answered], [["refused"], 0]);
   });
 }
 
@@ -133,63 +136,63 @@ for (
   })
 ) {
   Deno.test(`meter client ${name}: a connection closed mid-request is a reset`, async () => {
-    assert.deepEqual(kindsOf(await meet(client, (conn) => conn.close(), hasLoss)), ["reset"]);
+    assert.deepEqual(listLossKinds(await runClientAgainstScript(client, (conn) => conn.close(), hasLoss)), ["reset"]);
   });
 }
 
 Deno.test("UDP meter client: a datagram without a reply counts as unanswered", async () => {
-  assert.deepEqual(kindsOf(await meet(runUdpClient, undefined, hasLoss)), ["unanswered"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScript(runUdpClient, undefined, hasLoss)), ["unanswered"]);
 });
 
 Deno.test("TCP meter client: an echo with other content is a wrong response", async () => {
-  const counts = await meet(runTcpClient, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
-  assert.deepEqual(kindsOf(counts), ["wrong"]);
+  const counts = await runClientAgainstScript(runTcpClient, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
+  assert.deepEqual(listLossKinds(counts), ["wrong"]);
 });
 
-const frame = (type: number, flags: number, id: number, ...payload: number[]) =>
+const makeFrame = (type: number, flags: number, id: number, ...payload: number[]) =>
   Uint8Array.of(0, 0, payload.length, type, flags, 0, 0, 0, id, ...payload);
-const SETTINGS = frame(4, 0, 0);
-const headers = (id: number) => frame(1, 4, id, 0x20, 0x88);
-const body = (id: number) => frame(0, 1, id, ...encoder.encode("ok\n"));
-const goAway = (lastId: number) => frame(7, 0, 0, 0, 0, 0, lastId, 0, 0, 0, 0);
+const SETTINGS = makeFrame(4, 0, 0);
+const makeHeadersFrame = (id: number) => makeFrame(1, 4, id, 0x20, 0x88);
+const makeDataFrame = (id: number) => makeFrame(0, 1, id, ...encoder.encode("ok\n"));
+const makeGoAwayFrame = (lastId: number) => makeFrame(7, 0, 0, 0, 0, 0, lastId, 0, 0, 0, 0);
 /** HTTP/2 frames that respond to a connection's first request and then send GOAWAY. */
-const ONE_ANSWER = [...headers(1), ...body(1), ...goAway(1)];
+const RESPONSE_THEN_GOAWAY = [...makeHeadersFrame(1), ...makeDataFrame(1), ...makeGoAwayFrame(1)];
 
 Deno.test("HTTP/2 meter client: a GOAWAY after the response is a graceful close, not a loss", async () => {
-  const counts = await meet(runHttp2Client, async (conn, _, reads) => {
+  const counts = await runClientAgainstScript(runHttp2Client, async (conn, _, reads) => {
     if (reads > 0) return;
-    await write(conn, Uint8Array.of(...SETTINGS, ...ONE_ANSWER));
-  }, answered(4));
+    await write(conn, Uint8Array.of(...SETTINGS, ...RESPONSE_THEN_GOAWAY));
+  }, hasResponses(4));
   assert.deepEqual(counts.losses, []);
   assert.ok(counts.toldToGo >= 3, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/2 meter client: a request that a GOAWAY marks as unprocessed is retried", async () => {
-  const counts = await meet(runHttp2Client, async (conn, connection, reads) => {
+  const counts = await runClientAgainstScript(runHttp2Client, async (conn, connection, reads) => {
     if (reads > 0) return;
-    const answer = connection === 0 ? goAway(0) : ONE_ANSWER;
-    await write(conn, Uint8Array.of(...SETTINGS, ...answer));
-  }, answered(1));
+    const frames = connection === 0 ? makeGoAwayFrame(0) : RESPONSE_THEN_GOAWAY;
+    await write(conn, Uint8Array.of(...SETTINGS, ...frames));
+  }, hasResponses(1));
   assert.deepEqual([counts.losses, counts.sent], [[], counts.answered]);
   assert.ok(counts.toldToGo >= 1, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/2 meter client: REFUSED_STREAM is a graceful close, and any other RST_STREAM is a reset", async () => {
-  const reset = (code: number): Script => async (conn, connection, reads) => {
+  const resetStreamWith = (code: number): ServerScript => async (conn, connection, reads) => {
     if (reads > 0) return;
-    const answer = connection === 0 ? frame(3, 0, 1, 0, 0, 0, code) : ONE_ANSWER;
-    await write(conn, Uint8Array.of(...SETTINGS, ...answer));
+    const frames = connection === 0 ? makeFrame(3, 0, 1, 0, 0, 0, code) : RESPONSE_THEN_GOAWAY;
+    await write(conn, Uint8Array.of(...SETTINGS, ...frames));
   };
-  const refused = await meet(runHttp2Client, reset(7), answered(1));
+  const refused = await runClientAgainstScript(runHttp2Client, resetStreamWith(7), hasResponses(1));
   assert.deepEqual([refused.losses, refused.sent], [[], refused.answered]);
   assert.ok(refused.toldToGo >= 1, JSON.stringify(refused));
-  assert.deepEqual(kindsOf(await meet(runHttp2Client, reset(2), hasLoss)), ["reset"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScript(runHttp2Client, resetStreamWith(2), hasLoss)), ["reset"]);
 });
 
 Deno.test("HTTP/2 meter client: a status other than 200 is a wrong response", async () => {
-  const notFound = frame(1, 5, 1, 0x8d);
-  const counts = await meet(runHttp2Client, async (conn, _, reads) => {
+  const notFound = makeFrame(1, 5, 1, 0x8d);
+  const counts = await runClientAgainstScript(runHttp2Client, async (conn, _, reads) => {
     if (reads === 0) await write(conn, Uint8Array.of(...SETTINGS, ...notFound));
   }, hasLoss);
-  assert.deepEqual(kindsOf(counts), ["wrong"]);
+  assert.deepEqual(listLossKinds(counts), ["wrong"]);
 });

@@ -32,52 +32,136 @@ const SLOW_EXIT: RestartRecord = { ...HANDOFF, goneAtMs: 16_400 };
 const REPLACED: RestartRecord = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
 const STOP: RestartRecord = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
-function loss(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
+function makeLoss(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
   return { kind, atMs, sentAtMs, detail: "test loss" };
 }
 
 const CASES: readonly [string, Protocol | "load", Loss, RestartRecord, EnvoyLimitation | undefined][] = [
-  ["a reset during a handoff", "h1-keep-alive", loss("reset", 12_000), HANDOFF, undefined],
-  ["a refused connection during a handoff", "h1-new", loss("refused", 10_210), HANDOFF, undefined],
+  ["a reset during a handoff", "h1-keep-alive", makeLoss("reset", 12_000), HANDOFF, undefined],
+  ["a refused connection during a handoff", "h1-new", makeLoss("refused", 10_210), HANDOFF, undefined],
   [
     "a finite TCP session cut at parent shutdown",
     "tcp",
-    loss("reset", 15_210),
+    makeLoss("reset", 15_210),
     HANDOFF,
     undefined,
   ],
-  ["an endless TCP session cut at parent shutdown", "tcp-for-ever", loss("reset", 15_210), HANDOFF, "parent_shutdown"],
-  ["an endless TCP session cut at parent shutdown after LIVE was observed late", "tcp-for-ever", loss("reset", 15_210), SEEN_LATE, "parent_shutdown"],
-  ["an endless TCP session cut while the parent drains", "tcp-for-ever", loss("reset", 12_000), HANDOFF, undefined],
-  ["an endless TCP session refused at parent shutdown", "tcp-for-ever", loss("refused", 15_210), HANDOFF, undefined],
-  ["an endless TCP session cut because the parent was killed", "tcp-for-ever", loss("reset", 10_050), REPLACED, undefined],
-  ["a datagram lost while an Envoy 1.39 parent drains", "udp", loss("unanswered", 12_700, 12_000), OLD, "udp_dark"],
-  ["a datagram lost just after an Envoy 1.39 parent exits", "udp", loss("unanswered", 16_000, 15_300), OLD, "udp_dark"],
-  ["a datagram lost long after an Envoy 1.39 parent exits", "udp", loss("unanswered", 18_000, 17_300), OLD, undefined],
-  ["a datagram lost while an Envoy 1.40 parent drains", "udp", loss("unanswered", 12_700, 12_000), HANDOFF, undefined],
-  ["a datagram in flight when an Envoy 1.40 parent exits", "udp", loss("unanswered", 15_900, 15_190), HANDOFF, "udp_end"],
-  ["a datagram lost during the shutdown of a parent that exits slowly", "udp", loss("unanswered", 17_190, 15_190), SLOW_EXIT, "udp_end"],
-  ["a datagram lost before the shutdown of a parent that exits slowly", "udp", loss("unanswered", 16_500, 14_500), SLOW_EXIT, undefined],
-  ["a datagram lost after an Envoy 1.40 parent has exited", "udp", loss("unanswered", 16_000, 15_290), HANDOFF, undefined],
-  ["a datagram lost when the parent was killed", "udp", loss("unanswered", 10_740, 10_040), REPLACED, undefined],
-  ["an HTTP/3 request lost while an Envoy 1.39 parent drains", "h3", loss("unanswered", 15_000, 12_000), OLD, undefined],
-  ["a connection refused after a shutdown", "h1-new", loss("refused", 13_050), STOP, "stopped"],
-  ["a connection reset as the listener closes at shutdown", "h1-new", loss("reset", 13_010, 13_009), STOP, "stopped"],
-  ["a request reset while Envoy drains for a shutdown", "h1-keep-alive", loss("reset", 10_020), STOP, undefined],
-  ["an endless TCP session cut when the shutdown's drain time ends", "tcp-for-ever", loss("reset", 13_010), STOP, "stopped"],
-  ["an endless TCP session cut at the shutdown signal", "tcp-for-ever", loss("reset", 10_010), STOP, undefined],
-  ["a wrong response", "load", loss("wrong", 12_000), OLD, undefined],
+  [
+    "an endless TCP session cut at parent shutdown",
+    "tcp-for-ever",
+    makeLoss("reset", 15_210),
+    HANDOFF,
+    "parent_shutdown",
+  ],
+  [
+    "an endless TCP session cut at parent shutdown after LIVE was observed late",
+    "tcp-for-ever",
+    makeLoss("reset", 15_210),
+    SEEN_LATE,
+    "parent_shutdown",
+  ],
+  ["an endless TCP session cut while the parent drains", "tcp-for-ever", makeLoss("reset", 12_000), HANDOFF, undefined],
+  [
+    "an endless TCP session refused at parent shutdown",
+    "tcp-for-ever",
+    makeLoss("refused", 15_210),
+    HANDOFF,
+    undefined,
+  ],
+  [
+    "an endless TCP session cut because the parent was killed",
+    "tcp-for-ever",
+    makeLoss("reset", 10_050),
+    REPLACED,
+    undefined,
+  ],
+  ["a datagram lost while an Envoy 1.39 parent drains", "udp", makeLoss("unanswered", 12_700, 12_000), OLD, "udp_dark"],
+  [
+    "a datagram lost just after an Envoy 1.39 parent exits",
+    "udp",
+    makeLoss("unanswered", 16_000, 15_300),
+    OLD,
+    "udp_dark",
+  ],
+  [
+    "a datagram lost long after an Envoy 1.39 parent exits",
+    "udp",
+    makeLoss("unanswered", 18_000, 17_300),
+    OLD,
+    undefined,
+  ],
+  [
+    "a datagram lost while an Envoy 1.40 parent drains",
+    "udp",
+    makeLoss("unanswered", 12_700, 12_000),
+    HANDOFF,
+    undefined,
+  ],
+  [
+    "a datagram in flight when an Envoy 1.40 parent exits",
+    "udp",
+    makeLoss("unanswered", 15_900, 15_190),
+    HANDOFF,
+    "udp_end",
+  ],
+  [
+    "a datagram lost during the shutdown of a parent that exits slowly",
+    "udp",
+    makeLoss("unanswered", 17_190, 15_190),
+    SLOW_EXIT,
+    "udp_end",
+  ],
+  [
+    "a datagram lost before the shutdown of a parent that exits slowly",
+    "udp",
+    makeLoss("unanswered", 16_500, 14_500),
+    SLOW_EXIT,
+    undefined,
+  ],
+  [
+    "a datagram lost after an Envoy 1.40 parent has exited",
+    "udp",
+    makeLoss("unanswered", 16_000, 15_290),
+    HANDOFF,
+    undefined,
+  ],
+  ["a datagram lost when the parent was killed", "udp", makeLoss("unanswered", 10_740, 10_040), REPLACED, undefined],
+  [
+    "an HTTP/3 request lost while an Envoy 1.39 parent drains",
+    "h3",
+    makeLoss("unanswered", 15_000, 12_000),
+    OLD,
+    undefined,
+  ],
+  ["a connection refused after a shutdown", "h1-new", makeLoss("refused", 13_050), STOP, "stopped"],
+  [
+    "a connection reset as the listener closes at shutdown",
+    "h1-new",
+    makeLoss("reset", 13_010, 13_009),
+    STOP,
+    "stopped",
+  ],
+  ["a request reset while Envoy drains for a shutdown", "h1-keep-alive", makeLoss("reset", 10_020), STOP, undefined],
+  [
+    "an endless TCP session cut when the shutdown's drain time ends",
+    "tcp-for-ever",
+    makeLoss("reset", 13_010),
+    STOP,
+    "stopped",
+  ],
+  ["an endless TCP session cut at the shutdown signal", "tcp-for-ever", makeLoss("reset", 10_010), STOP, undefined],
+  ["a wrong response", "load", makeLoss("wrong", 12_000), OLD, undefined],
 ];
 
-for (const [what, protocol, seen, mark, limit] of CASES) {
+for (const [what, protocol, observedLoss, mark, limit] of CASES) {
   Deno.test(`drop meter: ${what} is ${limit === undefined ? "a drop" : `an Envoy limitation (${limit})`}`, () => {
-    assert.equal(explainLoss(protocol, seen, [mark], BOUNDS)?.limit, limit);
+    assert.equal(explainLoss(protocol, observedLoss, [mark], BOUNDS)?.limit, limit);
   });
 }
 
 Deno.test("drop meter: a loss that two handoffs could explain is attributed to the later one", () => {
   const next: RestartRecord = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
-  const excuse = explainLoss("udp", loss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
+  const excuse = explainLoss("udp", makeLoss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
   assert.deepEqual([excuse?.limit, excuse?.mark.number], ["udp_dark", 2]);
 });
 
@@ -92,7 +176,7 @@ Deno.test("graceful and idle closes are not losses, and a withdrawn request does
   tally.recordSent();
   tally.undoSent();
   tally.recordSent();
-  tally.recordLoss(loss("reset", 500));
+  tally.recordLoss(makeLoss("reset", 500));
   tally.finish(900);
   const { sent, answered, toldToGo, idleClosed, losses, longestGapMs } = tally.counts();
   assert.deepEqual([sent, answered, toldToGo, idleClosed, losses.length], [4, 3, 1, 1, 1]);
@@ -121,7 +205,7 @@ const LOAD: LoadReport = {
   restartsAtMs: [],
 };
 
-function reportOf(
+function buildReport(
   marks: readonly RestartRecord[],
   losses: readonly Loss[],
   load = LOAD,
@@ -140,7 +224,11 @@ function reportOf(
 
 Deno.test("the scenario report counts drops separately from Envoy limitations, which it groups by version", () => {
   const quiet = { ...LOAD, wrong: [], errors: { refused: 0, reset: 0, unanswered: 0 } };
-  const report = reportOf([OLD], [loss("unanswered", 12_700, 12_000), loss("unanswered", 19_000, 18_300)], quiet);
+  const report = buildReport(
+    [OLD],
+    [makeLoss("unanswered", 12_700, 12_000), makeLoss("unanswered", 19_000, 18_300)],
+    quiet,
+  );
   assert.equal(report.drops, 1);
   assert.deepEqual(report.rows[0]?.drops, { unanswered: 1 });
   assert.deepEqual(report.rows[0]?.limits, { udp_dark: 1 });
@@ -151,12 +239,12 @@ Deno.test("the scenario report counts drops separately from Envoy limitations, w
 Deno.test("the scenario report counts connections held across a handoff and through its whole drain", () => {
   const sessions = [[9_000, 10_100], [9_000, 12_000], [9_500, 13_300], [10_300, 14_000]] as const;
   const [row] =
-    reportOf([HANDOFF], [], LOAD, sessions.map(([openedAtMs, lastAtMs]) => ({ openedAtMs, lastAtMs }))).rows;
+    buildReport([HANDOFF], [], LOAD, sessions.map(([openedAtMs, lastAtMs]) => ({ openedAtMs, lastAtMs }))).rows;
   assert.deepEqual([row?.heldAcross, row?.wholeDrains], [2, 1]);
 });
 
 Deno.test("the scenario report counts each kind of load error, and wrk's reconnect attempts once per connection and handoff", () => {
-  const report = reportOf([REPLACED], []);
+  const report = buildReport([REPLACED], []);
   assert.deepEqual(report.rows[1]?.drops, { refused: 16, reset: 2, wrong: 1 });
   assert.equal(report.rows[1]?.sent, 1_100 + 19);
   assert.equal(report.drops, 19);
@@ -169,7 +257,7 @@ Deno.test("the scenario report counts each kind of load error, and wrk's reconne
 
 Deno.test("the scenario report does not count connections refused after a shutdown as drops", () => {
   const load = { ...LOAD, wrong: [], errors: { refused: 500, reset: 1, unanswered: 0 } };
-  const report = reportOf([STOP], [], load);
+  const report = buildReport([STOP], [], load);
   assert.deepEqual([report.rows[1]?.limits, report.rows[1]?.drops], [{ stopped: 16 }, { reset: 1 }]);
 });
 
@@ -181,7 +269,7 @@ Deno.test("the load log is parsed into responses, wrong responses and graceful c
 });
 
 Deno.test("socket errors are parsed from wrk's summary, and are zero if it lists none", () => {
-  const words = "  17994 requests in 12.14s\n  Socket errors: connect 3, read 113, write 4, timeout 2\n";
-  assert.deepEqual(parseWrkErrors(words), { refused: 7, reset: 113, unanswered: 2 });
+  const summary = "  17994 requests in 12.14s\n  Socket errors: connect 3, read 113, write 4, timeout 2\n";
+  assert.deepEqual(parseWrkErrors(summary), { refused: 7, reset: 113, unanswered: 2 });
   assert.deepEqual(parseWrkErrors("17994 requests in 12.14s"), { refused: 0, reset: 0, unanswered: 0 });
 });

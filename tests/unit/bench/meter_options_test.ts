@@ -24,27 +24,32 @@ const REFUSED: readonly [string, RegExp][] = [
 
 for (const [line, message] of REFUSED) {
   Deno.test(`epochd-bench ${line} is rejected with a one-line error`, () => {
-    const asked = parseCommandLine(line.split(" "));
-    assert.ok(typeof asked === "object" && "error" in asked, JSON.stringify(asked));
-    assert.match(asked.error, message);
-    assert.ok(!asked.error.includes("\n"));
+    const parsed = parseCommandLine(line.split(" "));
+    assert.ok(typeof parsed === "object" && "error" in parsed, JSON.stringify(parsed));
+    assert.match(parsed.error, message);
+    assert.ok(!parsed.error.includes("\n"));
   });
 }
 
 Deno.test("epochd-bench rejects a --peer command that is empty or has an unknown placeholder", () => {
   assert.equal(validatePeerCommand("restarter {envoy} {config}"), "unknown placeholder {config}");
   assert.equal(validatePeerCommand("  "), "an empty command");
-  const asked = parseCommandLine(["--peer", "restarter {config}"]);
-  assert.ok(typeof asked === "object" && "error" in asked);
-  assert.match(asked.error, /^--peer 'restarter \{config\}': unknown placeholder \{config\}, known are \{envoy\}, /);
+  const parsed = parseCommandLine(["--peer", "restarter {config}"]);
+  assert.ok(typeof parsed === "object" && "error" in parsed);
+  assert.match(parsed.error, /^--peer 'restarter \{config\}': unknown placeholder \{config\}, known are \{envoy\}, /);
 });
 
 Deno.test("epochd-bench runs scenarios in a fixed order and uses defaults for unset flags", () => {
-  const asked = parseCommandLine(["stop", "restart", "--handoffs", "3", "--drain", "2", "--json", "x.json"]);
-  assert.ok(typeof asked === "object" && !("error" in asked));
-  assert.deepEqual(asked.scenarios, ["restart", "stop"]);
-  assert.deepEqual([asked.handoffs, asked.rolls, asked.drainTimeMs, asked.parentShutdownTimeMs], [3, 5, 2_000, 5_000]);
-  assert.equal(asked.json, "x.json");
+  const parsed = parseCommandLine(["stop", "restart", "--handoffs", "3", "--drain", "2", "--json", "x.json"]);
+  assert.ok(typeof parsed === "object" && !("error" in parsed));
+  assert.deepEqual(parsed.scenarios, ["restart", "stop"]);
+  assert.deepEqual([parsed.handoffs, parsed.rolls, parsed.drainTimeMs, parsed.parentShutdownTimeMs], [
+    3,
+    5,
+    2_000,
+    5_000,
+  ]);
+  assert.equal(parsed.json, "x.json");
 });
 
 Deno.test("placeholders in a --peer command are shell-quoted and also exported as environment variables", () => {

@@ -15,11 +15,11 @@ Deno.test("percentiles use the nearest-rank method", () => {
 });
 
 Deno.test("the timeline has fixed windows, no latency for empty ones, and omits an incomplete last window", () => {
-  const answers = [{ atMs: 1_010, tookMs: 3 }, { atMs: 1_020, tookMs: 1 }, { atMs: 1_510, tookMs: 2 }, {
+  const responses = [{ atMs: 1_010, tookMs: 3 }, { atMs: 1_020, tookMs: 1 }, { atMs: 1_510, tookMs: 2 }, {
     atMs: 1_760,
     tookMs: 9,
   }];
-  assert.deepEqual(timeline(answers, 1_000, 1_800, 250), [
+  assert.deepEqual(timeline(responses, 1_000, 1_800, 250), [
     { fromMs: 0, perSecond: 8, p50Ms: 1, p99Ms: 3, maxMs: 3 },
     { fromMs: 250, perSecond: 0 },
     { fromMs: 500, perSecond: 4, p50Ms: 2, p99Ms: 2, maxMs: 2 },
@@ -48,10 +48,18 @@ Deno.test("the plot breaks lines at gaps, marks handoffs and drops, and supports
       kind: "drop",
     }],
   });
-  const count = (pattern: RegExp) => [...svg.matchAll(pattern)].length;
-  assert.equal(/class="p50" d="(M[^M]+M[^"]+)"\/>\s*<line class="drop"/.test(svg), true, "the line must have two segments");
+  const countMatches = (pattern: RegExp) => [...svg.matchAll(pattern)].length;
+  assert.equal(
+    /class="p50" d="(M[^M]+M[^"]+)"\/>\s*<line class="drop"/.test(svg),
+    true,
+    "the line must have two segments",
+  );
   // The legend has one mark of each kind, and drops at the same position share one tick.
-  assert.deepEqual([count(/class="live"/g), count(/class="gone"/g), count(/class="drop"/g)], [2, 2, 2]);
+  assert.deepEqual([countMatches(/class="live"/g), countMatches(/class="gone"/g), countMatches(/class="drop"/g)], [
+    2,
+    2,
+    2,
+  ]);
   assert.match(svg, /a &lt;peer&gt; &amp; &quot;another&quot;/);
   assert.match(svg, /prefers-color-scheme: dark/);
   assert.doesNotMatch(svg, /NaN|Infinity|undefined/);

@@ -11,31 +11,31 @@ import { LogLines } from "../../support/log_lines.ts";
 
 const DAY = "2026-01-02";
 /** Parses a time of day in the local time zone, which Envoy uses in its log. */
-const local = (time: string) => new Date(`${DAY}T${time}`);
-const envoy = (epoch: number, time: string, text: string) =>
+const parseLocalTime = (time: string) => new Date(`${DAY}T${time}`);
+const makeEnvoyLogLine = (epoch: number, time: string, text: string) =>
   `[${DAY} ${time}][epoch ${epoch}][1][info][main] [server.cc:1] ${text}`;
-const own = (time: string, event: string, more: Record<string, unknown> = {}) =>
-  JSON.stringify({ time: local(time).toISOString(), event, ...more });
+const makeEpochdLogLine = (time: string, event: string, more: Record<string, unknown> = {}) =>
+  JSON.stringify({ time: parseLocalTime(time).toISOString(), event, ...more });
 
-async function logged(lines: readonly string[]): Promise<Epochd> {
+async function fakeEpochdWithLog(lines: readonly string[]): Promise<Epochd> {
   const log = new LogLines();
   await log.collect(new Response(`${lines.join("\n")}\n`).body!);
   return { log } as unknown as Epochd;
 }
 
 const LINES = [
-  own("10:00:00.005", "handoff_began", { handoff: 2, from: 1, to: 2 }),
-  own("10:00:00.007", "preflight_passed"),
-  own("10:00:00.010", "epoch_spawned", { epoch: 2 }),
-  envoy(2, "10:00:00.030", "initializing epoch 2"),
-  envoy(2, "10:00:00.055", "starting main dispatch loop"),
-  own("10:00:00.060", "epoch_live", { epoch: 2 }),
-  envoy(1, "10:00:02.055", "caught ENVOY_SIGTERM"),
-  own("10:00:02.070", "epoch_exited", { epoch: 1 }),
+  makeEpochdLogLine("10:00:00.005", "handoff_began", { handoff: 2, from: 1, to: 2 }),
+  makeEpochdLogLine("10:00:00.007", "preflight_passed"),
+  makeEpochdLogLine("10:00:00.010", "epoch_spawned", { epoch: 2 }),
+  makeEnvoyLogLine(2, "10:00:00.030", "initializing epoch 2"),
+  makeEnvoyLogLine(2, "10:00:00.055", "starting main dispatch loop"),
+  makeEpochdLogLine("10:00:00.060", "epoch_live", { epoch: 2 }),
+  makeEnvoyLogLine(1, "10:00:02.055", "caught ENVOY_SIGTERM"),
+  makeEpochdLogLine("10:00:02.070", "epoch_exited", { epoch: 1 }),
 ];
 
 Deno.test("handoff phases are consecutive from the trigger to the predecessor's exit", async () => {
-  const phases = readHandoffPhases(await logged(LINES), 2, local("10:00:00.000").getTime());
+  const phases = readHandoffPhases(await fakeEpochdWithLog(LINES), 2, parseLocalTime("10:00:00.000").getTime());
   assert.deepEqual(phases, {
     turn: 5,
     preflight: 2,
@@ -50,15 +50,15 @@ Deno.test("handoff phases are consecutive from the trigger to the predecessor's 
 
 Deno.test("handoff phases are undefined if any log line is missing", async () => {
   for (const at of LINES.keys()) {
-    assert.equal(readHandoffPhases(await logged(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
+    assert.equal(readHandoffPhases(await fakeEpochdWithLog(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
   }
 });
 
 Deno.test("the start of initialisation and of the main loop are read from Envoy's log", () => {
-  const words = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
-  assert.deepEqual(words, {
-    firstAtMs: local("10:00:00.030").getTime(),
-    loopAtMs: local("10:00:00.055").getTime(),
+  const times = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
+  assert.deepEqual(times, {
+    firstAtMs: parseLocalTime("10:00:00.030").getTime(),
+    loopAtMs: parseLocalTime("10:00:00.055").getTime(),
   });
   assert.ok(Number.isNaN(envoyStartupTimes([]).firstAtMs));
 });

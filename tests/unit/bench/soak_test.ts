@@ -21,7 +21,7 @@ import {
 
 const TIMES = { drainMs: 1_000, parentShutdownMs: 2_000 };
 
-function sample(handoffs: number, more: Partial<Sample> = {}): Sample {
+function makeSample(handoffs: number, more: Partial<Sample> = {}): Sample {
   return {
     atS: handoffs,
     handoffs,
@@ -71,7 +71,7 @@ const LOAD: Soak["load"] = {
   longestStandstillMs: 60,
 };
 
-function soak(more: Partial<Soak> = {}): Soak {
+function makeSoakResult(more: Partial<Soak> = {}): Soak {
   return {
     options: { handoffs: 1, requests: 1_000, requestsPerSecond: 500, untilEmpty: false },
     environment: {
@@ -88,7 +88,7 @@ function soak(more: Partial<Soak> = {}): Soak {
     durationMs: 60_000,
     load: LOAD,
     handoffs: [{ number: 1, trigger: "edit", atMs: 0, outcome: "done", liveMs: 50 }],
-    samples: [sample(0), sample(1)],
+    samples: [makeSample(0), makeSample(1)],
     warnings: {},
     exit: { code: 0, signal: null, envoysLeft: 0 },
     ...more,
@@ -100,8 +100,8 @@ Deno.test("the soak's default request count scales with the number of handoffs",
   assert.ok(typeof all === "object" && !("problem" in all));
   assert.deepEqual([all.handoffs, all.requests, all.requestsPerSecond], [1_000, 1_000_000, 500]);
   const few = readOptions(["--handoffs", "50", "--until-empty", "--output", "/somewhere"]);
-  const asked = { handoffs: 50, requests: 50_000, requestsPerSecond: 500, untilEmpty: true };
-  assert.deepEqual(few, { ...asked, output: "/somewhere" });
+  const expected = { handoffs: 50, requests: 50_000, requestsPerSecond: 500, untilEmpty: true };
+  assert.deepEqual(few, { ...expected, output: "/somewhere" });
   assert.equal(readOptions(["--help"]), "help");
 });
 
@@ -171,13 +171,13 @@ Deno.test("soak handoffs are counted by trigger and outcome", () => {
 });
 
 Deno.test("a memory leak shows in the trend, but a steady sawtooth does not", () => {
-  const leaking = Array.from({ length: 1_000 }, (_, at) => sample(at, { rssAnonKb: 24_000 + at + 500 * (at % 7) }));
+  const leaking = Array.from({ length: 1_000 }, (_, at) => makeSample(at, { rssAnonKb: 24_000 + at + 500 * (at % 7) }));
   const found = trend(leaking, ({ rssAnonKb }) => rssAnonKb);
   assert.ok(Math.abs(found.perThousandHandoffs! - 1_000) < 20, String(found.perThousandHandoffs));
   assert.ok(found.late - found.early > 500);
-  const steady = Array.from({ length: 1_000 }, (_, at) => sample(at, { rssAnonKb: 24_000 + 500 * (at % 7) }));
+  const steady = Array.from({ length: 1_000 }, (_, at) => makeSample(at, { rssAnonKb: 24_000 + 500 * (at % 7) }));
   assert.ok(Math.abs(trend(steady, ({ rssAnonKb }) => rssAnonKb).perThousandHandoffs!) < 20);
-  assert.equal(trend([sample(0), sample(9)], ({ threads }) => threads).perThousandHandoffs, undefined);
+  assert.equal(trend([makeSample(0), makeSample(9)], ({ threads }) => threads).perThousandHandoffs, undefined);
   assert.equal(trend([], ({ threads }) => threads).most, 0);
   assert.equal(slope([[1, 5], [1, 7]]), 0);
 });
@@ -190,14 +190,14 @@ Deno.test("downsampling keeps the peaks", () => {
 });
 
 Deno.test("each kind of failure fails the soak with its own message", () => {
-  assert.deepEqual(failureReasons(soak()), []);
-  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, requestsFailed: 2 } })), ["2 requests failed"]);
-  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, streamsBroken: 1 } })), ["1 streams broke"]);
-  assert.deepEqual(failureReasons(soak({ load: { ...LOAD, excused: 3 } })), []);
+  assert.deepEqual(failureReasons(makeSoakResult()), []);
+  assert.deepEqual(failureReasons(makeSoakResult({ load: { ...LOAD, requestsFailed: 2 } })), ["2 requests failed"]);
+  assert.deepEqual(failureReasons(makeSoakResult({ load: { ...LOAD, streamsBroken: 1 } })), ["1 streams broke"]);
+  assert.deepEqual(failureReasons(makeSoakResult({ load: { ...LOAD, excused: 3 } })), []);
   const failed: HandoffRecord = { number: 1, trigger: "edit", atMs: 0, outcome: "failed", detail: "child_died: why" };
-  assert.deepEqual(failureReasons(soak({ handoffs: [failed] })), ["1 handoffs failed or were lost"]);
-  assert.match(toMarkdown(soak({ handoffs: [failed] })), /1 \(edit\) at 0 ms, failed: child_died: why/);
-  assert.deepEqual(failureReasons(soak({ exit: { code: 70, signal: null, envoysLeft: 1 } })), [
+  assert.deepEqual(failureReasons(makeSoakResult({ handoffs: [failed] })), ["1 handoffs failed or were lost"]);
+  assert.match(toMarkdown(makeSoakResult({ handoffs: [failed] })), /1 \(edit\) at 0 ms, failed: child_died: why/);
+  assert.deepEqual(failureReasons(makeSoakResult({ exit: { code: 70, signal: null, envoysLeft: 1 } })), [
     "epochd exited with 70",
     "1 Envoys were left behind",
   ]);
@@ -205,11 +205,11 @@ Deno.test("each kind of failure fails the soak with its own message", () => {
 
 Deno.test("the soak report starts by stating whether the run was complete and whether it failed", () => {
   assert.match(
-    toMarkdown(soak()),
+    toMarkdown(makeSoakResult()),
     /^# Soak\n\nNothing failed\.\n\n1 handoffs of 1, 1000 requests of 1000, in 1 minutes\./,
   );
   const text = toMarkdown(
-    soak({ partial: "ended by SIGINT", load: { ...LOAD, requestsFailed: 1, failures: ["new-1: reset"] } }),
+    makeSoakResult({ partial: "ended by SIGINT", load: { ...LOAD, requestsFailed: 1, failures: ["new-1: reset"] } }),
   );
   assert.match(text, /^# Soak\n\n\*\*Partial\*\*: ended by SIGINT\..*\n\n\*\*Failed\*\*: 1 requests failed\./);
   assert.match(text, /## Failures\n\n```\nnew-1: reset\n```/);

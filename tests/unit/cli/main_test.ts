@@ -5,21 +5,21 @@ import { version } from "../../../lib/base/version.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
-async function epochd(...args: readonly string[]) {
+async function runCli(...args: readonly string[]) {
   const terminal = new FakeTerminal();
   const code = await main(args, terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
 Deno.test("epochd --version prints the epochd and Deno versions", async () => {
-  const { code, stdout, stderr } = await epochd("--version");
+  const { code, stdout, stderr } = await runCli("--version");
   assert.deepEqual([code, stderr], [0, ""]);
   assert.equal(stdout, `epochd ${version} (deno ${Deno.version.deno})\n`);
 });
 
 Deno.test("epochd version --json prints the version, commit, Deno version and CPU architecture", async () => {
-  const { code, stdout } = await epochd("version", "--json");
-  const told = {
+  const { code, stdout } = await runCli("version", "--json");
+  const expected = {
     version,
     commit: "source",
     deno: Deno.version.deno,
@@ -27,14 +27,14 @@ Deno.test("epochd version --json prints the version, commit, Deno version and CP
     bundler: Deno.version.deno,
     processor: Deno.build.arch,
   };
-  assert.deepEqual([code, JSON.parse(stdout)], [0, told]);
-  const text = (await epochd("version")).stdout;
+  assert.deepEqual([code, JSON.parse(stdout)], [0, expected]);
+  const text = (await runCli("version")).stdout;
   assert.match(text, new RegExp(`^epochd ${RegExp.escape(version)}\ncommit: source\n`));
 });
 
 Deno.test("epochd --help and the help of every command show examples and exit 0", async () => {
   for (const args of [["--help"], ["run", "--help"], ["status", "--help"], ["restart", "-h"], ["help", "run"]]) {
-    const { code, stdout, stderr } = await epochd(...args);
+    const { code, stdout, stderr } = await runCli(...args);
     assert.deepEqual([code, stderr], [0, ""], args.join(" "));
     assert.match(stdout, /^Usage: epochd/);
     assert.match(stdout, /\nExamples:\n {2}epochd /);
@@ -64,7 +64,7 @@ Deno.test("epochd run suggests a misspelled flag that --help does not show", asy
 });
 
 Deno.test("epochd run --help-all shows every flag of the schema with its default", async () => {
-  const { stdout } = await epochd("run", "--help-all");
+  const { stdout } = await runCli("run", "--help-all");
   const text = stdout.replaceAll(/\s+/g, " ");
   for (const { field } of runFlags) {
     assert.ok(text.includes(`--${field.flag} `), field.flag);
@@ -73,7 +73,7 @@ Deno.test("epochd run --help-all shows every flag of the schema with its default
 });
 
 Deno.test("epochd run --help-all shows the syntax of --rollback and --crash-budget", async () => {
-  const text = (await epochd("run", "--help-all")).stdout.replaceAll(/\s+/g, " ");
+  const text = (await runCli("run", "--help-all")).stdout.replaceAll(/\s+/g, " ");
   assert.match(text, /--rollback <RULE> [^(]*: `off`, or `on-crash-within DURATION` \(default off\)/);
   assert.match(text, /--crash-budget <BUDGET> [^:]*: `N in DURATION` \(default 5 in 10m\)/);
 });
@@ -94,7 +94,7 @@ Deno.test("a usage error exits 2 with a hint on stderr and nothing on stdout", a
     [["history", "--since", "2026-05-01T08:00:00"], /or a time with its zone \(2026-05-01T08:00:00Z\)/],
   ];
   for (const [args, hint] of cases) {
-    const { code, stdout, stderr } = await epochd(...args);
+    const { code, stdout, stderr } = await runCli(...args);
     assert.equal(code, 2, args.join(" "));
     assert.equal(stdout, "");
     assert.match(stderr, hint);
@@ -104,7 +104,7 @@ Deno.test("a usage error exits 2 with a hint on stderr and nothing on stdout", a
 Deno.test("epochd run exits 2 and prints one line per invalid flag, with its value and what is expected", async () => {
   await using dir = tempDir();
   const bootstrap = dir.write("envoy.yaml", "{}");
-  const { code, stdout, stderr } = await epochd(
+  const { code, stdout, stderr } = await runCli(
     ...["run", "--envoy-config", bootstrap, "--envoy-path", dir.path, "--drain-time", "500ms", "--base-id=x"],
   );
   assert.deepEqual([code, stdout], [2, ""]);
@@ -118,19 +118,19 @@ Deno.test("--envoy-arg accepts values that start with dashes and rejects the fla
   await using dir = tempDir();
   const bootstrap = dir.write("envoy.yaml", "{}");
   const given = ["run", "--envoy-config", bootstrap, "--envoy-path", bootstrap];
-  const own = await epochd(...given, "--envoy-arg", "--base-id", "--envoy-arg", "3");
+  const own = await runCli(...given, "--envoy-arg", "--base-id", "--envoy-arg", "3");
   assert.equal(own.code, 2);
   assert.match(own.stderr, /error: --envoy-arg "--base-id 3": expected .*--base-id/);
-  const joined = await epochd(...given, "--envoy-arg=--foo=bar");
+  const joined = await runCli(...given, "--envoy-arg=--foo=bar");
   assert.match(joined.stderr, /error: --envoy-arg --foo=bar: expected /);
-  const fine = await epochd(...given, "--envoy-arg", "--log-level", "--envoy-arg", "debug");
+  const fine = await runCli(...given, "--envoy-arg", "--log-level", "--envoy-arg", "debug");
   assert.doesNotMatch(fine.stderr, /--envoy-arg/);
   assert.match(fine.stderr, /is not executable/);
 });
 
 Deno.test("epochd run accepts both the --flag and --no-flag forms of boolean flags", async () => {
   const given = ["run", "--envoy-config", "/none", "--no-watch-config", "--watch-binary"];
-  const { code, stderr } = await epochd(...given);
+  const { code, stderr } = await runCli(...given);
   assert.equal(code, 2);
   assert.doesNotMatch(stderr, /watch/);
 });
@@ -139,10 +139,10 @@ Deno.test("--api-socket takes precedence over EPOCHD_API_SOCKET", async () => {
   await using dir = tempDir();
   Deno.env.set("EPOCHD_API_SOCKET", dir.at("environment.sock"));
   try {
-    const { code, stderr } = await epochd("status");
+    const { code, stderr } = await runCli("status");
     assert.equal(code, 1);
     assert.match(stderr, /environment\.sock does not exist; is `epochd run` running/);
-    assert.match((await epochd("restart", "--api-socket", dir.at("flag.sock"))).stderr, /flag\.sock does not exist/);
+    assert.match((await runCli("restart", "--api-socket", dir.at("flag.sock"))).stderr, /flag\.sock does not exist/);
   } finally {
     Deno.env.delete("EPOCHD_API_SOCKET");
   }
@@ -150,6 +150,6 @@ Deno.test("--api-socket takes precedence over EPOCHD_API_SOCKET", async () => {
 
 Deno.test("every command that changes the running state accepts --reason", async () => {
   for (const command of [["restart"], ["reload"], ["rollback"], ["push"], ["upgrade"], ["config", "set"]]) {
-    assert.match((await epochd(...command, "--help")).stdout, /--reason <TEXT>/, command.join(" "));
+    assert.match((await runCli(...command, "--help")).stdout, /--reason <TEXT>/, command.join(" "));
   }
 });

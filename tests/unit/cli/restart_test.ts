@@ -1,56 +1,56 @@
 import assert from "node:assert/strict";
 import { restartCommand, type RestartOptions } from "../../../lib/cli/commands/restart_command.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { FakeControl, handoffFacts, servingStatus } from "../api/support/fake_control.ts";
-import { serve, type Serving } from "../api/support/serving.ts";
+import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
+import { startTestApi, type TestApiServer } from "../api/support/serving.ts";
 import { within } from "../../support/until.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 /** Starts an API server whose fake supervisor emits the given facts for every restart request. */
-async function supervisor(facts: (request: string) => readonly Fact[]): Promise<Serving> {
+async function startScriptedApi(facts: (request: string) => readonly Fact[]): Promise<TestApiServer> {
   const control = new FakeControl();
   control.onTrigger = ({ request }) => {
-    for (const fact of facts(request)) control.happen(fact);
+    for (const fact of facts(request)) control.emit(fact);
   };
-  return await serve({}, control);
+  return await startTestApi({}, control);
 }
 
-const whole = (request: string) => {
-  const { accepted, began, passed, spawned, live, done } = handoffFacts(request);
+const completeHandoffFacts = (request: string) => {
+  const { accepted, began, passed, spawned, live, done } = makeHandoffFacts(request);
   return [accepted, began, passed, spawned, live, done];
 };
 
-async function restart(api: Serving, options: Partial<RestartOptions> = {}, terminal = new FakeTerminal()) {
-  const asked = { socket: api.path, force: false, drained: false, dryRun: false, json: false, ...options };
-  const code = await within("the restart command to finish", restartCommand(asked, terminal));
+async function runRestart(api: TestApiServer, options: Partial<RestartOptions> = {}, terminal = new FakeTerminal()) {
+  const allOptions = { socket: api.path, force: false, drained: false, dryRun: false, json: false, ...options };
+  const code = await within("the restart command to finish", restartCommand(allOptions, terminal));
   return { code, terminal };
 }
 
 Deno.test("restart without --wait prints the request id and returns", async () => {
-  await using api = await supervisor(whole);
-  const { code, terminal } = await restart(api);
+  await using api = await startScriptedApi(completeHandoffFacts);
+  const { code, terminal } = await runRestart(api);
   assert.deepEqual([code, terminal.stderr], [0, ""]);
   assert.equal(terminal.stdout, "accepted: service edge, request r1\n");
-  const json = await restart(api, { json: true, force: true });
+  const json = await runRestart(api, { json: true, force: true });
   assert.deepEqual(JSON.parse(json.terminal.stdout), { service: "edge", request: "r2", outcome: "accepted" });
-  assert.equal(api.control.asked[1]?.force, true);
+  assert.equal(api.control.triggers[1]?.force, true);
 });
 
 Deno.test("a queued restart prints what it waits for and the estimated delay", async () => {
-  await using api = await supervisor((request) => [handoffFacts(request).accepted]);
+  await using api = await startScriptedApi((request) => [makeHandoffFacts(request).accepted]);
   const waiting = { sources: ["api"], forMs: 0, reason: "predecessor_drains", startsInMs: 9_600, epoch: 3 } as const;
   api.control.services = { edge: { ...servingStatus, waiting } };
-  const { code, terminal } = await restart(api);
+  const { code, terminal } = await runRestart(api);
   assert.deepEqual([code, terminal.stdout], [
     0,
     "queued: service edge, request r1: epoch 3 is draining, starts in about 9.6 s\n",
   ]);
-  assert.deepEqual(JSON.parse((await restart(api, { json: true })).terminal.stdout).waiting, waiting);
+  assert.deepEqual(JSON.parse((await runRestart(api, { json: true })).terminal.stdout).waiting, waiting);
 });
 
 Deno.test("restart --wait prints one line per step and returns when the predecessor has exited", async () => {
-  await using api = await supervisor(whole);
-  const { code, terminal } = await restart(api, { wait: "drained" });
+  await using api = await startScriptedApi(completeHandoffFacts);
+  const { code, terminal } = await runRestart(api, { wait: "drained" });
   assert.deepEqual([code, terminal.stderr], [0, ""]);
   const lines = terminal.stdout.trimEnd().split("\n").map((line) => line.replace(/^ *\d+ m?s {2}/, ""));
   assert.deepEqual(lines, [
@@ -65,43 +65,43 @@ Deno.test("restart --wait prints one line per step and returns when the predeces
 });
 
 Deno.test("restart --wait=live returns when the new epoch is LIVE", async () => {
-  await using api = await supervisor((request) => whole(request).slice(0, 5));
-  const { code, terminal } = await restart(api, { wait: "live" });
+  await using api = await startScriptedApi((request) => completeHandoffFacts(request).slice(0, 5));
+  const { code, terminal } = await runRestart(api, { wait: "live" });
   assert.equal(code, 0);
   assert.match(terminal.stdout, /\ndone: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
 });
 
 Deno.test("restart --drained first prints how many connections it will close, and --dry-run stops there", async () => {
-  await using api = await supervisor((request) => {
-    const { accepted, began } = handoffFacts(request);
-    const of = { handoff: 1, from: 0, to: 0, requests: [request] };
-    return [accepted, began, { kind: "handoff_live", ...of, tookMs: 2_000, drainedFirst: true }];
+  await using api = await startScriptedApi((request) => {
+    const { accepted, began } = makeHandoffFacts(request);
+    const handoffFields = { handoff: 1, from: 0, to: 0, requests: [request] };
+    return [accepted, began, { kind: "handoff_live", ...handoffFields, tookMs: 2_000, drainedFirst: true }];
   });
   api.observed.connectionCount = { edge: { active: 3 } };
-  const told =
+  const expectedWarning =
     "a drained restart of edge closes 3 connections after draining for 10 s; new connections are refused until the new Envoy is LIVE\n";
-  const plan = await restart(api, { drained: true, dryRun: true });
-  assert.deepEqual([plan.code, plan.terminal.stdout, api.control.asked.length], [0, told, 0]);
-  const json = await restart(api, { drained: true, dryRun: true, json: true });
+  const plan = await runRestart(api, { drained: true, dryRun: true });
+  assert.deepEqual([plan.code, plan.terminal.stdout, api.control.triggers.length], [0, expectedWarning, 0]);
+  const json = await runRestart(api, { drained: true, dryRun: true, json: true });
   assert.deepEqual(JSON.parse(json.terminal.stdout), {
     service: "edge",
     outcome: "planned",
     connections: 3,
     drainTimeMs: 10_000,
   });
-  const done = await restart(api, { drained: true, wait: "live" });
+  const done = await runRestart(api, { drained: true, wait: "live" });
   assert.equal(done.code, 0);
-  assert.ok(done.terminal.stdout.startsWith(told), done.terminal.stdout);
+  assert.ok(done.terminal.stdout.startsWith(expectedWarning), done.terminal.stdout);
   assert.match(done.terminal.stdout, /\ndone: epoch 0 is LIVE after 2 s, epoch 0 has already exited\n$/);
-  assert.deepEqual(api.control.asked.map(({ drained }) => drained), [true]);
-  const misuse = await restart(api, { dryRun: true });
+  assert.deepEqual(api.control.triggers.map(({ drained }) => drained), [true]);
+  const misuse = await runRestart(api, { dryRun: true });
   assert.deepEqual([misuse.code, misuse.terminal.stdout], [2, ""]);
   assert.match(misuse.terminal.stderr, /--dry-run requires --drained/);
 });
 
 Deno.test("restart --wait --json prints only the outcome", async () => {
-  await using api = await supervisor(whole);
-  const { terminal } = await restart(api, { wait: "drained", json: true });
+  await using api = await startScriptedApi(completeHandoffFacts);
+  const { terminal } = await runRestart(api, { wait: "drained", json: true });
   assert.deepEqual(JSON.parse(terminal.stdout), {
     service: "edge",
     request: "r1",
@@ -114,36 +114,36 @@ Deno.test("restart --wait --json prints only the outcome", async () => {
 });
 
 Deno.test("a refused restart exits 1 with the refusal's name and detail, with or without --wait", async () => {
-  const refused = (request: string) => {
-    const { accepted, began, failed } = handoffFacts(request);
+  const failedHandoffFacts = (request: string) => {
+    const { accepted, began, failed } = makeHandoffFacts(request);
     return [accepted, began, failed];
   };
-  await using failing = await supervisor(refused);
-  const waited = await restart(failing, { wait: "drained" });
+  await using failing = await startScriptedApi(failedHandoffFacts);
+  const waited = await runRestart(failing, { wait: "drained" });
   assert.equal(waited.code, 1);
   assert.equal(waited.terminal.stderr, "refused (bootstrap_invalid): envoy.yaml: no such field\n");
-  const json = await restart(failing, { wait: "live", json: true });
+  const json = await runRestart(failing, { wait: "live", json: true });
   assert.equal(json.code, 1);
   assert.equal((JSON.parse(json.terminal.stdout) as { refusal: string }).refusal, "bootstrap_invalid");
-  await using stopping = await supervisor((request) => [handoffFacts(request).dropped]);
+  await using stopping = await startScriptedApi((request) => [makeHandoffFacts(request).dropped]);
   for (const wait of [undefined, "live"] as const) {
-    const { code, terminal } = await restart(stopping, wait === undefined ? {} : { wait });
+    const { code, terminal } = await runRestart(stopping, { wait });
     assert.equal(code, 1);
     assert.equal(terminal.stderr, "error: refused (stopping): epochd stops\n");
   }
 });
 
 Deno.test("restart requires --service if several services run, and rejects an unknown name", async () => {
-  await using api = await supervisor(whole);
+  await using api = await startScriptedApi(completeHandoffFacts);
   api.control.services = { edge: servingStatus, core: servingStatus };
-  const unnamed = await restart(api);
+  const unnamed = await runRestart(api);
   assert.equal(unnamed.code, 2);
   assert.equal(
     unnamed.terminal.stderr,
     "error: several services are running, expected --service with one of: edge, core\n",
   );
-  assert.equal((await restart(api, { service: "edge" })).code, 0);
-  const unknown = await restart(api, { service: "none" });
+  assert.equal((await runRestart(api, { service: "edge" })).code, 0);
+  const unknown = await runRestart(api, { service: "none" });
   assert.equal(unknown.code, 1);
   assert.match(unknown.terminal.stderr, /no service none, expected one of: edge, core/);
 });
@@ -152,16 +152,16 @@ Deno.test("restart --all restarts every service and exits with the worst result"
   const control = new FakeControl();
   control.services = { edge: servingStatus, core: servingStatus };
   control.onTrigger = ({ service, request }) => {
-    const { accepted, began, live, failed } = handoffFacts(request);
-    for (const fact of [accepted, began, service === "edge" ? live : failed]) control.happen(fact, service);
+    const { accepted, began, live, failed } = makeHandoffFacts(request);
+    for (const fact of [accepted, began, service === "edge" ? live : failed]) control.emit(fact, service);
   };
-  await using api = await serve({}, control);
-  const asked = await restart(api, { all: true });
-  assert.deepEqual([asked.code, asked.terminal.stdout], [
+  await using api = await startTestApi({}, control);
+  const accepted = await runRestart(api, { all: true });
+  assert.deepEqual([accepted.code, accepted.terminal.stdout], [
     0,
     "accepted: service edge, request r1\naccepted: service core, request r2\n",
   ]);
-  const { code, terminal } = await restart(api, { all: true, wait: "live" });
+  const { code, terminal } = await runRestart(api, { all: true, wait: "live" });
   assert.equal(code, 1);
   assert.match(terminal.stdout, / {2}core: handoff 1 began: /);
   assert.match(terminal.stdout, /\nedge: done: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
@@ -171,39 +171,39 @@ Deno.test("restart --all restarts every service and exits with the worst result"
 Deno.test("restart --wait does not print the steps of an earlier handoff", async () => {
   const control = new FakeControl();
   control.onTrigger = ({ request }) => {
-    const own = handoffFacts(request);
-    control.happen(own.accepted);
-    control.happen({ kind: "trigger_deferred", reason: "handoff" });
-    control.happen({ kind: "epoch_spawned", epoch: 7, attempt: 7, pid: 7 });
-    control.happen(handoffFacts("other").live);
-    control.happen(handoffFacts("other").done);
-    control.happen({ kind: "epoch_spawned", epoch: 9, attempt: 9, pid: 9 }, "core");
-    for (const fact of [own.began, own.spawned, own.live]) control.happen(fact);
+    const own = makeHandoffFacts(request);
+    control.emit(own.accepted);
+    control.emit({ kind: "trigger_deferred", reason: "handoff" });
+    control.emit({ kind: "epoch_spawned", epoch: 7, attempt: 7, pid: 7 });
+    control.emit(makeHandoffFacts("other").live);
+    control.emit(makeHandoffFacts("other").done);
+    control.emit({ kind: "epoch_spawned", epoch: 9, attempt: 9, pid: 9 }, "core");
+    for (const fact of [own.began, own.spawned, own.live]) control.emit(fact);
   };
-  await using api = await serve({}, control);
-  const { terminal } = await restart(api, { wait: "live" });
+  await using api = await startTestApi({}, control);
+  const { terminal } = await runRestart(api, { wait: "live" });
   assert.doesNotMatch(terminal.stdout, /pid [79]/);
   assert.equal(terminal.stdout.match(/ serves after /g)?.length, 1);
   assert.match(terminal.stdout, /trigger waits: a handoff is under way/);
 });
 
 Deno.test("restart --wait exits 1 if the supervisor exits before the outcome", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   api.control.onTrigger = ({ request }) => {
-    api.control.happen(handoffFacts(request).accepted);
+    api.control.emit(makeHandoffFacts(request).accepted);
     setTimeout(() => void api.close(), 20);
   };
-  const { code, terminal } = await restart(api, { wait: "live" });
+  const { code, terminal } = await runRestart(api, { wait: "live" });
   assert.equal(code, 1);
   assert.match(terminal.stderr, /exited before request r1 completed/);
 });
 
 Deno.test("restart --wait on a terminal shows a progress line and clears it afterwards", async () => {
-  await using api = await supervisor(whole);
-  const { terminal } = await restart(api, { wait: "drained" }, new FakeTerminal(true, false));
-  for (const going of ["waiting", "preflight", "start", "initialising", "draining"]) {
-    assert.ok(terminal.stdout.includes(`\r\x1b[K... ${going}, `), going);
+  await using api = await startScriptedApi(completeHandoffFacts);
+  const { terminal } = await runRestart(api, { wait: "drained" }, new FakeTerminal(true, false));
+  for (const phase of ["waiting", "preflight", "start", "initialising", "draining"]) {
+    assert.ok(terminal.stdout.includes(`\r\x1b[K... ${phase}, `), phase);
   }
-  const seen = terminal.stdout.split("\n").map((line) => line.split("\r\x1b[K").at(-1));
-  assert.ok(!seen.some((line) => line?.startsWith("...")), seen.join("\n"));
+  const visibleLines = terminal.stdout.split("\n").map((line) => line.split("\r\x1b[K").at(-1));
+  assert.ok(!visibleLines.some((line) => line?.startsWith("...")), visibleLines.join("\n"));
 });

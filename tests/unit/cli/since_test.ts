@@ -3,8 +3,8 @@ import { eventsCommand } from "../../../lib/cli/commands/events_command.ts";
 import { historyCommand } from "../../../lib/cli/commands/history_command.ts";
 import { parseSince } from "../../../lib/cli/options.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { FakeControl, handoffFacts } from "../api/support/fake_control.ts";
-import { serve } from "../api/support/serving.ts";
+import { FakeControl, makeHandoffFacts } from "../api/support/fake_control.ts";
+import { startTestApi } from "../api/support/serving.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 Deno.test("--since accepts a duration, a date or a time with a zone, and rejects a time without a zone", () => {
@@ -19,21 +19,21 @@ Deno.test("--since accepts a duration, a date or a time with a zone, and rejects
 
 Deno.test("events --since omits older events and warns if the buffer no longer reaches back that far", async () => {
   const control = new FakeControl(3);
-  await using api = await serve({}, control);
-  const { accepted, began, live, done } = handoffFacts("r1");
-  [accepted, began, live].forEach((fact, at) => control.happen(fact, "edge", (at + 1) * 1_000));
-  const since = async (sinceMs: number) => {
+  await using api = await startTestApi({}, control);
+  const { accepted, began, live, done } = makeHandoffFacts("r1");
+  [accepted, began, live].forEach((fact, at) => control.emit(fact, "edge", (at + 1) * 1_000));
+  const listEventsSince = async (sinceMs: number) => {
     const terminal = new FakeTerminal();
     const options = { socket: api.path, follow: false, json: true, last: Infinity, sinceMs };
     assert.equal(await eventsCommand(options, terminal), 0);
     const lines = terminal.stdout.trimEnd().split("\n").filter((line) => line !== "");
     return [lines.map((line) => (JSON.parse(line) as { event: string }).event), terminal.stderr];
   };
-  assert.deepEqual(await since(2_000), [["handoff_began", "handoff_live"], ""]);
-  assert.deepEqual(await since(3_001), [[], ""]);
-  control.happen(done, "edge", 4_000);
-  assert.deepEqual(await since(2_000), [["handoff_began", "handoff_live", "handoff_done"], ""]);
-  assert.deepEqual(await since(1_000), [
+  assert.deepEqual(await listEventsSince(2_000), [["handoff_began", "handoff_live"], ""]);
+  assert.deepEqual(await listEventsSince(3_001), [[], ""]);
+  control.emit(done, "edge", 4_000);
+  assert.deepEqual(await listEventsSince(2_000), [["handoff_began", "handoff_live", "handoff_done"], ""]);
+  assert.deepEqual(await listEventsSince(1_000), [
     ["handoff_began", "handoff_live", "handoff_done"],
     "epochd no longer has events from before 1970-01-01T00:00:02.000Z; see its log\n",
   ]);
@@ -41,9 +41,12 @@ Deno.test("events --since omits older events and warns if the buffer no longer r
 
 Deno.test("history --since omits handoffs that began earlier", async () => {
   await using dir = tempDir();
-  const entry = (handoff: number, beganAt: string) =>
+  const makeHistoryLine = (handoff: number, beganAt: string) =>
     JSON.stringify({ service: "edge", handoff, from: 0, to: 1, source: "api", beganAt, outcome: "done" });
-  dir.write("handoffs.jsonl", `${entry(1, "2026-05-01T07:59:59.999Z")}\n${entry(2, "2026-05-01T08:00:00.000Z")}\n`);
+  dir.write(
+    "handoffs.jsonl",
+    `${makeHistoryLine(1, "2026-05-01T07:59:59.999Z")}\n${makeHistoryLine(2, "2026-05-01T08:00:00.000Z")}\n`,
+  );
   const terminal = new FakeTerminal();
   const options = { socket: "", json: true, kind: "all", last: Infinity, stateDir: dir.path } as const;
   assert.equal(await historyCommand({ ...options, sinceMs: Date.parse("2026-05-01T08:00:00Z") }, terminal), 0);

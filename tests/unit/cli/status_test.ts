@@ -7,7 +7,7 @@ import { formatQueueStatus } from "../../../lib/cli/output/waiting_text.ts";
 import type { ServiceStatus, WaitingStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
-import { serve } from "../api/support/serving.ts";
+import { startTestApi } from "../api/support/serving.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 const service: ServiceStatus = {
@@ -109,12 +109,12 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
 });
 
 Deno.test("the status text omits refusals that a later successful handoff has superseded", () => {
-  const textWith = (more: { readonly stands?: false }) => {
+  const renderWithRefusal = (more: { readonly stands?: false }) => {
     const refused = service.refused.map((one) => ({ ...one, ...more }));
     return formatStatus({ ...status, services: { edge: { ...service, refused } } }, 91_000, createPainter(false));
   };
-  assert.match(textWith({}), /refused 1m0s ago/);
-  assert.doesNotMatch(textWith({ stands: false }), /refused/);
+  assert.match(renderWithRefusal({}), /refused 1m0s ago/);
+  assert.doesNotMatch(renderWithRefusal({ stands: false }), /refused/);
 });
 
 Deno.test("the status text shows `not ready` and `stopping`, in colour only if colour is enabled", () => {
@@ -129,14 +129,14 @@ Deno.test("the status text shows `not ready` and `stopping`, in colour only if c
 Deno.test("status prints text by default and the full status with --json", async () => {
   const control = new FakeControl();
   control.services = { edge: service };
-  await using api = await serve({}, control);
-  const people = new FakeTerminal();
-  assert.equal(await statusCommand({ socket: api.path, json: false }, people), 0);
-  assert.match(people.stdout, /^epochd 0\.1\.0, pid 4711/);
-  const programs = new FakeTerminal(true, true);
-  assert.equal(await statusCommand({ socket: api.path, json: true }, programs), 0);
-  const config = api.scene.configuration.summary();
-  assert.deepEqual(JSON.parse(programs.stdout), { ...control.status(), config });
+  await using api = await startTestApi({}, control);
+  const textTerminal = new FakeTerminal();
+  assert.equal(await statusCommand({ socket: api.path, json: false }, textTerminal), 0);
+  assert.match(textTerminal.stdout, /^epochd 0\.1\.0, pid 4711/);
+  const jsonTerminal = new FakeTerminal(true, true);
+  assert.equal(await statusCommand({ socket: api.path, json: true }, jsonTerminal), 0);
+  const config = api.configFixture.configuration.summary();
+  assert.deepEqual(JSON.parse(jsonTerminal.stdout), { ...control.status(), config });
 });
 
 Deno.test("status exits 1 with the socket path and a hint if no supervisor is running", async () => {
@@ -150,10 +150,10 @@ Deno.test("status exits 1 with the socket path and a hint if no supervisor is ru
   assert.equal((JSON.parse(terminal.stdout) as { title: string }).title, "supervisor absent");
 });
 
-async function check(services: Readonly<Record<string, ServiceStatus>>, json = false) {
+async function runStatusCheck(services: Readonly<Record<string, ServiceStatus>>, json = false) {
   const control = new FakeControl();
   control.services = { ...services };
-  await using api = await serve({}, control);
+  await using api = await startTestApi({}, control);
   const terminal = new FakeTerminal();
   const code = await statusCommand({ socket: api.path, json, check: true }, terminal);
   assert.equal(terminal.stderr, "");
@@ -163,28 +163,28 @@ async function check(services: Readonly<Record<string, ServiceStatus>>, json = f
 Deno.test("status --check reports OK, WARNING or CRITICAL with the exit codes of a monitoring plugin", async () => {
   const { note: _note, ...plain } = service;
   const ready: ServiceStatus = { ...plain, refused: [] };
-  assert.deepEqual(await check({ edge: ready, core: ready }), [0, "OK: edge, core ready\n"]);
+  assert.deepEqual(await runStatusCheck({ edge: ready, core: ready }), [0, "OK: edge, core ready\n"]);
   const standsBy = { ...ready, ready: false, phase: "standing_by", step: "able" } as const;
-  assert.deepEqual(await check({ edge: standsBy }), [0, "OK: edge on standby\n"]);
-  assert.equal((await check({ edge: { ...standsBy, step: "unable" } }))[0], 2);
-  assert.deepEqual(await check({ edge: { ...plain, refused: service.refused }, core: ready }), [
+  assert.deepEqual(await runStatusCheck({ edge: standsBy }), [0, "OK: edge on standby\n"]);
+  assert.equal((await runStatusCheck({ edge: { ...standsBy, step: "unable" } }))[0], 2);
+  assert.deepEqual(await runStatusCheck({ edge: { ...plain, refused: service.refused }, core: ready }), [
     1,
     "WARNING: edge refused bootstrap_invalid: no such field\n",
   ]);
-  assert.deepEqual(await check({ edge: { ...ready, note: "the serving epoch is unresponsive" } }), [
+  assert.deepEqual(await runStatusCheck({ edge: { ...ready, note: "the serving epoch is unresponsive" } }), [
     1,
     "WARNING: edge: the serving epoch is unresponsive\n",
   ]);
   const down: ServiceStatus = { ...ready, ready: false, phase: "pausing", note: "died" };
-  assert.deepEqual(await check({ edge: down, core: { ...ready, note: "odd" } }), [
+  assert.deepEqual(await runStatusCheck({ edge: down, core: { ...ready, note: "odd" } }), [
     2,
     "CRITICAL: edge is not ready (pausing: died); core: odd\n",
   ]);
-  assert.deepEqual(await check({}), [2, "CRITICAL: no service is running\n"]);
-  const [code, json] = await check({ edge: ready }, true);
-  const answer = JSON.parse(String(json)) as { code: number; text: string; status: SupervisorStatus };
-  assert.deepEqual([code, answer.code, answer.text], [0, 0, "OK: edge ready"]);
-  assert.equal(answer.status.services.edge?.ready, true);
+  assert.deepEqual(await runStatusCheck({}), [2, "CRITICAL: no service is running\n"]);
+  const [code, json] = await runStatusCheck({ edge: ready }, true);
+  const result = JSON.parse(String(json)) as { code: number; text: string; status: SupervisorStatus };
+  assert.deepEqual([code, result.code, result.text], [0, 0, "OK: edge ready"]);
+  assert.equal(result.status.services.edge?.ready, true);
 });
 
 Deno.test("status --check prints CRITICAL on stdout if no supervisor is running", async () => {
@@ -194,7 +194,7 @@ Deno.test("status --check prints CRITICAL on stdout if no supervisor is running"
 });
 
 Deno.test("status shows when a verdict is due, its result and the progress of a rollback", () => {
-  const said = (verdict: NonNullable<ServiceStatus["verdict"]>) => {
+  const renderVerdictLine = (verdict: NonNullable<ServiceStatus["verdict"]>) => {
     const status = {
       version: "1",
       pid: 1,
@@ -204,14 +204,14 @@ Deno.test("status shows when a verdict is due, its result and the progress of a 
     };
     return formatStatus(status, 0, createPainter(false)).split("\n").find((line) => line.includes("verdict"))?.trim();
   };
-  const in_ = { epoch: 1, handoff: 1, why: "9 of 90", agoMs: 2_000 } as const;
+  const common = { epoch: 1, handoff: 1, why: "9 of 90", agoMs: 2_000 } as const;
   assert.deepEqual([
-    said({ epoch: 1, handoff: 1, outcome: "awaited", inMs: 30_000 }),
-    said({ epoch: 1, handoff: 1, outcome: "awaited" }),
-    said({ ...in_, outcome: "good" }),
-    said({ ...in_, outcome: "none" }),
-    said({ ...in_, outcome: "bad", back: { kind: "follows" } }),
-    said({ ...in_, outcome: "bad", back: { kind: "serves", epoch: 2 } }),
+    renderVerdictLine({ epoch: 1, handoff: 1, outcome: "awaited", inMs: 30_000 }),
+    renderVerdictLine({ epoch: 1, handoff: 1, outcome: "awaited" }),
+    renderVerdictLine({ ...common, outcome: "good" }),
+    renderVerdictLine({ ...common, outcome: "none" }),
+    renderVerdictLine({ ...common, outcome: "bad", back: { kind: "follows" } }),
+    renderVerdictLine({ ...common, outcome: "bad", back: { kind: "serves", epoch: 2 } }),
   ], [
     "verdict on epoch 1 in 30 s",
     "verdict on epoch 1 once enough requests are counted",

@@ -3,7 +3,7 @@ import { checkApiRules, isOlderVersion } from "../../../lib/config/rules/api_rul
 import { formatProblem } from "../../../lib/config/rules/problem.ts";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
 
-function problems(api: Record<string, unknown>, runtime = "2.9.8"): readonly string[] {
+function findApiConfigErrors(api: Record<string, unknown>, runtime = "2.9.8"): readonly string[] {
   const fields = configSchema.parse({ services: {}, api });
   return checkApiRules(fields, (path) => path.join("."), runtime).map(formatProblem);
 }
@@ -20,7 +20,7 @@ Deno.test("api.listen is accepted on loopback with keys, and on any address with
       { listen: "0.0.0.0:9002", keys_file: "/keys", ...tls },
       { listen: "10.0.0.1:9002", client_ca: "/ca", client_roles: ["admin:CN=a"], ...tls },
     ]
-  ) assert.deepEqual(problems(api), [], JSON.stringify(api));
+  ) assert.deepEqual(findApiConfigErrors(api), [], JSON.stringify(api));
 });
 
 Deno.test("api.listen is rejected if it is remote plaintext, unauthenticated or incompletely configured", () => {
@@ -42,7 +42,7 @@ Deno.test("api.listen is rejected if it is remote plaintext, unauthenticated or 
     [{ keys_file: "/k" }, /^api\.keys_file \/k: expected api\.listen with it/],
   ];
   for (const [api, expected] of cases) {
-    const found = problems(api);
+    const found = findApiConfigErrors(api);
     assert.ok(found.some((line) => expected.test(line)), `${JSON.stringify(api)}: ${found.join("\n")}`);
   }
 });
@@ -53,8 +53,8 @@ Deno.test("api.client_ca is rejected on Deno versions that do not enforce client
     const expected =
       "expected Deno 2.7.14 or newer for client certificates (older versions accept clients without one), " +
       `this epochd has ${old}; api.keys_file alone works with TLS`;
-    assert.deepEqual(problems({ ...keys, client_ca: "/a" }, old), [`api.client_ca /a: ${expected}`]);
-    assert.deepEqual(problems(keys, old), []);
+    assert.deepEqual(findApiConfigErrors({ ...keys, client_ca: "/a" }, old), [`api.client_ca /a: ${expected}`]);
+    assert.deepEqual(findApiConfigErrors(keys, old), []);
   }
   for (const fine of ["2.7.14", "2.7.14+abc", "2.8.0", "3.0.0"]) {
     assert.equal(isOlderVersion(fine, "2.7.14"), false, fine);

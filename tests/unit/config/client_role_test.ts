@@ -14,12 +14,12 @@ Deno.test("a client role rule must consist of a role and a certificate name", ()
 });
 
 Deno.test("a certificate gets the highest role whose rule it matches completely", () => {
-  const of = (subject: string[], alternatives: string[] = []) => findCertificateRole({ subject, alternatives }, rules);
-  assert.equal(of(["CN=alice", "O=ops"]), "admin");
-  assert.equal(of(["CN=alice"]), undefined);
-  assert.equal(of(["CN=alice", "O=dev"], ["DNS:metrics.example"]), "read");
-  assert.equal(of([], ["DNS:metrics.example", "URI:spiffe://x/ci"]), "operate");
-  assert.equal(of(["CN=URI:spiffe://x/ci"], ["DNS:URI:spiffe://x/ci", "URI:spiffe://x/ci/more"]), undefined);
+  const findRole = (subject: string[], alternatives: string[] = []) => findCertificateRole({ subject, alternatives }, rules);
+  assert.equal(findRole(["CN=alice", "O=ops"]), "admin");
+  assert.equal(findRole(["CN=alice"]), undefined);
+  assert.equal(findRole(["CN=alice", "O=dev"], ["DNS:metrics.example"]), "read");
+  assert.equal(findRole([], ["DNS:metrics.example", "URI:spiffe://x/ci"]), "operate");
+  assert.equal(findRole(["CN=URI:spiffe://x/ci"], ["DNS:URI:spiffe://x/ci", "URI:spiffe://x/ci/more"]), undefined);
 });
 
 Deno.test("each role includes the permissions of the lower roles", () => {

@@ -3,11 +3,13 @@ import { findMistypedVariables, runFlags, toVariableName } from "../../../lib/co
 import { chooseHotRestartSockets, MAX_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { envoyIn, flagsIn, loaded, problems } from "./loading.ts";
+import { loadConfigErrors, loadValidConfig, withEnvoyFlags, writeEnvoyFiles } from "./loading.ts";
 
 Deno.test("flags alone configure one service without an epochd.yaml", async () => {
   await using dir = tempDir();
-  const config = await loaded(flagsIn(dir, { "drain-time": "2s", "base-id": "7", "watch-config": false }));
+  const config = await loadValidConfig(
+    withEnvoyFlags(dir, { "drain-time": "2s", "base-id": "7", "watch-config": false }),
+  );
   assert.deepEqual(Object.keys(config.services), ["envoy"]);
   assert.equal(config.services.envoy?.drainTimeMs, 2_000);
   assert.equal(config.services.envoy?.baseId, 7);
@@ -17,7 +19,7 @@ Deno.test("flags alone configure one service without an epochd.yaml", async () =
 
 Deno.test("flags override epochd.yaml and leave its other values in effect", async () => {
   await using dir = tempDir();
-  const { bootstrap, executable } = envoyIn(dir);
+  const { bootstrap, executable } = writeEnvoyFiles(dir);
   const file = dir.write(
     "epochd.yaml",
     `services:
@@ -26,7 +28,7 @@ api: {socket: /run/a.sock}
 log: {level: warn, format: json}
 `,
   );
-  const config = await loaded({ config: file, "drain-time": "3s", "log-level": "debug" });
+  const config = await loadValidConfig({ config: file, "drain-time": "3s", "log-level": "debug" });
   assert.equal(config.services.edge?.drainTimeMs, 3_000);
   assert.equal(config.services.edge?.baseId, 4);
   assert.deepEqual(config.log, { level: "debug", format: "json" });
@@ -37,7 +39,7 @@ log: {level: warn, format: json}
 Deno.test("flags define the service if epochd.yaml has none", async () => {
   await using dir = tempDir();
   const file = dir.write("epochd.yaml", "log: {level: error}\n");
-  const config = await loaded(flagsIn(dir, { config: file }));
+  const config = await loadValidConfig(withEnvoyFlags(dir, { config: file }));
   assert.deepEqual(Object.keys(config.services), ["envoy"]);
   assert.equal(config.log.level, "error");
 });
@@ -46,21 +48,21 @@ Deno.test("the API socket comes from the flag, the environment, epochd.yaml or t
   await using dir = tempDir();
   const file = dir.write("epochd.yaml", "api: {socket: /file.sock}\n");
   const environment = { EPOCHD_API_SOCKET: "/environment.sock" };
-  const flags = flagsIn(dir);
+  const flags = withEnvoyFlags(dir);
   assert.equal(
-    (await loaded({ ...flags, config: file, "api-socket": "/flag.sock" }, environment)).apiSocket,
+    (await loadValidConfig({ ...flags, config: file, "api-socket": "/flag.sock" }, environment)).apiSocket,
     "/flag.sock",
   );
-  assert.equal((await loaded({ ...flags, config: file }, environment)).apiSocket, "/environment.sock");
-  assert.equal((await loaded({ ...flags, config: file })).apiSocket, "/file.sock");
-  assert.equal((await loaded(flags, { EPOCHD_API_SOCKET: "" })).apiSocket, "/run/epochd/api.sock");
+  assert.equal((await loadValidConfig({ ...flags, config: file }, environment)).apiSocket, "/environment.sock");
+  assert.equal((await loadValidConfig({ ...flags, config: file })).apiSocket, "/file.sock");
+  assert.equal((await loadValidConfig(flags, { EPOCHD_API_SOCKET: "" })).apiSocket, "/run/epochd/api.sock");
 });
 
 Deno.test("environment variables override epochd.yaml, and flags override both", async () => {
   await using dir = tempDir();
-  const { bootstrap, executable } = envoyIn(dir);
+  const { bootstrap, executable } = writeEnvoyFiles(dir);
   const file = dir.write("epochd.yaml", "services: {edge: {drain_time: 2s, debounce: 1s}}\nlog: {level: warn}\n");
-  const config = await loaded({ "drain-time": "4s" }, {
+  const config = await loadValidConfig({ "drain-time": "4s" }, {
     EPOCHD_CONFIG: file,
     EPOCHD_ENVOY_CONFIG: bootstrap,
     EPOCHD_ENVOY_PATH: executable,
@@ -87,12 +89,12 @@ Deno.test("environment variables override epochd.yaml, and flags override both",
 Deno.test("an invalid environment variable is reported by its own name", async () => {
   await using dir = tempDir();
   const wrong = { EPOCHD_DRAIN_TIME: "soon", EPOCHD_WATCH_CONFIG: "1", EPOCHD_CONCURRENCY: "x" };
-  assert.deepEqual(await problems(flagsIn(dir), wrong), [
+  assert.deepEqual(await loadConfigErrors(withEnvoyFlags(dir), wrong), [
     "EPOCHD_CONCURRENCY x: expected a whole number from 1 to 4096",
     "EPOCHD_DRAIN_TIME soon: expected a duration such as 500ms, 10s or 1m30s",
     "EPOCHD_WATCH_CONFIG 1: expected true or false",
   ]);
-  assert.deepEqual(await problems(flagsIn(dir), { EPOCHD_DRIAN_TIME: "3s" }), [
+  assert.deepEqual(await loadConfigErrors(withEnvoyFlags(dir), { EPOCHD_DRIAN_TIME: "3s" }), [
     "EPOCHD_DRIAN_TIME: no such setting, did you mean EPOCHD_DRAIN_TIME?",
   ]);
 });
@@ -112,25 +114,28 @@ Deno.test("EPOCHD_* variables used internally, by tests or by Kubernetes are not
 Deno.test("an API socket path that is too long for a unix socket is rejected", async () => {
   await using dir = tempDir();
   const path = `/${"d".repeat(107)}/api.sock`;
-  const [flag] = await problems(flagsIn(dir, { "api-socket": path }));
+  const [flag] = await loadConfigErrors(withEnvoyFlags(dir, { "api-socket": path }));
   assert.match(flag ?? "", /^--api-socket \/d+.*: too long for a unix socket by \d+ bytes/);
-  const [environment] = await problems(flagsIn(dir), { EPOCHD_API_SOCKET: path });
+  const [environment] = await loadConfigErrors(withEnvoyFlags(dir), { EPOCHD_API_SOCKET: path });
   assert.match(environment ?? "", /^EPOCHD_API_SOCKET /);
 });
 
 Deno.test("an Envoy path without a directory is resolved through PATH", async () => {
   await using dir = tempDir();
-  const { bootstrap, executable } = envoyIn(dir);
+  const { bootstrap, executable } = writeEnvoyFiles(dir);
   const environment = { PATH: `/nowhere:${dir.at("bin")}` };
-  assert.equal((await loaded({ "envoy-config": bootstrap }, environment)).services.envoy?.envoyPath, executable);
-  assert.deepEqual(await problems({ "envoy-config": bootstrap }, { PATH: "/nowhere" }), [
+  assert.equal(
+    (await loadValidConfig({ "envoy-config": bootstrap }, environment)).services.envoy?.envoyPath,
+    executable,
+  );
+  assert.deepEqual(await loadConfigErrors({ "envoy-config": bootstrap }, { PATH: "/nowhere" }), [
     "--envoy-path envoy: is not in PATH, expected Envoy's executable",
   ]);
 });
 
 Deno.test("all invalid flags are reported together, each with its value and what is expected", async () => {
   await using dir = tempDir();
-  const wrong = flagsIn(dir, {
+  const wrong = withEnvoyFlags(dir, {
     "drain-time": "500ms",
     "parent-shutdown-time": "1500ms",
     "base-id": "-1",
@@ -145,7 +150,7 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "admin-address": "9901",
     "log-level": "loud",
   });
-  assert.deepEqual(await problems(wrong), [
+  assert.deepEqual(await loadConfigErrors(wrong), [
     "--base-id -1: expected a whole number from 0 to 429496728",
     "--concurrency many: expected a whole number from 1 to 4096",
     "--drain-time 500ms: expected at least 1s (Envoy takes this value in whole seconds)",
@@ -165,23 +170,26 @@ Deno.test("all invalid flags are reported together, each with its value and what
 Deno.test("--parent-shutdown-time must be greater than --drain-time", async () => {
   await using dir = tempDir();
   for (const shutdown of ["10s", "9s"]) {
-    assert.deepEqual(await problems(flagsIn(dir, { "drain-time": "10s", "parent-shutdown-time": shutdown })), [
-      `--parent-shutdown-time ${shutdown}: must be greater than --drain-time (10s), or the old epoch is terminated before it has drained`,
-    ]);
+    assert.deepEqual(
+      await loadConfigErrors(withEnvoyFlags(dir, { "drain-time": "10s", "parent-shutdown-time": shutdown })),
+      [
+        `--parent-shutdown-time ${shutdown}: must be greater than --drain-time (10s), or the old epoch is terminated before it has drained`,
+      ],
+    );
   }
 });
 
 Deno.test("an --envoy-config that is unset, nonexistent or a directory is rejected", async () => {
   await using dir = tempDir();
-  const { executable } = envoyIn(dir);
+  const { executable } = writeEnvoyFiles(dir);
   const flags = { "envoy-path": executable };
-  assert.deepEqual(await problems(flags), [
+  assert.deepEqual(await loadConfigErrors(flags), [
     "--envoy-config: missing (Path of Envoy's bootstrap file, in YAML or JSON)",
   ]);
   for (
     const [path, wrong] of [[dir.at("none.yaml"), "does not exist"], [dir.path, "is a directory"]] as const
   ) {
-    assert.deepEqual(await problems({ ...flags, "envoy-config": path }), [
+    assert.deepEqual(await loadConfigErrors({ ...flags, "envoy-config": path }), [
       `--envoy-config ${path}: ${wrong}, expected Envoy's bootstrap file`,
     ]);
   }
@@ -189,14 +197,14 @@ Deno.test("an --envoy-config that is unset, nonexistent or a directory is reject
 
 Deno.test("an --envoy-path that is nonexistent, a directory or not executable is rejected", async () => {
   await using dir = tempDir();
-  const { bootstrap } = envoyIn(dir);
+  const { bootstrap } = writeEnvoyFiles(dir);
   const cases = [
     [dir.at("none"), "does not exist"],
     [dir.path, "is a directory"],
     [bootstrap, "is not executable"],
   ] as const;
   for (const [path, wrong] of cases) {
-    assert.deepEqual(await problems({ "envoy-config": bootstrap, "envoy-path": path }), [
+    assert.deepEqual(await loadConfigErrors({ "envoy-config": bootstrap, "envoy-path": path }), [
       `--envoy-path ${path}: ${wrong}, expected Envoy's executable`,
     ]);
   }
@@ -204,22 +212,24 @@ Deno.test("an --envoy-path that is nonexistent, a directory or not executable is
 
 Deno.test("--envoy-arg rejects flags that epochd manages and the --flag=value form", async () => {
   await using dir = tempDir();
-  const [reserved] = await problems(flagsIn(dir, { "envoy-arg": ["--base-id", "3"] }));
+  const [reserved] = await loadConfigErrors(withEnvoyFlags(dir, { "envoy-arg": ["--base-id", "3"] }));
   assert.match(reserved ?? "", /^--envoy-arg "--base-id 3": expected .*--base-id/);
-  const [joined] = await problems(flagsIn(dir, { "envoy-arg": ["--foo=bar"] }));
+  const [joined] = await loadConfigErrors(withEnvoyFlags(dir, { "envoy-arg": ["--foo=bar"] }));
   assert.match(joined ?? "", /^--envoy-arg --foo=bar: expected .*--envoy-arg=--foo --envoy-arg=bar/);
-  const config = await loaded(flagsIn(dir, { "envoy-arg": ["--component-log-level", "upstream:debug"] }));
+  const config = await loadValidConfig(
+    withEnvoyFlags(dir, { "envoy-arg": ["--component-log-level", "upstream:debug"] }),
+  );
   assert.deepEqual(config.services.envoy?.envoyArgs, ["--component-log-level", "upstream:debug"]);
 });
 
 Deno.test("--drain until_empty is rejected together with --on-supervisor-death serve", async () => {
   await using dir = tempDir();
-  const flags = flagsIn(dir, { drain: "until_empty" });
+  const flags = withEnvoyFlags(dir, { drain: "until_empty" });
   const modes: Record<string, string | boolean>[] = [{}, { "cross-pod": true }, { slot: "a" }];
   for (const more of modes) {
-    assert.equal((await loaded({ ...flags, ...more })).services.envoy?.drain, "until_empty");
+    assert.equal((await loadValidConfig({ ...flags, ...more })).services.envoy?.drain, "until_empty");
   }
-  assert.deepEqual(await problems({ ...flags, "on-supervisor-death": "serve" }), [
+  assert.deepEqual(await loadConfigErrors({ ...flags, "on-supervisor-death": "serve" }), [
     "--drain until_empty: is not possible with --on-supervisor-death serve, expected full_time",
   ]);
 });
@@ -227,32 +237,36 @@ Deno.test("--drain until_empty is rejected together with --on-supervisor-death s
 Deno.test("hot restart sockets default to abstract names if the state directory path is too long for socket files", async () => {
   await using dir = tempDir();
   const long = `/${"s".repeat(MAX_SOCKET_DIR_BYTES)}`;
-  const flags = flagsIn(dir, { "state-dir": long });
-  const kindOf = ({ services }: RunConfig) => chooseHotRestartSockets(services.envoy!);
-  assert.deepEqual(await problems({ ...flags, "hot-restart-sockets": "files" }), [
+  const flags = withEnvoyFlags(dir, { "state-dir": long });
+  const getSocketKind = ({ services }: RunConfig) => chooseHotRestartSockets(services.envoy!);
+  assert.deepEqual(await loadConfigErrors({ ...flags, "hot-restart-sockets": "files" }), [
     "--hot-restart-sockets files: socket files require a state directory path of at most 69 bytes, expected a shorter path or `abstract`",
   ]);
-  assert.equal(kindOf(await loaded(flags)), "abstract");
+  assert.equal(getSocketKind(await loadValidConfig(flags)), "abstract");
   const fits = { ...flags, "state-dir": long.slice(0, -1) };
-  assert.equal(kindOf(await loaded(fits)), "files");
-  assert.equal(kindOf(await loaded({ ...fits, "cross-pod": true })), "files");
-  assert.equal(kindOf(await loaded({ ...fits, "hot-restart-sockets": "abstract" })), "abstract");
+  assert.equal(getSocketKind(await loadValidConfig(fits)), "files");
+  assert.equal(getSocketKind(await loadValidConfig({ ...fits, "cross-pod": true })), "files");
+  assert.equal(getSocketKind(await loadValidConfig({ ...fits, "hot-restart-sockets": "abstract" })), "abstract");
 });
 
 Deno.test("invalid gate URLs, invalid gate groups and conflicting gate flags are rejected", async () => {
   await using dir = tempDir();
   const expected = "expected an address such as http://HOST:PORT, without user, query or fragment";
   for (const url of ["airlock:3333", "ftp://airlock", "http://me:secret@airlock", "http://airlock/?group=edge", ""]) {
-    const [line] = await problems(flagsIn(dir, { "gate-url": url }));
+    const [line] = await loadConfigErrors(withEnvoyFlags(dir, { "gate-url": url }));
     assert.equal(line, `--gate-url ${url === "" ? '""' : url}: ${expected}`);
   }
-  const group = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-group": "edge nodes" }));
+  const group = await loadConfigErrors(
+    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-group": "edge nodes" }),
+  );
   assert.deepEqual(group, ['--gate-group "edge nodes": expected letters, digits, `.` and `-`']);
-  const two = await problems(flagsIn(dir, { "gate-url": "http://airlock", "gate-approved": "/run/admitted" }));
+  const two = await loadConfigErrors(
+    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-approved": "/run/admitted" }),
+  );
   assert.deepEqual(two, [
     "--gate-approved /run/admitted: only one gate can be configured, expected either this or --gate-url",
   ]);
-  const alone = await problems(flagsIn(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
+  const alone = await loadConfigErrors(withEnvoyFlags(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
   assert.deepEqual(alone, [
     "--gate-bootstrap /run/fleets.yaml: requires a gate, expected --gate-approved or --gate-url",
   ]);

@@ -3,7 +3,7 @@ import { sha256 } from "../../../lib/base/content.ts";
 import { replaceConfigFile } from "../../../lib/config/file/persist.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
-function names(dir: TempDir): string[] {
+function listFileNames(dir: TempDir): string[] {
   return [...Deno.readDirSync(dir.path)].map(({ name }) => name).sort();
 }
 
@@ -19,7 +19,7 @@ Deno.test("saving epochd.yaml keeps its mode and owner and leaves no temporary f
   const after = Deno.statSync(path);
   assert.deepEqual([after.mode! & 0o7777, after.uid, after.gid], [0o640, uid, gid]);
   assert.notEqual(after.ino, ino, "the file must be replaced by a rename");
-  assert.deepEqual(names(dir), ["epochd.yaml"]);
+  assert.deepEqual(listFileNames(dir), ["epochd.yaml"]);
 });
 
 Deno.test("saving epochd.yaml does not overwrite an edit that epochd has not read", async () => {
@@ -29,7 +29,7 @@ Deno.test("saving epochd.yaml does not overwrite an edit that epochd has not rea
   assert.ok(done.kind === "refused" && done.name === "config_file_changed", JSON.stringify(done));
   assert.match(done.detail, /epochd\.yaml was edited since epochd read it: reload it first/);
   assert.equal(Deno.readTextFileSync(path), "edited");
-  assert.deepEqual(names(dir), ["epochd.yaml"]);
+  assert.deepEqual(listFileNames(dir), ["epochd.yaml"]);
 });
 
 Deno.test("saving epochd.yaml writes through a symlink and keeps the symlink", async () => {
@@ -45,10 +45,12 @@ Deno.test("saving a read-only epochd.yaml is refused, even for root, with a hint
   await using dir = tempDir();
   const path = dir.write("epochd.yaml", "old");
   Deno.chmodSync(path, 0o444);
-  for (const [file, why] of [[path, /it is read-only \(mode 0444\)/], [dir.at("none.yaml"), /no such file/]] as const) {
+  for (
+    const [file, expected] of [[path, /it is read-only \(mode 0444\)/], [dir.at("none.yaml"), /no such file/]] as const
+  ) {
     const done = await replaceConfigFile(file, "new", sha256("old"));
     assert.ok(done.kind === "refused" && done.name === "config_read_only", JSON.stringify(done));
-    assert.match(done.detail, why);
+    assert.match(done.detail, expected);
     assert.match(done.detail, /with --no-persist \(API: persist=false\) the change applies until epochd exits/);
   }
   assert.equal(Deno.readTextFileSync(path), "old");

@@ -7,7 +7,7 @@ import { defaultServiceName, serviceSchema } from "../../../lib/settings/service
 import { toSettings } from "../../../lib/config/core_settings.ts";
 import { toServiceConfig } from "../../../lib/settings/service_config.ts";
 
-const least = { envoy_config: "/etc/envoy/envoy.yaml" };
+const minimalService = { envoy_config: "/etc/envoy/envoy.yaml" };
 
 /** Compares only the properties of `expected`, so that a new setting does not have to be added to these tests. */
 function assertIncludes<T extends object>(actual: T, expected: Partial<T>): void {
@@ -25,7 +25,7 @@ Deno.test("every setting with a default reaches the core under its camel-case na
 });
 
 Deno.test("the schema has the documented defaults", () => {
-  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(least)), false);
+  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService)), false);
   assertIncludes(settings, {
     debounceMs: 500,
     debounceMaxMs: 5_000,
@@ -59,31 +59,34 @@ Deno.test("the schema has the documented defaults", () => {
     slot: undefined,
     verdict: undefined,
   });
-  const config = toServiceConfig(defaultServiceName, serviceSchema.parse(least));
+  const config = toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService));
   assert.equal(config.baseId, 0);
   assert.equal(config.watchConfig, true);
   assert.equal(config.watchBinary, false);
   assert.equal(config.stateDir, "/run/epochd/state");
   assert.deepEqual(config.envoyArgs, []);
   assert.equal("concurrency" in config, false);
-  const { api, log } = configSchema.parse({ services: { envoy: least } });
+  const { api, log } = configSchema.parse({ services: { envoy: minimalService } });
   assert.deepEqual(api, { socket: "/run/epochd/api.sock", client_roles: [], optional: false, persist: true });
   assert.deepEqual(log, { format: "auto", level: "info" });
 });
 
 Deno.test("slot implies cross_pod, and the core's settings include the slot and its failover mode", () => {
-  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, slot: "a" })), true);
+  const settings = toSettings(
+    toServiceConfig(defaultServiceName, serviceSchema.parse({ ...minimalService, slot: "a" })),
+    true,
+  );
   assert.deepEqual([settings.crossPod, settings.slot], [true, { name: "a", failover: true }]);
 });
 
 Deno.test("on_supervisor_death: serve implies cross_pod", () => {
-  const config = toServiceConfig(defaultServiceName, serviceSchema.parse({ ...least, on_supervisor_death: "serve" }));
+  const config = toServiceConfig(defaultServiceName, serviceSchema.parse({ ...minimalService, on_supervisor_death: "serve" }));
   assert.deepEqual([config.crossPod, toSettings(config, false).crossPod], [true, true]);
 });
 
 Deno.test("every field of the schema is mapped to the service configuration", () => {
   const given = {
-    ...least,
+    ...minimalService,
     envoy_path: "/opt/envoy",
     envoy_args: ["--log-level", "debug"],
     base_id: 7,
@@ -200,7 +203,7 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
 });
 
 Deno.test("a service with a custom name gets its own default state directory", () => {
-  assert.equal(toServiceConfig("edge", serviceSchema.parse(least)).stateDir, "/run/epochd/state-edge");
+  assert.equal(toServiceConfig("edge", serviceSchema.parse(minimalService)).stateDir, "/run/epochd/state-edge");
 });
 
 Deno.test("every field has a description, a lifecycle, a placeholder and a unique flag", () => {

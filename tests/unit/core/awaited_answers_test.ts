@@ -1,23 +1,23 @@
 import assert from "node:assert/strict";
 import { awaitedAttempts, isAwaited } from "../../../lib/core/envoys/stale_events.ts";
 import type { Event } from "../../../lib/core/model/event.ts";
-import { at, child, epoch, plan, predecessor, serving } from "./states.ts";
+import { makeChild, makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
-function exit(attempt: number): Event {
+function makeExitEvent(attempt: number): Event {
   return { kind: "child_exited", attempt, exit: { code: 0 }, atMs: 1 };
 }
 
 Deno.test("an exit event is expected from the serving epoch, its predecessor and older epochs that are still exiting", () => {
-  const draining = { predecessor: predecessor(3, 1), thirdGenerations: [predecessor(2, 0)] };
-  const state = serving({ epoch: epoch(4, 2) }, draining);
+  const draining = { predecessor: makePredecessor(3, 1), thirdGenerations: [makePredecessor(2, 0)] };
+  const state = makeServingState({ epoch: makeEpoch(4, 2) }, draining);
   assert.deepEqual([...awaitedAttempts(state)].sort(), [2, 3, 4]);
-  for (const attempt of [2, 3, 4]) assert.equal(isAwaited(state, exit(attempt)), true);
-  assert.equal(isAwaited(state, exit(1)), false);
+  for (const attempt of [2, 3, 4]) assert.equal(isAwaited(state, makeExitEvent(attempt)), true);
+  assert.equal(isAwaited(state, makeExitEvent(1)), false);
 });
 
 Deno.test("events that are not replies, such as signals and timers, are never discarded as late", () => {
-  assert.equal(isAwaited(at({ kind: "idle" }), { kind: "stop", source: "SIGTERM", atMs: 1 }), true);
-  assert.equal(isAwaited(at({ kind: "idle" }), { kind: "timer", name: "kill", atMs: 1 }), true);
+  assert.equal(isAwaited(makeState({ kind: "idle" }), { kind: "stop", source: "SIGTERM", atMs: 1 }), true);
+  assert.equal(isAwaited(makeState({ kind: "idle" }), { kind: "timer", name: "kill", atMs: 1 }), true);
 });
 
 Deno.test("the exit and segment repair of a child that is cleaned up after a crash are expected", () => {
@@ -29,9 +29,9 @@ Deno.test("the exit and segment repair of a child that is cleaned up after a cra
     gapSinceMs: 1,
     tries: 0,
   } as const;
-  for (const one of [child(3, 1), undefined]) {
-    const state = at({ kind: "starting", goal, step: { kind: "clearing", attempt: 3, child: one } });
-    assert.equal(isAwaited(state, exit(3)), true);
+  for (const one of [makeChild(3, 1), undefined]) {
+    const state = makeState({ kind: "starting", goal, step: { kind: "clearing", attempt: 3, child: one } });
+    assert.equal(isAwaited(state, makeExitEvent(3)), true);
     const repaired: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 1 };
     assert.equal(isAwaited(state, repaired), true);
   }
@@ -39,15 +39,15 @@ Deno.test("the exit and segment repair of a child that is cleaned up after a cra
 
 Deno.test("a segment repair result from an earlier attempt is expected only during shutdown", () => {
   const repaired: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" }, atMs: 1 };
-  const stopping = at({
+  const stopping = makeState({
     kind: "stopping",
     exitCode: 0,
     reason: "",
     times: 1,
     child: undefined,
-    newest: epoch(2, 0),
+    newest: makeEpoch(2, 0),
     step: { kind: "terminating" },
   });
   assert.equal(isAwaited(stopping, repaired), true);
-  assert.equal(isAwaited(serving(), repaired), false);
+  assert.equal(isAwaited(makeServingState(), repaired), false);
 });

@@ -8,28 +8,37 @@ import assert from "node:assert/strict";
 import type { EventData, TimerName } from "../../../lib/core/model/event.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { at, child, epoch, handoff, plan, predecessor, serving, settings } from "./states.ts";
+import {
+  handoff,
+  makeChild,
+  makeEpoch,
+  makePredecessor,
+  makeServingState,
+  makeState,
+  plan,
+  settings,
+} from "./states.ts";
 
 const SHORT = { ...settings, parentShutdownTimeMs: 5_000 };
 const long = { ...plan("b1"), parentShutdownTimeMs: 45_000 };
-const BOUND_MS = 55_000;
+const DEADLINE_MS = 55_000;
 
-function step(state: State, happening: EventData, atMs = 3_000) {
+function applyEvent(state: State, happening: EventData, atMs = 3_000) {
   const { effects, facts, state: next } = transition(state, { ...happening, atMs }, SHORT);
-  const armed = (name: TimerName) =>
+  const getTimerMs = (name: TimerName) =>
     effects.flatMap((effect) => effect.kind === "set_timer" && effect.name === name ? [effect.afterMs] : []).at(-1);
-  const told = facts.flatMap((fact) => fact.kind === "predecessor_overdue" ? [fact.boundMs] : []);
-  return { next, armed, told };
+  const loggedDeadlinesMs = facts.flatMap((fact) => fact.kind === "predecessor_overdue" ? [fact.boundMs] : []);
+  return { next, getTimerMs, loggedDeadlinesMs };
 }
 
-const initialising = at({
+const initialising = makeState({
   kind: "replacing",
-  from: epoch(2, 0),
+  from: makeEpoch(2, 0),
   health: { kind: "answering" },
   handoff,
   step: {
     kind: "initialising",
-    child: child(3, 1, long),
+    child: makeChild(3, 1, long),
     lastResponse: {
       identity: { epoch: 1, state: "INITIALIZING", version: "x", hotRestartVersion: "11.104" },
       askedAtMs: 1_000,
@@ -41,28 +50,32 @@ const initialising = at({
 
 Deno.test("an overdue predecessor is logged with the deadline that its timer was set to", () => {
   const identity = { epoch: 1, state: "LIVE", version: "v/1.40.0", hotRestartVersion: "11.104" } as const;
-  const live = step(initialising, {
+  const live = applyEvent(initialising, {
     kind: "identity",
     attempt: 3,
     askedAtMs: 2_900,
     answer: { kind: "answered", identity },
   });
-  assert.equal(live.armed("predecessor"), BOUND_MS);
-  const overdue = step(live.next, { kind: "timer", name: "predecessor" }, 3_000 + BOUND_MS);
-  assert.deepEqual(overdue.told, [BOUND_MS]);
+  assert.equal(live.getTimerMs("predecessor"), DEADLINE_MS);
+  const overdue = applyEvent(live.next, { kind: "timer", name: "predecessor" }, 3_000 + DEADLINE_MS);
+  assert.deepEqual(overdue.loggedDeadlinesMs, [DEADLINE_MS]);
 });
 
 Deno.test("the parent of a successor that went LIVE unobserved gets the deadline from that successor's plan", () => {
-  const { next } = step(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
-  const died = step(next, { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" } });
-  assert.equal(died.armed("predecessor"), BOUND_MS);
+  const { next } = applyEvent(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
+  const died = applyEvent(next, { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" } });
+  assert.equal(died.getTimerMs("predecessor"), DEADLINE_MS);
 });
 
 Deno.test("an overdue third generation is logged with the deadline of its own handoff", () => {
-  const old = { ...predecessor(2, 0), overdueAfterMs: BOUND_MS };
-  const state = serving({ epoch: epoch(4, 2) }, { thirdGenerations: [old] });
-  const { told } = step(state, { kind: "timer", name: "third_generation" }, old.drainsSinceMs + BOUND_MS);
-  assert.deepEqual(told, [BOUND_MS]);
+  const old = { ...makePredecessor(2, 0), overdueAfterMs: DEADLINE_MS };
+  const state = makeServingState({ epoch: makeEpoch(4, 2) }, { thirdGenerations: [old] });
+  const { loggedDeadlinesMs } = applyEvent(
+    state,
+    { kind: "timer", name: "third_generation" },
+    old.drainsSinceMs + DEADLINE_MS,
+  );
+  assert.deepEqual(loggedDeadlinesMs, [DEADLINE_MS]);
 });
 
 Deno.test("a superseded supervisor kills its third generation and waits for it before exiting", () => {
@@ -70,10 +83,10 @@ Deno.test("a superseded supervisor kills its third generation and waits for it b
   const observation = { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [2] } as const;
   const superseded: State = {
     ...initialState,
-    envoys: { ...initialState.envoys, thirdGenerations: [predecessor(2, 0)] },
+    envoys: { ...initialState.envoys, thirdGenerations: [makePredecessor(2, 0)] },
     phase: {
       kind: "superseded",
-      epoch: epoch(4, 1),
+      epoch: makeEpoch(4, 1),
       exit: { code: 0 },
       sinceMs: 2_000,
       attached: true,

@@ -3,7 +3,7 @@ import type { Event, Vitals } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { ListenerHealth, State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { at, epoch, handoff, plan, settings } from "./states.ts";
+import { handoff, makeEpoch, makeState, plan, settings } from "./states.ts";
 
 const LISTENING: ListenerHealth = {
   attempt: 2,
@@ -16,10 +16,10 @@ const CLOSED = { admin: false, traffic: false };
 const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 2_001 };
 
 /** Returns the kinds of facts logged after a successor died with INITIALIZING set and its parent's sockets were read. */
-function factsAfter(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals["listens"]): readonly string[] {
-  const reaped: State = at({
+function runSuccessorDeath(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals["listens"]): readonly string[] {
+  const reaped: State = makeState({
     kind: "replacing",
-    from: epoch(2, 0),
+    from: makeEpoch(2, 0),
     health: { kind: "answering" },
     handoff,
     step: {
@@ -33,7 +33,7 @@ function factsAfter(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals[
     },
   }, { attempts: 3, listenerHealth: intake });
   const repaired = transition(reaped, REPAIRED, settings);
-  const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", ...listens && { listens }, atMs: 2_002 };
+  const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", listens, atMs: 2_002 };
   const isQueried = repaired.effects.some(({ kind }) => kind === "ask_vitals");
   const facts = [...repaired.facts, ...isQueried ? transition(repaired.state, vitals, settings).facts : []];
   return facts.map(({ kind }) => kind);
@@ -41,21 +41,21 @@ function factsAfter(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals[
 
 Deno.test("a successor that left INITIALIZING set counts as having died after LIVE if its parent has closed its listeners", () => {
   for (const tookAdmin of [false, true]) {
-    const facts = factsAfter(tookAdmin, LISTENING, CLOSED);
+    const facts = runSuccessorDeath(tookAdmin, LISTENING, CLOSED);
     assert.ok(facts.includes("newest_died") && !facts.includes("handoff_failed"), facts.join());
   }
 });
 
 Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin interface", () => {
   for (const listens of [{ admin: false, traffic: true }, undefined]) {
-    const facts = factsAfter(true, LISTENING, listens);
+    const facts = runSuccessorDeath(true, LISTENING, listens);
     assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
   }
 });
 
 Deno.test("closed listeners are no evidence that the successor was LIVE if the parent was not listening before the handoff", () => {
   for (const intake of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
-    const facts = factsAfter(true, intake, CLOSED);
+    const facts = runSuccessorDeath(true, intake, CLOSED);
     assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
   }
 });

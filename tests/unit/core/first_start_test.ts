@@ -6,15 +6,15 @@
 import assert from "node:assert/strict";
 import { chooseFirstBootstrap } from "../../../lib/core/gate/first_start.ts";
 
-const text = (choices: Omit<Parameters<typeof chooseFirstBootstrap>[0], "starts">, starts: number) => {
+const describeChoice = (choices: Omit<Parameters<typeof chooseFirstBootstrap>[0], "starts">, starts: number) => {
   const { from, givenUp } = chooseFirstBootstrap({ ...choices, starts });
   return givenUp === undefined ? from : `${from}, ${givenUp} failed`;
 };
-const turns = (choices: Parameters<typeof text>[0], count: number) =>
-  Array.from({ length: count }, (_, starts) => text(choices, starts));
+const describeSuccessiveStarts = (choices: Parameters<typeof describeChoice>[0], count: number) =>
+  Array.from({ length: count }, (_, starts) => describeChoice(choices, starts));
 
 Deno.test("repeated starts cycle through the node's last good bootstrap, the fleet's and the configured one", () => {
-  assert.deepEqual(turns({ own: "a", fleet: "b" }, 7), [
+  assert.deepEqual(describeSuccessiveStarts({ own: "a", fleet: "b" }, 7), [
     "own",
     "own",
     "fleet, a failed",
@@ -23,7 +23,7 @@ Deno.test("repeated starts cycle through the node's last good bootstrap, the fle
     "own",
     "own",
   ]);
-  assert.deepEqual(turns({ own: "a", fleet: "a" }, 3), ["own", "own", "configured, a failed"]);
-  assert.deepEqual(turns({ fleet: "b" }, 3), ["fleet", "fleet", "configured, b failed"]);
-  assert.deepEqual(turns({}, 2), ["configured", "configured"]);
+  assert.deepEqual(describeSuccessiveStarts({ own: "a", fleet: "a" }, 3), ["own", "own", "configured, a failed"]);
+  assert.deepEqual(describeSuccessiveStarts({ fleet: "b" }, 3), ["fleet", "fleet", "configured, b failed"]);
+  assert.deepEqual(describeSuccessiveStarts({}, 2), ["configured", "configured"]);
 });

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import type { Replacing } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { at, child, epoch, plan, serving, settings } from "./states.ts";
+import { makeChild, makeEpoch, makeServingState, makeState, plan, settings } from "./states.ts";
 
-function initialising(): Replacing {
+function makeInitialisingPhase(): Replacing {
   return {
     kind: "replacing",
-    from: epoch(2, 0),
+    from: makeEpoch(2, 0),
     health: { kind: "answering" },
     handoff: {
       id: 1,
@@ -20,7 +20,7 @@ function initialising(): Replacing {
     },
     step: {
       kind: "initialising",
-      child: child(3, 1, plan("b1")),
+      child: makeChild(3, 1, plan("b1")),
       lastResponse: undefined,
       deadlineAtMs: undefined,
       before: undefined,
@@ -33,7 +33,7 @@ const exitOfTheParent = { kind: "child_exited", attempt: 2 } as const;
 Deno.test("if the parent exits at parent shutdown time, its unobserved successor keeps serving without an admin interface", () => {
   const atMs = 1_000 + settings.parentShutdownTimeMs + 10;
   const { state, effects, facts } = transition(
-    at(initialising(), { attempts: 3 }),
+    makeState(makeInitialisingPhase(), { attempts: 3 }),
     { ...exitOfTheParent, exit: { code: 0 }, atMs },
     settings,
   );
@@ -52,13 +52,17 @@ Deno.test("if the parent crashes or exits before parent shutdown time, its child
     ] as const
   ) {
     const atMs = 1_000 + ageMs;
-    const { state } = transition(at(initialising(), { attempts: 3 }), { ...exitOfTheParent, exit, atMs }, settings);
+    const { state } = transition(makeState(makeInitialisingPhase(), { attempts: 3 }), {
+      ...exitOfTheParent,
+      exit,
+      atMs,
+    }, settings);
     assert.equal(state.phase.kind, "starting");
   }
 });
 
 Deno.test("an admin request that epochd itself failed to send does not affect Envoy's health", () => {
-  let state = serving();
+  let state = makeServingState();
   for (let atMs = 10_000; atMs < 60_000; atMs += 1_000) {
     const answer = { kind: "silent", why: "unasked", detail: "Too many open files" } as const;
     const step = transition(state, { kind: "identity", attempt: 2, askedAtMs: atMs - 1, answer, atMs }, settings);

@@ -14,13 +14,13 @@ import { DEFAULTS } from "../../transcripts/settings.ts";
 export const settings: Settings = DEFAULTS;
 export { plan };
 
-export function child(attempt: number, number: number, of: Plan = plan("b0")): Child {
-  return { attempt, number, plan: of, spawnedAtMs: 1_000, pid: 1_000 + attempt };
+export function makeChild(attempt: number, number: number, epochPlan: Plan = plan("b0")): Child {
+  return { attempt, number, plan: epochPlan, spawnedAtMs: 1_000, pid: 1_000 + attempt };
 }
 
-export function epoch(attempt: number, number: number, of: Plan = plan("b0")): Epoch {
+export function makeEpoch(attempt: number, number: number, epochPlan: Plan = plan("b0")): Epoch {
   const version = "x/1.40.0/Clean/RELEASE/BoringSSL";
-  return { ...child(attempt, number, of), liveAtMs: 1_500, version, hotRestartVersion: "11.104" };
+  return { ...makeChild(attempt, number, epochPlan), liveAtMs: 1_500, version, hotRestartVersion: "11.104" };
 }
 
 export const handoff: Handoff = {
@@ -34,21 +34,21 @@ export const handoff: Handoff = {
   beganAtMs: 1_000,
 };
 
-export function predecessor(attempt: number, number: number): Predecessor {
-  return { epoch: epoch(attempt, number), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
+export function makePredecessor(attempt: number, number: number): Predecessor {
+  return { epoch: makeEpoch(attempt, number), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
 }
 
-export function serving(patch: Partial<Serving> = {}, envoys: Partial<Envoys> = {}): State {
+export function makeServingState(patch: Partial<Serving> = {}, envoys: Partial<Envoys> = {}): State {
   const phase: Serving = {
     kind: "serving",
-    epoch: epoch(2, 0),
+    epoch: makeEpoch(2, 0),
     health: { kind: "answering" },
     compare: undefined,
     ...patch,
   };
-  return at(phase, { envoys: { ...initialState.envoys, ...envoys } });
+  return makeState(phase, { envoys: { ...initialState.envoys, ...envoys } });
 }
 
-export function at(phase: Phase, patch: Partial<State> = {}): State {
+export function makeState(phase: Phase, patch: Partial<State> = {}): State {
   return { ...initialState, attempts: 2, phase, ...patch };
 }

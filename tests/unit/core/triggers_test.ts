@@ -4,34 +4,34 @@ import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { findEarlierRefusal, isContentUnchanged, targetPlan } from "../../../lib/core/triggers/triggers.ts";
-import { at, epoch, plan, predecessor, serving, settings } from "./states.ts";
+import { makeEpoch, makePredecessor, makeServingState, makeState, plan, settings } from "./states.ts";
 
-const usable = (digest: string) => ({ kind: "usable", digest }) as const;
+const usableContent = (digest: string) => ({ kind: "usable", digest }) as const;
 
-function step(state: State, event: Event) {
+function applyEvent(state: State, event: Event) {
   return transition(state, event, settings);
 }
 
-function trigger(patch: Partial<Trigger>): Event {
+function makeTriggerEvent(patch: Partial<Trigger>): Event {
   const base: Trigger = { source: "signal", requests: [], when: "always", force: false, jitter: 0 };
   return { kind: "trigger", trigger: { ...base, ...patch }, atMs: 2_000 };
 }
 
 /** A state with a draining predecessor, in which new triggers are queued. */
-const waiting = serving({ epoch: epoch(3, 1) }, { predecessor: predecessor(2, 0) });
+const waiting = makeServingState({ epoch: makeEpoch(3, 1) }, { predecessor: makePredecessor(2, 0) });
 
 Deno.test("content counts as unchanged only if something is watched and all of it matches the running plan", () => {
-  assert.equal(isContentUnchanged(serving()), false);
-  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0") } }), true);
-  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: usable("b0"), binary: usable("x1") } }), false);
-  assert.equal(isContentUnchanged({ ...serving(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
+  assert.equal(isContentUnchanged(makeServingState()), false);
+  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: usableContent("b0") } }), true);
+  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: usableContent("b0"), binary: usableContent("x1") } }), false);
+  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
 });
 
 Deno.test("the target plan is that of the starting child if there is one, otherwise that of the serving epoch", () => {
-  const handoff = predecessor(1, 0).handoff;
+  const handoff = makePredecessor(1, 0).handoff;
   const phase = {
     kind: "replacing",
-    from: epoch(2, 0),
+    from: makeEpoch(2, 0),
     health: { kind: "answering" },
     handoff,
   } as const;
@@ -41,24 +41,31 @@ Deno.test("the target plan is that of the starting child if there is one, otherw
     deadlineAtMs: undefined,
     before: undefined,
   } as const;
-  const child = { ...epoch(3, 1, plan("b1")) };
-  assert.equal(targetPlan(at({ ...phase, step: { ...initialising, child } }))?.key, "b1+x0");
-  assert.equal(targetPlan(at({ ...phase, step: { kind: "preflight", attempt: 3, beganAtMs: 1 } }))?.key, "b0+x0");
-  assert.equal(targetPlan(serving())?.key, "b0+x0");
-  assert.equal(targetPlan(at({ kind: "idle" })), undefined);
+  const child = { ...makeEpoch(3, 1, plan("b1")) };
+  assert.equal(targetPlan(makeState({ ...phase, step: { ...initialising, child } }))?.key, "b1+x0");
+  assert.equal(
+    targetPlan(makeState({ ...phase, step: { kind: "preflight", attempt: 3, beganAtMs: 1 } }))?.key,
+    "b0+x0",
+  );
+  assert.equal(targetPlan(makeServingState())?.key, "b0+x0");
+  assert.equal(targetPlan(makeState({ kind: "idle" })), undefined);
 });
 
 Deno.test("an earlier refusal matches only if both bootstrap and binary are the same", () => {
   const entry = { refusal: refusal("child_died", ""), bootstrapDigest: "b1", binaryDigest: "x0", atMs: 1, tries: 0 };
-  const state = { ...serving(), refused: [entry] };
+  const state = { ...makeServingState(), refused: [entry] };
   assert.equal(findEarlierRefusal(state, "b1", "x0"), entry);
   assert.equal(findEarlierRefusal(state, "b1", "x1"), undefined);
 });
 
 Deno.test("coalesced triggers keep all request ids, the strongest options and the earliest time", () => {
-  const first = step(waiting, trigger({ source: "bootstrap", when: "changed" })).state;
-  const { state } = step(first, { ...trigger({ source: "api", requests: ["r1"], force: true }), atMs: 3_000 });
-  const { pending } = step(state, trigger({ source: "bootstrap", requests: ["r2"], when: "changed" })).state;
+  const first = applyEvent(waiting, makeTriggerEvent({ source: "bootstrap", when: "changed" })).state;
+  const { state } = applyEvent(first, {
+    ...makeTriggerEvent({ source: "api", requests: ["r1"], force: true }),
+    atMs: 3_000,
+  });
+  const { pending } =
+    applyEvent(state, makeTriggerEvent({ source: "bootstrap", requests: ["r2"], when: "changed" })).state;
   assert.deepEqual(pending?.sources, ["bootstrap", "api"]);
   assert.deepEqual(pending?.requests, ["r1", "r2"]);
   assert.deepEqual([pending?.when, pending?.force, pending?.sinceMs], ["always", true, 2_000]);
@@ -66,19 +73,19 @@ Deno.test("coalesced triggers keep all request ids, the strongest options and th
 
 Deno.test("an automatic retry is replaced by any other trigger", () => {
   const retry = { when: "changed", tries: 1 } as const;
-  const asked = step({ ...waiting, retry }, trigger({ source: "signal" }));
-  assert.equal(asked.state.retry, undefined);
-  assert.ok(asked.effects.some((effect) => effect.kind === "clear_timer" && effect.name === "retry"));
-  const own = step({ ...waiting, retry }, { kind: "timer", name: "retry", atMs: 2_000 }).state;
+  const signalled = applyEvent({ ...waiting, retry }, makeTriggerEvent({ source: "signal" }));
+  assert.equal(signalled.state.retry, undefined);
+  assert.ok(signalled.effects.some((effect) => effect.kind === "clear_timer" && effect.name === "retry"));
+  const own = applyEvent({ ...waiting, retry }, { kind: "timer", name: "retry", atMs: 2_000 }).state;
   assert.deepEqual(own.pending?.sources, ["retry"]);
-  assert.deepEqual(step(own, trigger({ source: "signal" })).state.pending?.sources, ["signal"]);
-  const wish = step({ ...waiting, retry }, trigger({ source: "signal" })).state;
-  const both = step({ ...wish, retry }, { kind: "timer", name: "retry", atMs: 2_000 }).state;
+  assert.deepEqual(applyEvent(own, makeTriggerEvent({ source: "signal" })).state.pending?.sources, ["signal"]);
+  const withSignal = applyEvent({ ...waiting, retry }, makeTriggerEvent({ source: "signal" })).state;
+  const both = applyEvent({ ...withSignal, retry }, { kind: "timer", name: "retry", atMs: 2_000 }).state;
   assert.deepEqual(both.pending?.sources, ["signal"]);
 });
 
 Deno.test("reverting a refused bootstrap still triggers a handoff for a changed binary", () => {
-  const seen = { bootstrap: usable("b1"), binary: usable("x1") };
+  const seen = { bootstrap: usableContent("b1"), binary: usableContent("x1") };
   const refused = [{
     refusal: refusal("bootstrap_invalid", ""),
     bootstrapDigest: "b1",
@@ -86,16 +93,18 @@ Deno.test("reverting a refused bootstrap still triggers a handoff for a changed 
     atMs: 1,
     tries: 0,
   }];
-  const event: Event = { kind: "content", subject: "bootstrap", content: usable("b0"), jitter: 0, atMs: 2_000 };
-  assert.notEqual(step({ ...serving(), seen, refused }, event).state.debouncing, undefined);
+  const event: Event = { kind: "content", subject: "bootstrap", content: usableContent("b0"), jitter: 0, atMs: 2_000 };
+  assert.notEqual(applyEvent({ ...makeServingState(), seen, refused }, event).state.debouncing, undefined);
 });
 
 Deno.test("a debounced change that needs no handoff is dropped with the reason", () => {
   const debouncing = { jitter: 0, subject: "binary" } as const;
   const over: Event = { kind: "timer", name: "debounce", atMs: 2_000 };
-  const put = step({ ...serving(), debouncing, seen: { binary: usable("x0") } }, over).facts[0];
-  assert.ok(put?.kind === "trigger_dropped" && put.source === "binary" && put.refusal.name === "unchanged");
+  const dropped =
+    applyEvent({ ...makeServingState(), debouncing, seen: { binary: usableContent("x0") } }, over).facts[0];
+  assert.ok(dropped?.kind === "trigger_dropped" && dropped.source === "binary" && dropped.refusal.name === "unchanged");
   const gone =
-    step({ ...serving(), debouncing, seen: { binary: { kind: "unusable", problem: "gone" } } }, over).facts[0];
+    applyEvent({ ...makeServingState(), debouncing, seen: { binary: { kind: "unusable", problem: "gone" } } }, over)
+      .facts[0];
   assert.ok(gone?.kind === "trigger_dropped" && gone.refusal.detail === "binary cannot be used: gone");
 });

@@ -3,7 +3,7 @@ import { refusal } from "../../../lib/core/model/refusal.ts";
 import { deriveStatus } from "../../../lib/core/status/view.ts";
 import type { PeerEpoch } from "../../../lib/core/model/envoys.ts";
 import type { Pending, State } from "../../../lib/core/model/state.ts";
-import { at, epoch, plan, predecessor, serving } from "./states.ts";
+import { makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
 /** Returns the status as an API client sees it, without the fields that are undefined. */
 function statusAsJson(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
@@ -11,7 +11,7 @@ function statusAsJson(state: State, nowMs: number): ReturnType<typeof deriveStat
 }
 
 Deno.test("the status shows all details of the serving epoch", () => {
-  const { phase, ready, note, epochs } = statusAsJson(serving(), 11_500);
+  const { phase, ready, note, epochs } = statusAsJson(makeServingState(), 11_500);
   assert.deepEqual({ phase, ready, note }, { phase: "serving", ready: true, note: undefined });
   assert.deepEqual(epochs, [{
     epoch: 0,
@@ -29,7 +29,10 @@ Deno.test("the status shows all details of the serving epoch", () => {
 
 Deno.test("the status lists epochs from newest to oldest", () => {
   const state = {
-    ...serving({ epoch: epoch(4, 2) }, { predecessor: predecessor(3, 1), thirdGenerations: [predecessor(2, 0)] }),
+    ...makeServingState({ epoch: makeEpoch(4, 2) }, {
+      predecessor: makePredecessor(3, 1),
+      thirdGenerations: [makePredecessor(2, 0)],
+    }),
   };
   const { step, epochs } = statusAsJson(state, 2_000);
   assert.equal(step, "predecessor_drains");
@@ -41,30 +44,32 @@ Deno.test("the status lists epochs from newest to oldest", () => {
 });
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
-  const state = serving({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
+  const state = makeServingState({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
   const { ready, note } = statusAsJson(state, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
 });
 
 Deno.test("the status of an epoch that lost its admin interface is ready, with a note", () => {
-  const state = serving({ health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined } });
+  const state = makeServingState({
+    health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined },
+  });
   const { ready, note } = statusAsJson(state, 2_000);
   assert.equal(ready, true);
   assert.match(note ?? "", /took the admin/);
 });
 
 Deno.test("the status is not ready if the ready marker cannot be written", () => {
-  const { ready, note } = statusAsJson({ ...serving(), markerProblem: "no space left on device" }, 2_000);
+  const { ready, note } = statusAsJson({ ...makeServingState(), markerProblem: "no space left on device" }, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "ready marker: no space left on device" });
 });
 
 Deno.test("the status lists refusals with their age", () => {
   const entry = { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", tries: 1 };
-  const { refused } = statusAsJson({ ...serving(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
+  const { refused } = statusAsJson({ ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
   assert.deepEqual(refused, [
     { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500 },
   ]);
-  const later = statusAsJson({ ...serving(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 }, 2_000);
+  const later = statusAsJson({ ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 }, 2_000);
   assert.equal(later.refused[0]?.stands, false);
 });
 
@@ -77,62 +82,65 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
     sinceMs: 1_000,
     notBeforeMs: 0,
   } as const;
-  const waiting = (state: State, told: Pending["waitReason"], untilMs?: number) =>
-    statusAsJson({ ...state, pending: { ...pending, waitReason: told, untilMs } }, 4_000).waiting;
+  const waiting = (state: State, reason: Pending["waitReason"], untilMs?: number) =>
+    statusAsJson({ ...state, pending: { ...pending, waitReason: told: reason, untilMs } }, 4_000).waiting;
   const common = { sources: ["bootstrap"], forMs: 3_000 };
-  assert.deepEqual(waiting(serving(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
-  assert.deepEqual(waiting(serving(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
-  const newest = { ...epoch(3, 1), plan: { ...plan("b1"), parentShutdownTimeMs: 45_000 }, liveAtMs: 2_000 };
-  const drains = serving({ epoch: newest }, { predecessor: predecessor(2, 0) });
+  assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
+  assert.deepEqual(waiting(makeServingState(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
+  const newest = { ...makeEpoch(3, 1), plan: { ...plan("b1"), parentShutdownTimeMs: 45_000 }, liveAtMs: 2_000 };
+  const drains = makeServingState({ epoch: newest }, { predecessor: makePredecessor(2, 0) });
   const last = { ...common, reason: "predecessor_drains", startsInMs: 43_000, epoch: 0 };
   assert.deepEqual(waiting(drains, "predecessor_drains"), last);
-  assert.deepEqual(waiting(serving(), undefined), common);
-  const why = refusal("bootstrap_invalid", "no_such_field");
-  const early = { ...serving(), earlyRefusal: { refusal: why, bootstrapDigest: "b1", binaryDigest: "x0" } };
-  assert.deepEqual(waiting(early, undefined), { ...common, refusal: why });
+  assert.deepEqual(waiting(makeServingState(), undefined), common);
+  const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
+  const early = {
+    ...makeServingState(),
+    earlyRefusal: { refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0" },
+  };
+  assert.deepEqual(waiting(early, undefined), { ...common, refusal: invalidBootstrap });
 });
 
 Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
   const foreign = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
-  const beside = statusAsJson(serving({}, { peerEpoch: foreign }), 2_000);
-  assert.deepEqual([beside.ready, beside.step, beside.note], [
+  const withPeer = statusAsJson(makeServingState({}, { peerEpoch: foreign }), 2_000);
+  assert.deepEqual([withPeer.ready, withPeer.step, withPeer.note], [
     false,
     "predecessor_drains",
     "epoch 1 of another supervisor is draining; ready when it has exited",
   ]);
-  const takenOver = statusAsJson(serving({}, { peerEpoch: { ...foreign, orphanPid: 7 } }), 2_000);
+  const takenOver = statusAsJson(makeServingState({}, { peerEpoch: { ...foreign, orphanPid: 7 } }), 2_000);
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 
 Deno.test("a refusal stays current until a requested epoch is LIVE or the file changes", () => {
-  const why = refusal("bootstrap_invalid", "no_such_field");
-  const refused = [{ refusal: why, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
-  const stands = (more: Partial<State>) =>
-    statusAsJson({ ...serving(), refused, ...more }, 3_000).refused[0]!.stands !== false;
+  const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
+  const refused = [{ refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
+  const isRefusalCurrent = (more: Partial<State>) => statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.stands !== false;
   const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
-  assert.deepEqual([stands({}), stands(seen("b1")), stands(seen("b0"))], [true, true, false]);
-  assert.equal(stands({ requestedLiveAtMs: 2_500 }), false);
+  assert.deepEqual([isRefusalCurrent({}), isRefusalCurrent(seen("b1")), isRefusalCurrent(seen("b0"))], [
+    true,
+    true,
+    false,
+  ]);
+  assert.equal(isRefusalCurrent({ requestedLiveAtMs: 2_500 }), false);
 });
 
 Deno.test("the status does not count refusals before a spawn as handoffs", () => {
-  const { handoffs, refusals } = statusAsJson({ ...serving(), handoffs: 6, refusals: 2 }, 2_000);
+  const { handoffs, refusals } = statusAsJson({ ...makeServingState(), handoffs: 6, refusals: 2 }, 2_000);
   assert.deepEqual([handoffs, refusals], [4, 2]);
 });
 
 Deno.test("the status shows each watched file's digest or error, or that it has not been read yet", () => {
   const watch = { bootstrap: "events", binary: "polling" } as const;
   const seen = { bootstrap: { kind: "unusable", problem: "it is a directory" } } as const;
-  assert.deepEqual(statusAsJson({ ...serving(), watch, seen }, 2_000).watch, [
+  assert.deepEqual(statusAsJson({ ...makeServingState(), watch, seen }, 2_000).watch, [
     { subject: "bootstrap", mode: "events", content: "it is a directory" },
     { subject: "binary", mode: "polling", content: "not read yet" },
   ]);
 });
 
 Deno.test("the status of an exited service shows its exit code and reason", () => {
-  const { phase, epochs, exitCode, note } = statusAsJson(
-    at({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }),
-    2_000,
-  );
+  const { phase, epochs, exitCode, note } = statusAsJson(makeState({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }), 2_000);
   assert.deepEqual({ phase, epochs, exitCode, note }, {
     phase: "ended",
     epochs: [],

@@ -5,8 +5,8 @@ import { projectDir } from "../../../tools/toolchain.ts";
 Deno.test("docs/observability.md lists exactly the checks of epochd doctor", () => {
   const text = Deno.readTextFileSync(`${projectDir}/docs/observability.md`);
   const [, table = ""] = /\n## doctor\n[^]*?\n\| check[^\n]*\n([^]*?)\n\n/.exec(text) ?? [];
-  const told = table.split("\n").slice(1).flatMap((row) =>
+  const documented = table.split("\n").slice(1).flatMap((row) =>
     [...(row.split("|")[1] ?? "").matchAll(/`(\w+)`/g)].map(([, name]) => name!)
   );
-  assert.deepEqual(told.sort(), [...checkNames].sort());
+  assert.deepEqual(documented.sort(), [...checkNames].sort());
 });

@@ -12,12 +12,14 @@ const root = join(import.meta.dirname!, "../../..");
 const PATH = /`((?:lib|tools|tests|docs|charts|deploy|bench)\/[\w./-]*\w\/?)`/g;
 const LINK = /\[[^\]]*\]\(([^)\s]+)\)/g;
 /** Matches the output directories of `make`, which a clean clone does not have. */
-const MADE = /^(dist|\.tools)\//;
+const BUILD_OUTPUT = /^(dist|\.tools)\//;
 
 Deno.test("every relative link in the documentation points to an existing file and heading", () => {
-  const broken = documents().flatMap((path) =>
-    [...proseOf(path).matchAll(LINK)].map(([, target]) => target!).filter((target) => !/^[a-z]+:/.test(target))
-      .filter((target) => !resolves(path, target)).map((target) => `${path}: ${target}`)
+  const broken = findMarkdownFiles().flatMap((path) =>
+    [...readWithoutCodeBlocks(path).matchAll(LINK)].map(([, target]) => target!).filter((target) =>
+      !/^[a-z]+:/.test(target)
+    )
+      .filter((target) => !isValidLink(path, target)).map((target) => `${path}: ${target}`)
   );
   assert.deepEqual(broken, []);
 });
@@ -29,16 +31,16 @@ Deno.test("every documentation link in the chart and the systemd unit points to 
     "deploy/systemd/epochd.service",
   ];
   const broken = naming.flatMap((path) =>
-    [...read(path).matchAll(/(docs\/\w+\.md#[\w-]+)/g)].map(([, target]) => target!)
-      .filter((target) => !resolves("README.md", target)).map((target) => `${path}: ${target}`)
+    [...readRepoFile(path).matchAll(/(docs\/\w+\.md#[\w-]+)/g)].map(([, target]) => target!)
+      .filter((target) => !isValidLink("README.md", target)).map((target) => `${path}: ${target}`)
   );
   assert.deepEqual(broken, []);
 });
 
 Deno.test("every repository path that the documentation mentions exists", () => {
-  const broken = documents().filter((path) => path !== "CHANGELOG.md").flatMap((path) =>
-    [...read(path).matchAll(PATH)].map(([, target]) => target!).filter((target) =>
-      !exists(target) && !MADE.test(target)
+  const broken = findMarkdownFiles().filter((path) => path !== "CHANGELOG.md").flatMap((path) =>
+    [...readRepoFile(path).matchAll(PATH)].map(([, target]) => target!).filter((target) =>
+      !existsInRepo(target) && !BUILD_OUTPUT.test(target)
     )
       .map((target) => `${path}: ${target}`)
   );
@@ -46,51 +48,53 @@ Deno.test("every repository path that the documentation mentions exists", () => 
 });
 
 Deno.test("each code walkthrough in architecture.md covers 10 to 15 files", () => {
-  const ways = read("docs/architecture.md").split(/^## /m).filter((section) => /^.*file by file\n/.test(section));
-  assert.equal(ways.length, 3);
-  for (const way of ways) {
-    const steps = way.match(/^(?:\d\.| {3}).*$/gm)?.join("\n") ?? "";
+  const walkthroughs = readRepoFile("docs/architecture.md").split(/^## /m).filter((section) =>
+    /^.*file by file\n/.test(section)
+  );
+  assert.equal(walkthroughs.length, 3);
+  for (const walkthrough of walkthroughs) {
+    const steps = walkthrough.match(/^(?:\d\.| {3}).*$/gm)?.join("\n") ?? "";
     const files = new Set([...steps.matchAll(PATH)].map(([, path]) => path!).filter((path) => path.endsWith(".ts")));
-    assert.ok(files.size >= 10 && files.size <= 15, `${way.slice(0, 30)}: ${files.size} files`);
+    assert.ok(files.size >= 10 && files.size <= 15, `${walkthrough.slice(0, 30)}: ${files.size} files`);
   }
 });
 
 Deno.test("the glossary is in alphabetical order and has no duplicates", () => {
-  const words = [...read("docs/glossary.md").matchAll(/^- \*\*([^*]+)\*\*([^:(]*)/gm)]
+  const words = [...readRepoFile("docs/glossary.md").matchAll(/^- \*\*([^*]+)\*\*([^:(]*)/gm)]
     .map(([, word, rest]) => `${word}${rest}`.trim().toLowerCase());
   assert.ok(words.length > 50);
   assert.deepEqual(words, [...new Set(words)].sort((a, b) => a.localeCompare(b, "en")));
 });
 
-function documents(folder = "."): string[] {
+function findMarkdownFiles(folder = "."): string[] {
   const found: string[] = [];
   for (const { name, isDirectory } of Deno.readDirSync(join(root, folder))) {
     const path = normalize(join(folder, name));
-    if (isDirectory && !/^\.|^(dist|node_modules)$/.test(name)) found.push(...documents(path));
+    if (isDirectory && !/^\.|^(dist|node_modules)$/.test(name)) found.push(...findMarkdownFiles(path));
     if (name.endsWith(".md")) found.push(path);
   }
   return found.sort();
 }
 
-function resolves(from: string, target: string): boolean {
+function isValidLink(from: string, target: string): boolean {
   const [path, heading] = target.split("#") as [string, string | undefined];
   const file = path === "" ? from : normalize(join(dirname(from), path));
-  if (!exists(file)) return false;
-  return heading === undefined || slugs(file).includes(heading);
+  if (!existsInRepo(file)) return false;
+  return heading === undefined || listHeadingAnchors(file).includes(heading);
 }
 
 /** Returns the anchors that GitHub generates for the headings of a Markdown file. */
-function slugs(path: string): string[] {
-  return [...proseOf(path).matchAll(/^#+ (.+)$/gm)].map(([, title]) =>
+function listHeadingAnchors(path: string): string[] {
+  return [...readWithoutCodeBlocks(path).matchAll(/^#+ (.+)$/gm)].map(([, title]) =>
     title!.trim().toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, "").replaceAll(" ", "-")
   );
 }
 
-function proseOf(path: string): string {
-  return read(path).replace(/^```[\s\S]*?^```/gm, "").replace(/^ {4}.*$/gm, "");
+function readWithoutCodeBlocks(path: string): string {
+  return readRepoFile(path).replace(/^```[\s\S]*?^```/gm, "").replace(/^ {4}.*$/gm, "");
 }
 
-function exists(path: string): boolean {
+function existsInRepo(path: string): boolean {
   try {
     Deno.statSync(join(root, path));
     return true;
@@ -99,6 +103,6 @@ function exists(path: string): boolean {
   }
 }
 
-function read(path: string): string {
+function readRepoFile(path: string): string {
   return Deno.readTextFileSync(join(root, path));
 }

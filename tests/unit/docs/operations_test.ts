@@ -18,7 +18,7 @@ const EVENT = /^### ([a-z_]+)\n([\s\S]*?)(?=^##|$(?![\s\S]))/gm;
 const sections = chapters.flatMap((chapter) => [...chapter.matchAll(EVENT)].map(([, name, body]) => ({ name, body })));
 
 /** Every refusal name of the core. The type makes a missing or extra name a compile error. */
-const ofCore: Readonly<Record<RefusalName, true>> = {
+const coreRefusals: Readonly<Record<RefusalName, true>> = {
   address_in_use: true,
   address_unavailable: true,
   admin_address_differs: true,
@@ -71,7 +71,7 @@ const ofCore: Readonly<Record<RefusalName, true>> = {
   upload_broken: true,
   verdict_bad: true,
 };
-const refusals = Object.keys(ofCore);
+const refusals = Object.keys(coreRefusals);
 
 Deno.test("log events and the sections of docs/operations.md correspond one to one", () => {
   assert.deepEqual(sections.map(({ name }) => name).sort(), events.sort());

@@ -1,76 +1,94 @@
 import assert from "node:assert/strict";
 import { checkBootstrap } from "../../../lib/doctor/bootstrap.ts";
 import type { Finding } from "../../../lib/doctor/check.ts";
-import { machine } from "./machine.ts";
+import { createFakeMachine } from "./machine.ts";
 
-async function findingsOf(bootstrap: unknown, version = "x/1.39.3/y", config: Record<string, unknown> = {}) {
-  await using here = machine();
-  const path = here.dir.write("envoy.json", JSON.stringify(bootstrap));
-  const service = here.running({}, { envoy_config: path, ...config });
+async function runBootstrapChecks(bootstrap: unknown, version = "x/1.39.3/y", config: Record<string, unknown> = {}) {
+  await using host = createFakeMachine();
+  const path = host.dir.write("envoy.json", JSON.stringify(bootstrap));
+  const service = host.running({}, { envoy_config: path, ...config });
   const identity = { ...service.serving!.identity!, version };
   const findings = await checkBootstrap({ ...service, serving: { ...service.serving!, identity } });
   return (check: string): Finding => findings.find((finding) => finding.check === check) ?? assert.fail(check);
 }
 
-const address = (protocol: string) => ({ socket_address: { protocol, address: "127.0.0.1", port_value: 53 } });
-const raw = { static_resources: { listeners: [{ name: "dns", address: address("UDP") }] } };
+const makeSocketAddress = (protocol: string) => ({
+  socket_address: { protocol, address: "127.0.0.1", port_value: 53 },
+});
+const plainUdpBootstrap = { static_resources: { listeners: [{ name: "dns", address: makeSocketAddress("UDP") }] } };
 
 Deno.test("doctor fails a plain UDP listener if the serving Envoy is older than 1.40", async () => {
-  const old = (await findingsOf(raw))("udp");
+  const old = (await runBootstrapChecks(plainUdpBootstrap))("udp");
   assert.equal(old.verdict, "fail");
   assert.match(
     old.found,
     /dns: with Envoy 1\.39\.3 as the predecessor, clients get no responses from LIVE until the predecessor exits \(parent_shutdown_time 45s\)/,
   );
-  assert.equal((await findingsOf(raw, "x/1.40.0/y"))("udp").verdict, "ok");
-  assert.equal((await findingsOf(raw, "x/2.1.0/y"))("udp").verdict, "ok");
+  assert.equal((await runBootstrapChecks(plainUdpBootstrap, "x/1.40.0/y"))("udp").verdict, "ok");
+  assert.equal((await runBootstrapChecks(plainUdpBootstrap, "x/2.1.0/y"))("udp").verdict, "ok");
 });
 
 Deno.test("doctor accepts HTTP/3 and TCP listeners, reads camelCase fields and notes that LDS listeners are unchecked", async () => {
-  const quic = { name: "h3", address: address("UDP"), udpListenerConfig: { quicOptions: {} } };
-  const found =
-    (await findingsOf({ staticResources: { listeners: [quic, { name: "tcp", address: address("TCP") }] } }))("udp");
+  const quic = { name: "h3", address: makeSocketAddress("UDP"), udpListenerConfig: { quicOptions: {} } };
+  const found = (await runBootstrapChecks({
+    staticResources: { listeners: [quic, { name: "tcp", address: makeSocketAddress("TCP") }] },
+  }))("udp");
   assert.deepEqual([found.verdict, found.found], ["ok", "1 HTTP/3 listener, not interrupted by a handoff"]);
   const camel = {
     staticResources: {
       listeners: [{ address: { socketAddress: { protocol: "UDP", address: "::1", portValue: 53 } } }],
     },
   };
-  assert.match((await findingsOf(camel))("udp").found, /::1:53/);
-  const lds = (await findingsOf({ dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout: "0s" } } }))(
-    "udp",
-  );
+  assert.match((await runBootstrapChecks(camel))("udp").found, /::1:53/);
+  const lds =
+    (await runBootstrapChecks({ dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout: "0s" } } }))(
+      "udp",
+    );
   assert.match(lds.found, /listeners from a control plane were not checked/);
 });
 
 Deno.test("doctor warns if initial_fetch_timeout lets a successor go LIVE without its xDS configuration", async () => {
   const source = { ads: {}, resource_api_version: "V3" };
-  const dynamic = (more: Record<string, unknown>) => ({
+  const makeAdsBootstrap = (more: Record<string, unknown>) => ({
     dynamic_resources: {
       ads_config: { api_type: "GRPC" },
       cds_config: { ...source, ...more },
       lds_config: { ...source, ...more },
     },
   });
-  const byDefault = (await findingsOf(dynamic({})))("control_plane");
+  const byDefault = (await runBootstrapChecks(makeAdsBootstrap({})))("control_plane");
   assert.equal(byDefault.verdict, "warn");
   assert.match(byDefault.found, /initial_fetch_timeout of cds_config, lds_config is 15s \(default\)/);
   assert.match(byDefault.found, /after 30s a successor becomes LIVE without/);
-  const impatient = (await findingsOf(dynamic({}), "x/1.40.0/y", { live_timeout: "20s" }))("control_plane");
-  assert.deepEqual([impatient.verdict, /live_timeout 20s expires first/.test(impatient.found)], ["ok", true]);
+  const shortTimeout = (await runBootstrapChecks(makeAdsBootstrap({}), "x/1.40.0/y", { live_timeout: "20s" }))(
+    "control_plane",
+  );
+  assert.deepEqual([shortTimeout.verdict, /live_timeout 20s expires first/.test(shortTimeout.found)], [
+    "ok",
+    true,
+  ]);
   assert.match(byDefault.todo ?? "", /initial_fetch_timeout: 0s/);
-  assert.match((await findingsOf(dynamic({ initial_fetch_timeout: "5s" })))("control_plane").found, /is 5s/);
-  assert.equal((await findingsOf(dynamic({ initial_fetch_timeout: "0s" })))("control_plane").verdict, "ok");
-  assert.equal((await findingsOf(dynamic({ initialFetchTimeout: "0s" })))("control_plane").verdict, "ok");
-  assert.equal((await findingsOf({}))("control_plane").found, "the bootstrap uses no control plane");
+  assert.match(
+    (await runBootstrapChecks(makeAdsBootstrap({ initial_fetch_timeout: "5s" })))("control_plane").found,
+    /is 5s/,
+  );
+  assert.equal(
+    (await runBootstrapChecks(makeAdsBootstrap({ initial_fetch_timeout: "0s" })))("control_plane").verdict,
+    "ok",
+  );
+  assert.equal(
+    (await runBootstrapChecks(makeAdsBootstrap({ initialFetchTimeout: "0s" })))("control_plane").verdict,
+    "ok",
+  );
+  assert.equal((await runBootstrapChecks({}))("control_plane").found, "the bootstrap uses no control plane");
   const files = { dynamic_resources: { cds_config: { path_config_source: { path: "/x" } } } };
-  assert.equal((await findingsOf(files))("control_plane").found, "the bootstrap uses no control plane");
+  assert.equal((await runBootstrapChecks(files))("control_plane").found, "the bootstrap uses no control plane");
 });
 
 Deno.test("doctor includes --config-yaml and reports unknown for an unreadable bootstrap", async () => {
-  const more = { envoy_args: ["--config-yaml", JSON.stringify(raw)] };
-  assert.equal((await findingsOf({}, "x/1.39.3/y", more))("udp").verdict, "fail");
-  await using here = machine();
-  const findings = await checkBootstrap(here.running({}, { envoy_config: here.dir.at("absent.yaml") }));
+  const more = { envoy_args: ["--config-yaml", JSON.stringify(plainUdpBootstrap)] };
+  assert.equal((await runBootstrapChecks({}, "x/1.39.3/y", more))("udp").verdict, "fail");
+  await using host = createFakeMachine();
+  const findings = await checkBootstrap(host.running({}, { envoy_config: host.dir.at("absent.yaml") }));
   assert.deepEqual(findings.map(({ verdict }) => verdict), ["unknown", "unknown"]);
 });

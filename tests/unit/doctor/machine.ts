@@ -13,10 +13,10 @@ import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import type { CheckedService } from "../../../lib/doctor/check.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
-export const ENVOY = 812;
-export const EPOCHD = 700;
+export const ENVOY_PID = 812;
+export const EPOCHD_PID = 700;
 
-export interface Machine extends AsyncDisposable {
+export interface FakeMachine extends AsyncDisposable {
   readonly dir: TempDir;
   write(path: string, content: string | Uint8Array): void;
   link(path: string, target: string): void;
@@ -25,7 +25,7 @@ export interface Machine extends AsyncDisposable {
   running(more?: Partial<CheckedService>, config?: Record<string, unknown>): CheckedService;
 }
 
-export function machine(): Machine {
+export function createFakeMachine(): FakeMachine {
   const dir = tempDir();
   const root = dir.path;
   const write = (path: string, content: string | Uint8Array) => {
@@ -44,7 +44,7 @@ export function machine(): Machine {
   link("/proc/self/ns/net", "net:[1]");
   const settings = (config: Record<string, unknown>): ServiceConfig =>
     toServiceConfig("edge", serviceSchema.parse({ envoy_config: "/none.yaml", base_id: 7, ...config }));
-  const service: Machine["service"] = (more = {}, config = {}) => ({
+  const service: FakeMachine["service"] = (more = {}, config = {}) => ({
     service: "edge",
     config: settings(config),
     inPod: false,
@@ -58,9 +58,9 @@ export function machine(): Machine {
     service,
     running: (more = {}, config = {}) =>
       service({
-        supervisor: { pid: EPOCHD, epochs: [epoch(4, "newest")] },
+        supervisor: { pid: EPOCHD_PID, epochs: [makeEpochStatus(4, "newest")] },
         serving: {
-          pid: ENVOY,
+          pid: ENVOY_PID,
           epoch: 4,
           admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
           identity: { epoch: 4, state: "LIVE", version: "x/1.40.0/y", hotRestartVersion: "11.104", concurrency: 2 },
@@ -71,12 +71,12 @@ export function machine(): Machine {
   };
 }
 
-export function epoch(number: number, role: EpochStatus["role"]): EpochStatus {
+export function makeEpochStatus(number: number, role: EpochStatus["role"]): EpochStatus {
   return {
     epoch: number,
     attempt: number,
     role,
-    pid: ENVOY,
+    pid: ENVOY_PID,
     bootstrapDigest: "b",
     binaryDigest: "c",
     admin: "127.0.0.1:9901",
@@ -85,7 +85,7 @@ export function epoch(number: number, role: EpochStatus["role"]): EpochStatus {
 }
 
 /** Returns the contents of Envoy's hot restart shared memory segment. */
-export function segment({ initializing = false, layout = 11 } = {}): Uint8Array {
+export function makeSegmentBytes({ initializing = false, layout = 11 } = {}): Uint8Array {
   const bytes = new Uint8Array(104);
   const view = new DataView(bytes.buffer);
   view.setBigUint64(0, 104n, true);
@@ -95,6 +95,8 @@ export function segment({ initializing = false, layout = 11 } = {}): Uint8Array 
 }
 
 /** Returns the line that /proc/net/unix shows for one of Envoy's hot restart sockets. */
-export function socketLine(baseId: number, slot: number, inode = 99): string {
-  return `0000: 00000002 00000000 00000000 0002 01 ${inode} @envoy_domain_socket_parent_${baseId * 10 + slot}@@\n`;
+export function makeProcNetUnixLine(baseId: number, socketIndex: number, inode = 99): string {
+  return `0000: 00000002 00000000 00000000 0002 01 ${inode} @envoy_domain_socket_parent_${
+    baseId * 10 + socketIndex
+  }@@\n`;
 }

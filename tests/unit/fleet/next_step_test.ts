@@ -10,19 +10,19 @@ import { type Flaw, FleetWorld, formatStep, SPEC } from "../../support/fleet_wor
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 const NEW_IMAGES = { a: "envoy:2", b: "envoy:2" };
 
-function fleetOf(count: number, flaws: Readonly<Record<string, Flaw>> = {}): FleetWorld {
+function createStableFleet(count: number, flaws: Readonly<Record<string, Flaw>> = {}): FleetWorld {
   const world = new FleetWorld(count, OLD, new Map(Object.entries(flaws)));
-  play(world);
+  runUntilIdle(world);
   assert.deepEqual(world.memory.proven, OLD);
   return world;
 }
 
 /** Runs the rollout until it is idle and returns one line per step. Consecutive identical steps are listed once. */
-function play(world: FleetWorld, mostSteps = 500): string[] {
+function runUntilIdle(world: FleetWorld, maxSteps = 500): string[] {
   const lines: string[] = [];
   let idleMs = 0;
   for (let steps = 0; idleMs < 2 * SPEC.deadlineMs; steps++) {
-    assert.ok(steps < mostSteps, `still not idle after ${mostSteps} steps: ${lines.slice(-5).join("; ")}`);
+    assert.ok(steps < maxSteps, `still not idle after ${maxSteps} steps: ${lines.slice(-5).join("; ")}`);
     const step = nextStep(world.fleet);
     const text = formatStep(step);
     if (text !== lines.at(-1)) lines.push(text);
@@ -36,9 +36,9 @@ function play(world: FleetWorld, mostSteps = 500): string[] {
 }
 
 Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold time to two nodes at a time", () => {
-  const world = fleetOf(4);
+  const world = createStableFleet(4);
   world.goal = { ...OLD, bootstrap: "two" };
-  assert.deepEqual(play(world), [
+  assert.deepEqual(runUntilIdle(world), [
     "pod-node1 admit two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
@@ -63,9 +63,9 @@ Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold t
 });
 
 Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never reaches the other nodes", () => {
-  const world = fleetOf(4, { two: "bad_traffic" });
+  const world = createStableFleet(4, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
-  assert.deepEqual(play(world), [
+  assert.deepEqual(runUntilIdle(world), [
     "pod-node1 admit two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
@@ -76,21 +76,21 @@ Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never
   ]);
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
   world.goal = OLD;
-  assert.deepEqual(play(world), ["wait for a change"]);
+  assert.deepEqual(runUntilIdle(world), ["wait for a change"]);
   world.goal = { ...OLD, bootstrap: "three" };
-  assert.equal(play(world).at(-2), "proven");
+  assert.equal(runUntilIdle(world).at(-2), "proven");
 });
 
 Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops again if it is still bad", () => {
   const flaws = new Map<string, Flaw>([["two", "bad_traffic"]]);
   const world = new FleetWorld(3, OLD, flaws);
-  play(world);
+  runUntilIdle(world);
   world.goal = { ...OLD, bootstrap: "two" };
-  play(world);
+  runUntilIdle(world);
   const resume = () => {
     world.nowMs += 1_000;
     world.spec = { ...SPEC, resumedAtMs: world.nowMs };
-    return play(world);
+    return runUntilIdle(world);
   };
   const again = resume();
   assert.equal(again[0], `pod-node1 admit two@${world.spec.resumedAtMs},one`);
@@ -103,11 +103,11 @@ Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops 
 });
 
 Deno.test("a new pod starts with the fleet's last proven bootstrap and gets a change only through the rollout", () => {
-  const world = fleetOf(4, { bad: "bad_traffic" });
+  const world = createStableFleet(4, { bad: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "bad" };
-  play(world);
+  runUntilIdle(world);
   for (const at of [0, 3]) world.recreatePod(at);
-  assert.deepEqual(play(world), [
+  assert.deepEqual(runUntilIdle(world), [
     "pod-node1 admit one",
     "pod-node4 admit one",
     "wait for a new target or a resume",
@@ -116,14 +116,14 @@ Deno.test("a new pod starts with the fleet's last proven bootstrap and gets a ch
   world.goal = { ...OLD, bootstrap: "two" };
   world.recreatePod(3);
   assert.equal(world.nodes[3]!.bootstrap, "one");
-  assert.equal(play(world).at(-2), "proven");
+  assert.equal(runUntilIdle(world).at(-2), "proven");
   assert.equal(world.forNewPods, "two");
 });
 
 Deno.test("a new image goes to the standby slot, which takes over, and then to the other slot", () => {
-  const world = fleetOf(1);
+  const world = createStableFleet(1);
   world.goal = { ...OLD, images: NEW_IMAGES };
-  assert.deepEqual(play(world), [
+  assert.deepEqual(runUntilIdle(world), [
     "pod-node1 pull envoy:2",
     "pod-node1 set_image b envoy:2",
     "pod-node1 activate b",
@@ -151,9 +151,9 @@ for (
   ] as const
 ) {
   Deno.test(`a failed image (${flaw}) is rolled back on the first node, and no other node starts`, () => {
-    const world = fleetOf(3, { "envoy:2": flaw });
+    const world = createStableFleet(3, { "envoy:2": flaw });
     world.goal = { ...OLD, images: NEW_IMAGES };
-    const lines = play(world);
+    const lines = runUntilIdle(world);
     const at = lines.findIndex((line) => line.includes("failed"));
     assert.equal(lines[at], `pod-node1 failed: ${failure}`);
     assert.deepEqual(lines.slice(at + 1), [
@@ -167,9 +167,9 @@ for (
 }
 
 Deno.test("recreating pods deletes them in waves, and a missing pod counts as in progress", () => {
-  const { fleet } = fleetOf(4);
+  const { fleet } = createStableFleet(4);
   const goal = { ...OLD, template: "new" };
-  const look = (pods: Readonly<Record<string, "old" | "ends" | "starts" | "new">>) => {
+  const reconcile = (pods: Readonly<Record<string, "old" | "ends" | "starts" | "new">>) => {
     const all = fleet.pods.filter(({ name }) => name in pods).map((pod) => ({
       ...pod,
       // Only a starting pod gets a recent creation time. The others are older than any deadline.
@@ -180,15 +180,15 @@ Deno.test("recreating pods deletes them in waves, and a missing pod counts as in
     return formatStep(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
   };
   const old = { "pod-node2": "old", "pod-node3": "old", "pod-node4": "old" } as const;
-  assert.equal(look({ "pod-node1": "old", ...old }), "pod-node1 delete");
-  assert.equal(look({ "pod-node1": "ends", ...old }), "wait for the old pod to terminate (pod-node1)");
-  assert.match(look(old), /^wait/);
-  assert.equal(look({ "pod-node1": "starts", ...old }), "wait for the new pod to be Ready (pod-node1)");
-  assert.equal(look({ "pod-node1": "new", ...old }), "pod-node2 delete");
-  assert.equal(look({ "pod-node1": "new", "pod-node3": "old", "pod-node4": "old" }), "pod-node3 delete");
-  assert.match(look({ "pod-node1": "new", "pod-node4": "old" }), /^wait/);
+  assert.equal(reconcile({ "pod-node1": "old", ...old }), "pod-node1 delete");
+  assert.equal(reconcile({ "pod-node1": "ends", ...old }), "wait for the old pod to terminate (pod-node1)");
+  assert.match(reconcile(old), /^wait/);
+  assert.equal(reconcile({ "pod-node1": "starts", ...old }), "wait for the new pod to be Ready (pod-node1)");
+  assert.equal(reconcile({ "pod-node1": "new", ...old }), "pod-node2 delete");
+  assert.equal(reconcile({ "pod-node1": "new", "pod-node3": "old", "pod-node4": "old" }), "pod-node3 delete");
+  assert.match(reconcile({ "pod-node1": "new", "pod-node4": "old" }), /^wait/);
   assert.equal(
-    look({ "pod-node1": "new", "pod-node2": "new", "pod-node3": "new", "pod-node4": "new" }),
+    reconcile({ "pod-node1": "new", "pod-node2": "new", "pod-node3": "new", "pod-node4": "new" }),
     "wait for a change",
   );
 });
@@ -196,36 +196,36 @@ Deno.test("recreating pods deletes them in waves, and a missing pod counts as in
 Deno.test("resuming after a failed image pull pulls the image again", () => {
   const flaws = new Map<string, Flaw>([["envoy:2", "no_image"]]);
   const world = new FleetWorld(2, OLD, flaws);
-  play(world);
+  runUntilIdle(world);
   world.goal = { ...OLD, images: NEW_IMAGES };
-  assert.ok(play(world).includes("pod-node1 failed: ImageNotPulled: ErrImagePull"));
+  assert.ok(runUntilIdle(world).includes("pod-node1 failed: ImageNotPulled: ErrImagePull"));
   flaws.clear();
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
-  const lines = play(world);
+  const lines = runUntilIdle(world);
   assert.equal(lines[0], "pod-node1 pull envoy:2");
   assert.ok(lines.includes("proven"));
 });
 
 Deno.test("a resume with the same timestamp as the failure takes effect", () => {
-  const world = fleetOf(2, { two: "refused" });
+  const world = createStableFleet(2, { two: "refused" });
   world.goal = { ...OLD, bootstrap: "two" };
-  play(world);
+  runUntilIdle(world);
   world.spec = { ...SPEC, resumedAtMs: world.memory.failures.at(-1)!.atMs };
   assert.notEqual(nextStep(world.fleet).kind, "wait");
 });
 
 Deno.test("a paused rollout finishes the nodes in progress and starts no others until it is resumed", () => {
-  const world = fleetOf(3);
+  const world = createStableFleet(3);
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
   world.spec = { ...SPEC, paused: true };
-  assert.deepEqual(play(world).slice(-2), ["pod-node1 arrive", "wait for a resume"]);
+  assert.deepEqual(runUntilIdle(world).slice(-2), ["pod-node1 arrive", "wait for a resume"]);
   world.spec = SPEC;
-  assert.equal(play(world).at(-2), "proven");
+  assert.equal(runUntilIdle(world).at(-2), "proven");
 });
 
 Deno.test("abort rolls back only the nodes in progress, and undo also rolls back the finished ones", () => {
-  const world = fleetOf(3);
+  const world = createStableFleet(3);
   world.goal = { ...OLD, images: NEW_IMAGES };
   while (world.nodes[1]!.serving === "a") {
     const step = nextStep(world.fleet);
@@ -233,75 +233,73 @@ Deno.test("abort rolls back only the nodes in progress, and undo also rolls back
     if (step.kind === "wait") world.advanceTime(10_000);
   }
   world.spec = { ...SPEC, abort: true };
-  play(world);
+  runUntilIdle(world);
   assert.deepEqual(world.nodes.map(({ images }) => images), [NEW_IMAGES, OLD.images, OLD.images]);
   world.spec = { ...SPEC, undo: true };
-  play(world);
+  runUntilIdle(world);
   assert.deepEqual(world.nodes.map(({ images }) => images), [OLD.images, OLD.images, OLD.images]);
 });
 
 Deno.test("an unresponsive node stops the rollout at the deadline only if it was in progress", () => {
-  const world = fleetOf(3);
+  const world = createStableFleet(3);
   world.nodes[2]!.unresponsive = true;
   world.goal = { ...OLD, bootstrap: "two" };
-  assert.ok(play(world).includes("proven"));
+  assert.ok(runUntilIdle(world).includes("proven"));
   world.nodes[2]!.unresponsive = false;
-  assert.deepEqual(play(world).slice(0, 1), ["wait for epochd to load the bootstrap (pod-node3)"]);
+  assert.deepEqual(runUntilIdle(world).slice(0, 1), ["wait for epochd to load the bootstrap (pod-node3)"]);
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);
   world.goal = { ...OLD, bootstrap: "three" };
   world.apply(nextStep(world.fleet));
   world.nodes[0]!.unresponsive = true;
-  const lines = play(world);
+  const lines = runUntilIdle(world);
   assert.match(lines.find((line) => line.includes("failed")) ?? "", /pod-node1 failed: DeadlineExceeded/);
   assert.deepEqual(world.exposed.get("three"), undefined);
   world.nodes[0]!.unresponsive = false;
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
-  assert.ok(play(world).includes("proven"));
+  assert.ok(runUntilIdle(world).includes("proven"));
 });
 
 Deno.test("after a resume the rollout skips an unresponsive node, which catches up when it returns", () => {
-  const world = fleetOf(3);
+  const world = createStableFleet(3);
   world.goal = { ...OLD, bootstrap: "two" };
   world.apply(nextStep(world.fleet));
   const [gone] = world.nodes as [typeof world.nodes[number]];
   gone.unresponsive = true;
-  assert.ok(
-    play(world).includes("pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd"),
-  );
+  assert.ok(runUntilIdle(world).includes("pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd"));
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
-  const lines = play(world);
+  const lines = runUntilIdle(world);
   assert.equal(lines[0], "pod-node1 forget bootstrap");
   assert.ok(lines.includes("proven"));
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["one", "two", "two"]);
   gone.unresponsive = false;
-  assert.ok(!play(world).some((line) => line.includes("failed")));
+  assert.ok(!runUntilIdle(world).some((line) => line.includes("failed")));
   assert.equal(gone.bootstrap, "two");
 });
 
 Deno.test("the operator changes nothing while no epochd responds", () => {
   const world = new FleetWorld(2, OLD, new Map());
   for (const node of world.nodes) Object.assign(node, { silent: true, isReady: true });
-  assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
+  assert.deepEqual(runUntilIdle(world), ["wait for unreachable epochd instances"]);
   for (const node of world.nodes) node.isReady = false;
-  assert.deepEqual(play(world), ["wait for unreachable epochd instances"]);
+  assert.deepEqual(runUntilIdle(world), ["wait for unreachable epochd instances"]);
 });
 
 Deno.test("a bootstrap edited during an image rollout goes first, so no slot takes over with an unproven bootstrap", () => {
-  const world = fleetOf(2, { bad: "bad_traffic" });
+  const world = createStableFleet(2, { bad: "bad_traffic" });
   world.goal = { ...OLD, images: NEW_IMAGES };
   world.apply(nextStep(world.fleet));
   world.goal = { images: NEW_IMAGES, bootstrap: "bad" };
-  assert.ok(!play(world).some((line) => line.includes("activate")));
+  assert.ok(!runUntilIdle(world).some((line) => line.includes("activate")));
   assert.equal(world.exposed.get("bad")?.size, 1);
   world.goal = { images: NEW_IMAGES, bootstrap: "three" };
-  assert.ok(play(world).includes("proven"));
+  assert.ok(runUntilIdle(world).includes("proven"));
   assert.deepEqual(world.nodes.map(({ images }) => images), [NEW_IMAGES, NEW_IMAGES]);
 });
 
 Deno.test("all nodes of a wave start in one reconcile pass, and never more than the wave size", () => {
-  const world = fleetOf(8);
+  const world = createStableFleet(8);
   world.goal = { ...OLD, bootstrap: "two" };
-  const look = () => {
+  const reconcile = () => {
     const begun: string[] = [];
     let fleet: ReturnType<typeof predictFleetAfter> = world.fleet;
     while (fleet !== undefined) {
@@ -313,11 +311,11 @@ Deno.test("all nodes of a wave start in one reconcile pass, and never more than 
     world.advanceTime(60_000);
     return begun;
   };
-  assert.deepEqual([look(), look(), look()], [["pod-node1"], [], ["pod-node2", "pod-node3"]]);
+  assert.deepEqual([reconcile(), reconcile(), reconcile()], [["pod-node1"], [], ["pod-node2", "pod-node3"]]);
 });
 
 Deno.test("an unusable standby in an unchanged pod blocks the rollout only until it recovers", () => {
-  const world = fleetOf(2);
+  const world = createStableFleet(2);
   const { fleet } = world;
   const b = { kind: "stands_by", able: "no", refusals: [{ detail: "a typo" }] } as const;
   // The ConfigMap has been fixed, but kubelet has not yet updated the pods.
@@ -327,30 +325,30 @@ Deno.test("an unusable standby in an unchanged pod blocks the rollout only until
   });
   assert.equal(formatStep(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
   world.apply(step);
-  assert.deepEqual(play(world), ["wait for a change"]);
+  assert.deepEqual(runUntilIdle(world), ["wait for a change"]);
 });
 
 /**
  * Makes the node at index `at` run the new bootstrap without approval, as after a SIGHUP, and report it as LIVE for
  * `liveForMs`.
  */
-function takeOutOfTurn(world: FleetWorld, at: number, liveForMs = 1_000_000): void {
+function applyWithoutApproval(world: FleetWorld, at: number, liveForMs = 1_000_000): void {
   Object.assign(world.nodes[at]!, { bootstrap: world.goal.bootstrap, liveAtMs: world.nowMs - liveForMs });
 }
 
 Deno.test("a node that took a change without approval does not count as the canary", () => {
-  const world = fleetOf(5, { two: "bad_traffic" });
+  const world = createStableFleet(5, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
-  takeOutOfTurn(world, 4);
-  assert.deepEqual(play(world).filter((line) => line.includes("admit two")), ["pod-node1 admit two,one"]);
+  applyWithoutApproval(world, 4);
+  assert.deepEqual(runUntilIdle(world).filter((line) => line.includes("admit two")), ["pod-node1 admit two,one"]);
 });
 
 Deno.test("a named canary that took a change without approval must still pass its checks", () => {
-  const world = fleetOf(4);
+  const world = createStableFleet(4);
   world.spec = { ...SPEC, canary: { kind: "named", nodes: ["node3"] } };
   world.goal = { ...OLD, bootstrap: "two" };
-  takeOutOfTurn(world, 2, 0);
-  assert.deepEqual(play(world).slice(0, 6), [
+  applyWithoutApproval(world, 2, 0);
+  assert.deepEqual(runUntilIdle(world).slice(0, 6), [
     "pod-node3 check",
     "wait for the verdict (pod-node3)",
     "wait for the hold period to end (pod-node3)",

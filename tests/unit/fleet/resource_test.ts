@@ -35,8 +35,8 @@ Deno.test("the fleet status persists the operator's state and stays the same whi
   world.nowMs = 1_700_000_000_000;
   world.apply(nextStep(world.fleet));
   world.goal = { ...GOAL, bootstrap: "two" };
-  for (let turn = 0; world.memory.failures.length === 0; turn++) {
-    assert.ok(turn < 50);
+  for (let pass = 0; world.memory.failures.length === 0; pass++) {
+    assert.ok(pass < 50);
     world.apply(nextStep(world.fleet));
     world.advanceTime(1_000);
   }
@@ -57,10 +57,9 @@ Deno.test("the fleet status persists the operator's state and stays the same whi
 
 Deno.test("the operator classifies an epochd status as serving, standby or busy, and ignores a bad verdict after its rollback", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
-  const service = (more: object) =>
-    parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
+  const parseServiceStatus = (more: object) => parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
   const verdict = (verdict: object) => {
-    const reading = service({ verdict });
+    const reading = parseServiceStatus({ verdict });
     return reading.kind === "serves" ? reading.verdict : undefined;
   };
   assert.deepEqual(verdict({ outcome: "awaited" }), { kind: "pending" });
@@ -71,22 +70,22 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
     { refusal: { name: "verdict_bad", detail: "5xx" }, bootstrapDigest: "x", agoMs: 40 },
     { refusal: { name: "bootstrap_invalid", detail: "y" }, agoMs: 50, stands: false },
   ];
-  const reading = service({ refused });
+  const reading = parseServiceStatus({ refused });
   assert.deepEqual("refusals" in reading && reading.refusals, [{
     detail: "5xx",
     isVerdict: true,
     bootstrap: "x",
     mark: undefined,
   }]);
-  const standby = service({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
+  const standby = parseServiceStatus({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
   assert.deepEqual(standby, { kind: "stands_by", able: "no", refusals: [{ detail: "why" }] });
-  assert.equal(service({ phase: "starting" }).kind, "busy");
+  assert.equal(parseServiceStatus({ phase: "starting" }).kind, "busy");
   assert.equal(parseFirstServiceStatus({}).kind, "silent");
 });
 
 Deno.test("an unresponsive node is shown in the fleet status and not counted as updated", () => {
   const world = new FleetWorld(3, GOAL, new Map());
-  for (let turn = 0; turn < 10; turn++) world.apply(nextStep(world.fleet));
+  for (let pass = 0; pass < 10; pass++) world.apply(nextStep(world.fleet));
   world.nodes[1]!.unresponsive = true;
   const { phase, updated, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);
   assert.deepEqual([phase, updated], ["Current", 2]);

@@ -8,7 +8,7 @@ import { parseUidGid, prepareHostDir } from "../../../lib/install/host_dir.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 const self = { uid: Deno.uid()!, gid: Deno.gid()! };
-const root = Deno.uid() === 0;
+const isRoot = Deno.uid() === 0;
 
 Deno.test("an owner must be given as numeric UID:GID", () => {
   assert.deepEqual(parseUidGid("65532:101"), { uid: 65532, gid: 101 });
@@ -29,7 +29,7 @@ Deno.test("a host directory is created with mode 0700 and changed only if its mo
 
 Deno.test({
   name: "a host directory is chowned, but the files in it are not",
-  ignore: !root,
+  ignore: !isRoot,
   async fn() {
     await using directory = tempDir();
     const path = directory.at("state");
@@ -45,11 +45,11 @@ Deno.test("a symlink or a regular file is rejected as a host directory", async (
   Deno.mkdirSync(directory.at("real"));
   Deno.symlinkSync(directory.at("real"), directory.at("link"));
   const file = directory.write("file", "");
-  const problemOf = async (path: string) => {
+  const getPrepareError = async (path: string) => {
     const prepared = await prepareHostDir(path, self);
     return prepared.kind === "failed" ? prepared.problem : "none";
   };
   const link = directory.at("link");
-  assert.equal(await problemOf(link), `cannot prepare ${link}: it is a symbolic link, expected a directory`);
-  assert.equal(await problemOf(file), `cannot prepare ${file}: it is not a directory`);
+  assert.equal(await getPrepareError(link), `cannot prepare ${link}: it is a symbolic link, expected a directory`);
+  assert.equal(await getPrepareError(file), `cannot prepare ${file}: it is not a directory`);
 });

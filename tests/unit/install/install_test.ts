@@ -19,22 +19,22 @@ function writeSource(directory: TempDir, release: string): string {
   return directory.at(release);
 }
 
-function actions(installation: Awaited<ReturnType<typeof install>>): string {
+function summariseInstallation(installation: Awaited<ReturnType<typeof install>>): string {
   return installation.kind === "failed" ? installation.problem : installation.files.map(({ action }) => action).join();
 }
 
-const listed = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
-const modeOf = (path: string) => (Deno.statSync(path).mode! & 0o7777).toString(8);
+const listFileNames = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
+const readOctalMode = (path: string) => (Deno.statSync(path).mode! & 0o7777).toString(8);
 
 Deno.test("install copies every file and sets its mode", async () => {
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const target = directory.at("some/where");
-  assert.equal(actions(await install(source, target)), NAMES.map(() => "installed").join());
-  assert.deepEqual(listed(target), [...NAMES].sort());
+  assert.equal(summariseInstallation(await install(source, target)), NAMES.map(() => "installed").join());
+  assert.deepEqual(listFileNames(target), [...NAMES].sort());
   for (const name of NAMES) {
     assert.equal(Deno.readTextFileSync(`${target}/${name}`), Deno.readTextFileSync(`${source}/${name}`));
-    assert.equal(modeOf(`${target}/${name}`), name.startsWith("epochd") ? "755" : "644");
+    assert.equal(readOctalMode(`${target}/${name}`), name.startsWith("epochd") ? "755" : "644");
   }
 });
 
@@ -43,7 +43,7 @@ Deno.test("install sets file modes regardless of the umask", async () => {
   const source = writeSource(directory, "first");
   const before = Deno.umask(0o077);
   await install(source, directory.at("to")).finally(() => Deno.umask(before));
-  assert.equal(modeOf(directory.at("to/epochd")), "755");
+  assert.equal(readOctalMode(directory.at("to/epochd")), "755");
 });
 
 Deno.test("installing the same version again leaves every file untouched", async () => {
@@ -52,7 +52,7 @@ Deno.test("installing the same version again leaves every file untouched", async
   const target = directory.at("to");
   await install(source, target);
   const before = NAMES.map((name) => Deno.statSync(`${target}/${name}`));
-  assert.equal(actions(await install(source, target)), NAMES.map(() => "current").join());
+  assert.equal(summariseInstallation(await install(source, target)), NAMES.map(() => "current").join());
   const after = NAMES.map((name) => Deno.statSync(`${target}/${name}`));
   assert.deepEqual(after.map(({ ino, mtime }) => [ino, mtime]), before.map(({ ino, mtime }) => [ino, mtime]));
 });
@@ -62,7 +62,10 @@ Deno.test("install replaces files by rename, so open file handles keep the old c
   const target = directory.at("to");
   await install(writeSource(directory, "first"), target);
   using running = Deno.openSync(`${target}/epochd`);
-  assert.equal(actions(await install(writeSource(directory, "second"), target)), NAMES.map(() => "replaced").join());
+  assert.equal(
+    summariseInstallation(await install(writeSource(directory, "second"), target)),
+    NAMES.map(() => "replaced").join(),
+  );
   const old = new Uint8Array(100);
   assert.equal(new TextDecoder().decode(old.subarray(0, running.readSync(old)!)), "epochd of first");
   assert.equal(Deno.readTextFileSync(`${target}/epochd`), "epochd of second");
@@ -76,8 +79,8 @@ Deno.test("install replaces only the files that are damaged or have the wrong mo
   Deno.writeTextFileSync(`${target}/epochd-probe`, "cut");
   Deno.chmodSync(`${target}/epochd`, 0o644);
   const wanted = NAMES.map((name) => ["epochd-probe", "epochd"].includes(name) ? "replaced" : "current");
-  assert.equal(actions(await install(source, target)), wanted.join());
-  assert.equal(modeOf(`${target}/epochd`), "755");
+  assert.equal(summariseInstallation(await install(source, target)), wanted.join());
+  assert.equal(readOctalMode(`${target}/epochd`), "755");
 });
 
 Deno.test("install replaces a symlink without writing to its target", async () => {
@@ -96,7 +99,7 @@ for (const name of programFiles) {
     await using directory = tempDir();
     const source = writeSource(directory, "first");
     Deno.removeSync(`${source}/${name}`);
-    const problem = actions(await install(source, directory.at("to")));
+    const problem = summariseInstallation(await install(source, directory.at("to")));
     assert.equal(problem, `cannot read ${source}/${name}: it does not exist, expected it next to ${source}/SHA256SUMS`);
     assert.throws(() => Deno.statSync(directory.at("to")), Deno.errors.NotFound);
   });
@@ -107,9 +110,9 @@ for (const name of programFiles) {
     const target = directory.at("to");
     await install(writeSource(directory, "first"), target);
     Deno.truncateSync(`${source}/${name}`, 4);
-    const problem = actions(await install(source, target));
+    const problem = summariseInstallation(await install(source, target));
     assert.ok(problem.startsWith(`${source}/${name} is truncated or modified: 4 bytes with sha256 `), problem);
-    assert.deepEqual(listed(target), [...NAMES].sort());
+    assert.deepEqual(listFileNames(target), [...NAMES].sort());
     assert.equal(Deno.readTextFileSync(`${target}/epochd`), "epochd of first");
   });
 }
@@ -118,17 +121,17 @@ Deno.test("install rejects a source whose SHA256SUMS is missing or invalid", asy
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const list = `${source}/${manifestName}`;
-  const whole = Deno.readTextFileSync(list);
+  const manifestText = Deno.readTextFileSync(list);
   const cases: [text: string | undefined, problem: string][] = [
     [undefined, `cannot read ${list}: no such file or directory`],
     ["", `cannot read ${list}: it does not list libgcc_s.so.1`],
-    [whole.split("\n").slice(0, programFiles.length - 1).join("\n"), `cannot read ${list}: it does not list epochd`],
+    [manifestText.split("\n").slice(0, programFiles.length - 1).join("\n"), `cannot read ${list}: it does not list epochd`],
     ["what\n", `cannot read ${list}: expected lines of sha256sum, found "what"`],
   ];
   for (const [text, problem] of cases) {
     if (text === undefined) Deno.removeSync(list);
     else Deno.writeTextFileSync(list, text);
-    assert.equal(actions(await install(source, directory.at("to"))), problem);
+    assert.equal(summariseInstallation(await install(source, directory.at("to"))), problem);
   }
 });
 
@@ -136,15 +139,12 @@ Deno.test("install reports the path that it cannot write and leaves existing fil
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const file = directory.write("file", "");
-  assert.equal(actions(await install(source, file)), `cannot install into ${file}: it is not a directory`);
-  assert.equal(actions(await install(source, `${file}/below`)), `cannot create ${file}/below: not a directory`);
+  assert.equal(summariseInstallation(await install(source, file)), `cannot install into ${file}: it is not a directory`);
+  assert.equal(summariseInstallation(await install(source, `${file}/below`)), `cannot create ${file}/below: not a directory`);
   const target = directory.at("to");
   Deno.mkdirSync(`${target}/epochd-probe`, { recursive: true });
-  assert.equal(
-    actions(await install(source, target)),
-    `cannot install ${target}/epochd-probe: a directory exists at that path`,
-  );
-  assert.deepEqual(listed(target), ["epochd-probe"]);
+  assert.equal(summariseInstallation(await install(source, target)), `cannot install ${target}/epochd-probe: a directory exists at that path`);
+  assert.deepEqual(listFileNames(target), ["epochd-probe"]);
 });
 
 Deno.test("install removes only the temporary files of an interrupted installation", async () => {
@@ -153,7 +153,7 @@ Deno.test("install removes only the temporary files of an interrupted installati
   directory.write("to/epochd.epochd-install.tmp", "half");
   directory.write("to/notes.tmp", "someone's");
   await install(writeSource(directory, "first"), target);
-  assert.deepEqual(listed(target), [...NAMES, "notes.tmp"].sort());
+  assert.deepEqual(listFileNames(target), [...NAMES, "notes.tmp"].sort());
 });
 
 Deno.test("concurrent installations leave complete files from a single version", async () => {
@@ -161,8 +161,10 @@ Deno.test("concurrent installations leave complete files from a single version",
   const target = directory.at("to");
   const sources = ["first", "second"].map((release) => writeSource(directory, release));
   const installations = await Promise.all([...sources, ...sources].map((source) => install(source, target)));
-  for (const installation of installations) assert.equal(installation.kind, "installed", actions(installation));
-  assert.deepEqual(listed(target), [...NAMES].sort());
+  for (const installation of installations) {
+    assert.equal(installation.kind, "installed", summariseInstallation(installation));
+  }
+  assert.deepEqual(listFileNames(target), [...NAMES].sort());
   const texts = programFiles.map((name) => Deno.readTextFileSync(`${target}/${name}`).split(" of ")[1]);
   assert.equal(new Set(texts).size, 1, texts.join());
 });

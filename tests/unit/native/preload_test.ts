@@ -41,12 +41,15 @@ Deno.test("the preload library is written to the first usable directory, or to a
 
 Deno.test("the preload library is appended to LD_PRELOAD, with the supervisor's pid only if Envoy must exit with it", () => {
   const pid = String(Deno.pid);
-  const alone = { lastMessage: "/said", followsSupervisor: false };
-  const following = { lastMessage: "/said", followsSupervisor: true };
-  assert.deepEqual(preloadEnv("/x.so", alone, undefined), { LD_PRELOAD: "/x.so", EPOCHD_LAST_MESSAGE: "/said" });
+  const alone = { lastMessage: "/last_message", followsSupervisor: false };
+  const following = { lastMessage: "/last_message", followsSupervisor: true };
+  assert.deepEqual(preloadEnv("/x.so", alone, undefined), {
+    LD_PRELOAD: "/x.so",
+    EPOCHD_LAST_MESSAGE: "/last_message",
+  });
   assert.deepEqual(preloadEnv("/x.so", following, "/other.so"), {
     LD_PRELOAD: "/other.so:/x.so",
-    EPOCHD_LAST_MESSAGE: "/said",
+    EPOCHD_LAST_MESSAGE: "/last_message",
     EPOCHD_SUPERVISOR_PID: pid,
   });
   assert.deepEqual(preloadEnv(undefined, following, "/other.so"), {});
@@ -71,7 +74,10 @@ Deno.test("a modified preload library is overwritten, without writing through a 
 
 Deno.test("the preload library kills a process whose supervisor is already dead, and its children do not inherit the pid", async () => {
   await using dir = tempDir();
-  const env = preloadEnv(writeLibrary([dir.path], ""), { lastMessage: dir.at("said"), followsSupervisor: true });
+  const env = preloadEnv(writeLibrary([dir.path], ""), {
+    lastMessage: dir.at("last_message"),
+    followsSupervisor: true,
+  });
   const run = async (environment: Record<string, string>) => {
     const script = "cat /proc/self/environ | tr '\\0' '\\n' | grep -c '^EPOCHD_SUPERVISOR_PID=[0-9]' || true";
     const { signal, stdout } = await new Deno.Command("sh", { args: ["-c", script], env: environment }).output();

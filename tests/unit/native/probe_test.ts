@@ -2,20 +2,20 @@ import assert from "node:assert/strict";
 import { checkReadyMarker } from "../../../lib/native/probe/marker_check.ts";
 import { runProbe } from "../../../lib/native/probe/main.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { probeCases } from "./cases.ts";
+import { createProbeCases } from "./cases.ts";
 
 Deno.test("the probe gives the expected exit code and at most one line of output for every case", async (test) => {
-  await using table = probeCases();
+  await using table = createProbeCases();
   for (const { name, args, exitCode, line } of table.cases.filter((probeCase) => probeCase.process === undefined)) {
     await test.step(name, () => {
       table.refresh();
-      const answer = runProbe(args, Date.now());
-      assert.equal(answer.exitCode, exitCode, `${answer.stdout}${answer.stderr}`);
-      const [said, silent] = exitCode === 2 ? [answer.stderr, answer.stdout] : [answer.stdout, answer.stderr];
-      assert.equal(silent, "");
-      if (line === undefined) assert.equal(said, "");
-      else assert.match(said.replace(/\n$/, ""), line);
-      if (exitCode !== 0) assert.equal(said.split("\n").length, 2);
+      const result = runProbe(args, Date.now());
+      assert.equal(result.exitCode, exitCode, `${result.stdout}${result.stderr}`);
+      const [output, otherStream] = exitCode === 2 ? [result.stderr, result.stdout] : [result.stdout, result.stderr];
+      assert.equal(otherStream, "");
+      if (line === undefined) assert.equal(output, "");
+      else assert.match(output.replace(/\n$/, ""), line);
+      if (exitCode !== 0) assert.equal(output.split("\n").length, 2);
     });
   }
 });

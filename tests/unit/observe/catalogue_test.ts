@@ -49,15 +49,15 @@ Deno.test("a log entry rounds times to a tenth of a millisecond", () => {
 });
 
 Deno.test("the log level of an event depends on its values, such as role and exit code", () => {
-  const exited = (role: "child" | "newest" | "predecessor", code: number) =>
+  const getExitLevel = (role: "child" | "newest" | "predecessor", code: number) =>
     describe({ kind: "epoch_exited", epoch: 1, attempt: 1, exit: { code }, role, livedMs: 5 }).level;
-  assert.equal(exited("newest", 1), "error");
-  assert.equal(exited("newest", 0), "info");
-  assert.equal(exited("child", 0), "warn");
-  assert.equal(exited("predecessor", 0), "info");
-  const ending = (signal: "SIGTERM" | "SIGKILL") =>
+  assert.equal(getExitLevel("newest", 1), "error");
+  assert.equal(getExitLevel("newest", 0), "info");
+  assert.equal(getExitLevel("child", 0), "warn");
+  assert.equal(getExitLevel("predecessor", 0), "info");
+  const getSignalLevel = (signal: "SIGTERM" | "SIGKILL") =>
     describe({ kind: "epoch_ending", epoch: 1, signal, role: "newest" }).level;
-  assert.deepEqual([ending("SIGTERM"), ending("SIGKILL")], ["info", "warn"]);
+  assert.deepEqual([getSignalLevel("SIGTERM"), getSignalLevel("SIGKILL")], ["info", "warn"]);
   assert.equal(describe({ kind: "ended", exitCode: 0, reason: "SIGTERM" }).level, "info");
   assert.equal(describe({ kind: "ended", exitCode: 1, reason: "died" }).level, "error");
   assert.equal(describe({ kind: "supervisor_ended", exitCode: 3 }).level, "error");

@@ -3,7 +3,7 @@ import type { LedgerEntry } from "../../../lib/observe/ledger/ledger.ts";
 import { LedgerFile } from "../../../lib/observe/ledger/ledger_file.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-function entry(handoff: number): LedgerEntry {
+function makeHistoryEntry(handoff: number): LedgerEntry {
   return {
     service: "edge",
     handoff,
@@ -20,7 +20,7 @@ Deno.test("the handoff history file rotates by size, is read newest first and sk
   await using dir = tempDir();
   const problems: string[] = [];
   const file = new LedgerFile({ directory: dir.path, maxBytes: 400, problem: (problem) => problems.push(problem) });
-  await Promise.all([1, 2, 3, 4, 5].map((number) => file.append(entry(number))));
+  await Promise.all([1, 2, 3, 4, 5].map((number) => file.append(makeHistoryEntry(number))));
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed', { append: true });
   assert.deepEqual((await file.read(3)).map(({ handoff }) => handoff), [5, 4, 3]);
   assert.ok(Deno.statSync(dir.at("handoffs.1.jsonl")).size >= 400);
@@ -31,8 +31,8 @@ Deno.test("an unwritable handoff history directory is reported once and does not
   await using dir = tempDir();
   const problems: string[] = [];
   const file = new LedgerFile({ directory: dir.at("absent"), problem: (problem) => problems.push(problem) });
-  await file.append(entry(1));
-  await file.append(entry(2));
+  await file.append(makeHistoryEntry(1));
+  await file.append(makeHistoryEntry(2));
   assert.equal(problems.length, 1);
   assert.match(problems[0] ?? "", /^append to .*handoffs\.jsonl: /);
   assert.deepEqual(await file.read(5), []);
@@ -42,12 +42,12 @@ Deno.test("an entry appended after a truncated line of the handoff history is re
   await using dir = tempDir();
   const file = new LedgerFile({ directory: dir.path, problem: () => {} });
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed');
-  await file.append(entry(7));
+  await file.append(makeHistoryEntry(7));
   assert.deepEqual((await file.read(5)).map(({ handoff }) => handoff), [7]);
 });
 
 Deno.test("the handoff history file is readable only by its owner", async () => {
   await using dir = tempDir();
-  await new LedgerFile({ directory: dir.path, problem: () => {} }).append(entry(1));
+  await new LedgerFile({ directory: dir.path, problem: () => {} }).append(makeHistoryEntry(1));
   assert.equal(Deno.statSync(dir.at("handoffs.jsonl")).mode! & 0o777, 0o600);
 });

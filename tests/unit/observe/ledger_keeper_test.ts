@@ -9,7 +9,7 @@ const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source:
 const live: Fact = { kind: "handoff_live", handoff: 1, from: 0, to: 1, requests: ["r1"], tookMs: 260 };
 const done: Fact = { kind: "handoff_done", handoff: 1, from: 0, to: 1, requests: ["r1"], drainedMs: 4_000 };
 
-function keeperIn(directory: string, connectionCount: () => Promise<ConnectionCount | undefined>) {
+function createHistoryRecorder(directory: string, connectionCount: () => Promise<ConnectionCount | undefined>) {
   const problems: string[] = [];
   const keeper = new LedgerKeeper({
     pid: 42,
@@ -19,28 +19,28 @@ function keeperIn(directory: string, connectionCount: () => Promise<ConnectionCo
     pollMs: 5,
   });
   let seq = 0;
-  const happen = (...facts: Fact[]) =>
+  const emit = (...facts: Fact[]) =>
     facts.forEach((fact) => keeper.observe({ seq: ++seq, service: "edge", wallMs: 0, fact }));
-  return { keeper, happen, problems };
+  return { keeper, emit, problems };
 }
 
 Deno.test("a handoff history entry records the caller and the predecessor's connections at the start and end of the drain", async () => {
   await using dir = tempDir();
   let draining = 9;
-  let asked = 0;
-  const { keeper, happen } = keeperIn(dir.path, () => {
-    asked++;
+  let polls = 0;
+  const { keeper, emit } = createHistoryRecorder(dir.path, () => {
+    polls++;
     return Promise.resolve({ active: 12, draining });
   });
   keeper.credit("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
-  happen(began, live);
-  await until("the connection count is polled", () => asked >= 1);
+  emit(began, live);
+  await until("the connection count is polled", () => polls >= 1);
   draining = 3;
-  await until("the connection count is polled again", () => asked >= 3);
+  await until("the connection count is polled again", () => polls >= 3);
   // After the parent has exited, Envoy's next stats flush reports 0, which must not be recorded as the parent's last
   // count.
   draining = 0;
-  happen(done);
+  emit(done);
   await keeper.close();
   const [entry] = await keeper.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.reason, entry?.peer], [
@@ -53,8 +53,8 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
 
 Deno.test("a handoff is recorded without connection counts if Envoy is unreachable, with its source as the caller", async () => {
   await using dir = tempDir();
-  const { keeper, happen, problems } = keeperIn(dir.path, () => Promise.reject(new Error("gone")));
-  happen({ ...began, source: "signal", requests: [] }, live, done);
+  const { keeper, emit, problems } = createHistoryRecorder(dir.path, () => Promise.reject(new Error("gone")));
+  emit({ ...began, source: "signal", requests: [] }, live, done);
   await keeper.close();
   const [entry] = await keeper.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.outcome, entry?.connectionsAtEnd], ["SIGHUP", "done", undefined]);
@@ -63,8 +63,8 @@ Deno.test("a handoff is recorded without connection counts if Envoy is unreachab
 
 Deno.test("a handoff in progress is listed first and recorded as cut_short on shutdown", async () => {
   await using dir = tempDir();
-  const { keeper, happen } = keeperIn(dir.path, () => Promise.resolve(undefined));
-  happen(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
+  const { keeper, emit } = createHistoryRecorder(dir.path, () => Promise.resolve(undefined));
+  emit(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
   await until("both handoffs are listed", async () => (await keeper.recent(["edge"], 5)).length === 2);
   assert.deepEqual((await keeper.recent(["edge"], 5)).map(({ outcome }) => outcome), ["under_way", "done"]);
   await keeper.close();

@@ -5,14 +5,14 @@ import { LedgerBook, type LedgerEntry } from "../../../lib/observe/ledger/ledger
 const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source: "signal", requests: ["r1"] };
 const first: Fact = { kind: "epoch_live", epoch: 0, pid: 8, version: "x/1.39.3/y", tookMs: 200 };
 
-function entriesOf(...facts: Fact[]): { readonly book: LedgerBook; readonly entries: LedgerEntry[] } {
+function recordHandoffs(...facts: Fact[]): { readonly book: LedgerBook; readonly entries: LedgerEntry[] } {
   const book = new LedgerBook();
   const taken = facts.flatMap((fact, seq) => book.take({ seq, service: "edge", wallMs: 1_000, fact }));
   return { book, entries: taken.filter(({ kind }) => kind === "ended").map(({ entry }) => entry) };
 }
 
 Deno.test("a handoff becomes one history entry with its digests, versions and durations", () => {
-  const { entries } = entriesOf(
+  const { entries } = recordHandoffs(
     first,
     began,
     { kind: "preflight_passed", cached: false, tookMs: 80.04, bootstrapDigest: "bd", binaryDigest: "ed" },
@@ -42,7 +42,7 @@ Deno.test("a handoff becomes one history entry with its digests, versions and du
 
 Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from under_way to cut_short", () => {
   const refusal = { name: "live_timeout", detail: "x" } as const;
-  const failed = entriesOf(began, {
+  const failed = recordHandoffs(began, {
     kind: "handoff_failed",
     handoff: 1,
     from: 0,
@@ -54,7 +54,7 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from u
   assert.equal(failed.entries[0]?.outcome, "failed");
   assert.deepEqual(failed.entries[0]?.refusal, refusal);
   assert.deepEqual(failed.book.cutShort(), []);
-  const open = entriesOf(began).book;
+  const open = recordHandoffs(began).book;
   assert.equal(open.open()[0]?.outcome, "under_way");
   assert.equal(open.cutShort()[0]?.outcome, "cut_short");
   assert.deepEqual(open.open(), []);
@@ -62,12 +62,12 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from u
 
 Deno.test("a handoff that is still draining when its service exits is recorded as cut_short", () => {
   const live: Fact = { kind: "handoff_live", handoff: 1, from: 0, to: 1, requests: [], tookMs: 260 };
-  const { entries } = entriesOf(began, live, { kind: "ended", exitCode: 0, reason: "stopped" });
+  const { entries } = recordHandoffs(began, live, { kind: "ended", exitCode: 0, reason: "stopped" });
   assert.deepEqual(entries.map(({ outcome, liveMs }) => [outcome, liveMs]), [["cut_short", 260]]);
 });
 
 Deno.test("joining a peer's epoch is recorded as a handoff that ends when that epoch exits", () => {
-  const { entries } = entriesOf(
+  const { entries } = recordHandoffs(
     { kind: "start_began", epoch: 5, cause: "join" },
     { kind: "preflight_passed", cached: false, tookMs: 80, bootstrapDigest: "bd", binaryDigest: "ed" },
     { kind: "epoch_live", epoch: 5, pid: 9, version: "x/1.40.0/y", tookMs: 170 },
@@ -78,7 +78,7 @@ Deno.test("joining a peer's epoch is recorded as a handoff that ends when that e
 });
 
 Deno.test("a first start is not recorded as a handoff, and each join attempt gets its own entry", () => {
-  const { entries, book } = entriesOf(
+  const { entries, book } = recordHandoffs(
     { kind: "start_began", epoch: 0, cause: "first" },
     { kind: "start_began", epoch: 5, cause: "join" },
     { kind: "epoch_exited", epoch: 5, attempt: 1, exit: { code: 1 }, role: "child", livedMs: 5 },
@@ -89,12 +89,12 @@ Deno.test("a first start is not recorded as a handoff, and each join attempt get
 });
 
 Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {
-  const why = "300 of 300 (100 %) requests failed";
-  const { entries } = entriesOf(
-    { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [], outcome: "bad", why, backInMs: 0 },
+  const verdictReason = "300 of 300 (100 %) requests failed";
+  const { entries } = recordHandoffs(
+    { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [], outcome: "bad", why: verdictReason, backInMs: 0 },
     { kind: "handoff_began", handoff: 2, from: 1, to: 2, source: "verdict", requests: [] },
     { kind: "handoff_live", handoff: 2, from: 1, to: 2, requests: [], tookMs: 260 },
     { kind: "handoff_done", handoff: 2, from: 1, to: 2, requests: [], drainedMs: 4_000 },
   );
-  assert.deepEqual(entries.map(({ source, reason }) => [source, reason]), [["verdict", why]]);
+  assert.deepEqual(entries.map(({ source, reason }) => [source, reason]), [["verdict", verdictReason]]);
 });

@@ -20,7 +20,7 @@ const serving: ServiceStatus = {
   watch: [],
 };
 
-function stage(more: Partial<ManagerOptions> = {}) {
+function createNotifyFixture(more: Partial<ManagerOptions> = {}) {
   const sent: string[] = [];
   const problems: string[] = [];
   let services: Readonly<Record<string, ServiceStatus>> = { edge: serving };
@@ -28,7 +28,7 @@ function stage(more: Partial<ManagerOptions> = {}) {
     send: (text) => void sent.push(text),
     monotonicUsec: () => "17",
     status: () => ({ version: "1", pid: 7, startedAtMs: 0, stopping: false, services }),
-    pulse: (seen) => seen(),
+    pulse: (onAlive) => onAlive(),
     problem: (text) => void problems.push(text),
     pid: 7,
     isMain: () => true,
@@ -38,15 +38,17 @@ function stage(more: Partial<ManagerOptions> = {}) {
   return {
     manager,
     problems,
-    set: (next: Readonly<Record<string, ServiceStatus>>) => void (services = next),
-    async fact(fact: Fact, service = "edge") {
+    setServices: (next: Readonly<Record<string, ServiceStatus>>) => void (services = next),
+    async emit(fact: Fact, service = "edge") {
       manager.observe({ seq: ++seq, service, wallMs: 0, fact });
       await Promise.resolve();
     },
     /** Returns the sd_notify lines sent since the last call, except STATUS and EXTEND_TIMEOUT_USEC. */
     lines() {
       const lines = sent.splice(0).flatMap((text) => text.split("\n"));
-      return lines.filter((line) => !line.startsWith("STATUS=") && !line.startsWith("EXTEND_TIMEOUT_USEC="));
+      return lines.filter((formatStatus) =>
+        !formatStatus.startsWith("STATUS=") && !formatStatus.startsWith("EXTEND_TIMEOUT_USEC=")
+      );
     },
     [Symbol.dispose]: () => manager.close(),
   };
@@ -56,41 +58,41 @@ const live: Fact = { kind: "epoch_live", epoch: 0, pid: 1, version: "v", tookMs:
 const accepted: Fact = { kind: "trigger_accepted", source: "signal", requests: [] };
 
 Deno.test("READY=1 is sent once, when all services are LIVE", async () => {
-  using here = stage({
+  using fixture = createNotifyFixture({
     status: () => ({ version: "1", pid: 7, startedAtMs: 0, stopping: false, services: { a: serving, b: serving } }),
   });
-  await here.fact(live, "a");
-  assert.deepEqual(here.lines(), []);
-  await here.fact(live, "b");
-  assert.deepEqual(here.lines(), ["READY=1"]);
-  await here.fact(live, "a");
-  assert.deepEqual(here.lines(), []);
+  await fixture.emit(live, "a");
+  assert.deepEqual(fixture.lines(), []);
+  await fixture.emit(live, "b");
+  assert.deepEqual(fixture.lines(), ["READY=1"]);
+  await fixture.emit(live, "a");
+  assert.deepEqual(fixture.lines(), []);
 });
 
 Deno.test("SIGHUP sends RELOADING=1 immediately and READY=1 once no handoff is queued or starting", async () => {
-  using here = stage();
-  await here.fact(live);
-  here.lines();
-  here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  assert.deepEqual(here.lines(), ["RELOADING=1", "MONOTONIC_USEC=17"]);
+  using fixture = createNotifyFixture();
+  await fixture.emit(live);
+  fixture.lines();
+  fixture.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  assert.deepEqual(fixture.lines(), ["RELOADING=1", "MONOTONIC_USEC=17"]);
   await Promise.resolve();
-  assert.deepEqual(here.lines(), [], "READY=1 must not be sent while epochd.yaml is being read");
-  here.set({ edge: { ...serving, waiting: { sources: ["signal"], forMs: 1 } } });
-  await here.fact(accepted);
-  here.set({ edge: { ...serving, phase: "replacing" } });
-  await here.fact({ kind: "trigger_deferred", reason: "handoff" });
-  assert.deepEqual(here.lines(), []);
-  here.set({ edge: serving });
-  await here.fact(live);
-  assert.deepEqual(here.lines(), ["READY=1"]);
+  assert.deepEqual(fixture.lines(), [], "READY=1 must not be sent while epochd.yaml is being read");
+  fixture.setServices({ edge: { ...serving, waiting: { sources: ["signal"], forMs: 1 } } });
+  await fixture.emit(accepted);
+  fixture.setServices({ edge: { ...serving, phase: "replacing" } });
+  await fixture.emit({ kind: "trigger_deferred", reason: "handoff" });
+  assert.deepEqual(fixture.lines(), []);
+  fixture.setServices({ edge: serving });
+  await fixture.emit(live);
+  assert.deepEqual(fixture.lines(), ["READY=1"]);
 });
 
 Deno.test("a refused SIGHUP reload still sends READY=1", async () => {
-  using here = stage();
-  await here.fact(live);
-  here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  here.lines();
-  here.manager.supervisor({
+  using fixture = createNotifyFixture();
+  await fixture.emit(live);
+  fixture.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.lines();
+  fixture.manager.supervisor({
     kind: "config_refused",
     source: "signal",
     who: "SIGHUP",
@@ -98,78 +100,81 @@ Deno.test("a refused SIGHUP reload still sends READY=1", async () => {
     detail: "no",
   });
   await Promise.resolve();
-  assert.deepEqual(here.lines(), ["READY=1"]);
+  assert.deepEqual(fixture.lines(), ["READY=1"]);
 });
 
 Deno.test("a shutdown sends STOPPING=1 once and no RELOADING=1 or READY=1 afterwards", async () => {
-  using here = stage();
-  await here.fact(live);
-  here.lines();
-  await here.fact({ kind: "stop_asked", source: "SIGTERM", times: 1 });
-  await here.fact({ kind: "stop_asked", source: "SIGTERM", times: 2 });
-  here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  here.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
-  await here.fact(live);
-  assert.deepEqual(here.lines(), ["STOPPING=1"]);
+  using fixture = createNotifyFixture();
+  await fixture.emit(live);
+  fixture.lines();
+  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
+  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 2 });
+  fixture.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
+  await fixture.emit(live);
+  assert.deepEqual(fixture.lines(), ["STOPPING=1"]);
 });
 
 Deno.test("MAINPID is the last message after handing over to a new epochd", async () => {
-  using here = stage();
-  await here.fact(live);
-  here.lines();
-  here.manager.supervisor({ kind: "upgrade_handed_over", pid: 42 });
-  here.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
-  await here.fact({ kind: "stop_asked", source: "SIGTERM", times: 1 });
-  assert.deepEqual(here.lines(), ["MAINPID=42"]);
+  using fixture = createNotifyFixture();
+  await fixture.emit(live);
+  fixture.lines();
+  fixture.manager.supervisor({ kind: "upgrade_handed_over", pid: 42 });
+  fixture.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
+  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
+  assert.deepEqual(fixture.lines(), ["MAINPID=42"]);
 });
 
 Deno.test("WATCHDOG=1 is not sent while an event queue is stuck", () => {
-  using stuck = stage({ pulse: () => {}, watchdogMs: 60_000 });
+  using stuck = createNotifyFixture({ pulse: () => {}, watchdogMs: 60_000 });
   assert.deepEqual(stuck.lines(), []);
-  using moving = stage({ watchdogMs: 60_000 });
-  assert.deepEqual(moving.lines(), ["WATCHDOG=1"]);
+  using healthy = createNotifyFixture({ watchdogMs: 60_000 });
+  assert.deepEqual(healthy.lines(), ["WATCHDOG=1"]);
 });
 
 Deno.test("a new epochd sends nothing to systemd until it is the main process", async () => {
-  using here = stage({ isMain: () => false, watchdogMs: 60_000 });
-  await here.fact(live);
-  here.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  assert.deepEqual(here.lines(), []);
+  using fixture = createNotifyFixture({ isMain: () => false, watchdogMs: 60_000 });
+  await fixture.emit(live);
+  fixture.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  assert.deepEqual(fixture.lines(), []);
 });
 
 Deno.test("a repeated sd_notify failure is logged only once", async () => {
   let problem: string | undefined = "nobody";
-  using here = stage({ send: () => problem });
-  await here.fact(live);
-  await here.fact({ kind: "stop_asked", source: "SIGTERM", times: 1 });
-  assert.deepEqual(here.problems, ["nobody"]);
+  using fixture = createNotifyFixture({ send: () => problem });
+  await fixture.emit(live);
+  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
+  assert.deepEqual(fixture.problems, ["nobody"]);
   problem = undefined;
 });
 
 Deno.test("WATCHDOG_USEC is used only if it is a positive integer and meant for this process", () => {
-  const of = (env: Readonly<Record<string, string>>) => watchdogMsOf((name) => env[name], 7);
-  assert.equal(of({ WATCHDOG_USEC: "30000000" }), 30_000);
-  assert.equal(of({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "7" }), 30_000);
-  assert.equal(of({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "8" }), undefined);
+  const parseWatchdogMs = (env: Readonly<Record<string, string>>) => watchdogMsOf((name) => env[name], 7);
+  assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000" }), 30_000);
+  assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "7" }), 30_000);
+  assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "8" }), undefined);
   for (const garbage of ["", "0", "-1", "1e6", "soon", "99999999999999999999"]) {
-    assert.equal(of({ WATCHDOG_USEC: garbage }), undefined, garbage);
+    assert.equal(parseWatchdogMs({ WATCHDOG_USEC: garbage }), undefined, garbage);
   }
 });
 
 Deno.test("the systemd status line shows the serving epoch, any handoff in progress and the last refusal", () => {
-  const line = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
+  const formatStatus = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
     statusLine({ services }, refused);
-  assert.equal(line({ edge: serving }), "epoch 3 (Envoy 1.40.0) serves");
+  assert.equal(formatStatus({ edge: serving }), "epoch 3 (Envoy 1.40.0) serves");
   const draining = { ...serving, epochs: [...serving.epochs, { ...epoch, epoch: 2, role: "predecessor" as const }] };
   assert.equal(
-    line({ a: draining, b: { ...serving, phase: "replacing", step: "preflight" } }, "bootstrap_invalid: line 3"),
+    formatStatus(
+      { a: draining, b: { ...serving, phase: "replacing", step: "preflight" } },
+      "bootstrap_invalid: line 3",
+    ),
     "a: epoch 3 (Envoy 1.40.0) serves, epoch 2 drains; " +
       "b: epoch 3 (Envoy 1.40.0) serves, handoff under way (preflight); last refused: bootstrap_invalid: line 3",
   );
   assert.equal(
-    line({ edge: { ...serving, phase: "joining", step: "deciding", epochs: [] } }),
+    formatStatus({ edge: { ...serving, phase: "joining", step: "deciding", epochs: [] } }),
     "joining (deciding)",
   );
-  assert.ok(line({ edge: serving }, "x\ny".padEnd(5_000, "z")).length <= 400);
-  assert.equal(line({ edge: serving }, "x\ny").includes("\n"), false);
+  assert.ok(formatStatus({ edge: serving }, "x\ny".padEnd(5_000, "z")).length <= 400);
+  assert.equal(formatStatus({ edge: serving }, "x\ny").includes("\n"), false);
 });

@@ -33,7 +33,7 @@ const serving: ServiceStatus = {
   watch: [],
 };
 
-function metricsOf(...facts: Fact[]): Metrics {
+function createMetricsWithFacts(...facts: Fact[]): Metrics {
   const metrics = new Metrics({
     status: () => ({ edge: serving }),
     droppedLogLines: () => 3,
@@ -44,12 +44,12 @@ function metricsOf(...facts: Fact[]): Metrics {
   return metrics;
 }
 
-function line(text: string, start: string): string {
+function findLineByPrefix(text: string, start: string): string {
   return text.split("\n").find((one) => one.startsWith(start)) ?? `no ${start} in\n${text}`;
 }
 
 Deno.test("a handoff is counted by source, with the duration of each phase", async () => {
-  const { text } = await metricsOf(
+  const { text } = await createMetricsWithFacts(
     { kind: "handoff_began", handoff: 1, from: 3, to: 4, source: "bootstrap", requests: [] },
     { kind: "preflight_passed", cached: false, tookMs: 120, bootstrapDigest: "b", binaryDigest: "e" },
     { kind: "epoch_spawned", epoch: 4, attempt: 5, pid: 1 },
@@ -58,17 +58,20 @@ Deno.test("a handoff is counted by source, with the duration of each phase", asy
     { kind: "handoff_done", handoff: 1, from: 3, to: 4, requests: [], drainedMs: 15_000 },
   ).text();
   assert.equal(
-    line(text, 'epochd_handoffs_total{service="edge",source="bootstrap",result="live"'),
+    findLineByPrefix(text, 'epochd_handoffs_total{service="edge",source="bootstrap",result="live"'),
     'epochd_handoffs_total{service="edge",source="bootstrap",result="live"} 1',
   );
-  assert.equal(line(text, "epochd_handoff_seconds_sum"), 'epochd_handoff_seconds_sum{service="edge"} 0.3');
-  assert.equal(line(text, "epochd_drain_seconds_sum"), 'epochd_drain_seconds_sum{service="edge"} 15');
-  assert.equal(line(text, "epochd_preflight_seconds_sum"), 'epochd_preflight_seconds_sum{service="edge"} 0.12');
-  assert.equal(line(text, "epochd_epochs_spawned_total"), 'epochd_epochs_spawned_total{service="edge"} 1');
+  assert.equal(findLineByPrefix(text, "epochd_handoff_seconds_sum"), 'epochd_handoff_seconds_sum{service="edge"} 0.3');
+  assert.equal(findLineByPrefix(text, "epochd_drain_seconds_sum"), 'epochd_drain_seconds_sum{service="edge"} 15');
+  assert.equal(
+    findLineByPrefix(text, "epochd_preflight_seconds_sum"),
+    'epochd_preflight_seconds_sum{service="edge"} 0.12',
+  );
+  assert.equal(findLineByPrefix(text, "epochd_epochs_spawned_total"), 'epochd_epochs_spawned_total{service="edge"} 1');
 });
 
 Deno.test("a failed handoff is counted, and so is its refusal by name", async () => {
-  const { text } = await metricsOf(
+  const { text } = await createMetricsWithFacts(
     { kind: "handoff_began", handoff: 1, from: 3, to: 4, source: "api", requests: ["r1"] },
     {
       kind: "handoff_failed",
@@ -81,63 +84,73 @@ Deno.test("a failed handoff is counted, and so is its refusal by name", async ()
     },
   ).text();
   assert.equal(
-    line(text, 'epochd_handoffs_total{service="edge",source="api",result="failed"'),
+    findLineByPrefix(text, 'epochd_handoffs_total{service="edge",source="api",result="failed"'),
     'epochd_handoffs_total{service="edge",source="api",result="failed"} 1',
   );
-  assert.equal(line(text, "epochd_refusals_total{"), 'epochd_refusals_total{service="edge",reason="child_died"} 1');
+  assert.equal(
+    findLineByPrefix(text, "epochd_refusals_total{"),
+    'epochd_refusals_total{service="edge",reason="child_died"} 1',
+  );
 });
 
 Deno.test("verdicts are counted by outcome", async () => {
-  const judged = (epoch: number, outcome: "good" | "bad" | "none"): Fact => {
+  const makeVerdictFact = (epoch: number, outcome: "good" | "bad" | "none"): Fact => {
     return { kind: "epoch_judged", epoch, handoff: epoch, requests: [], outcome, why: "x" };
   };
-  const { text } = await metricsOf(judged(1, "good"), judged(2, "bad"), judged(3, "good")).text();
+  const { text } = await createMetricsWithFacts(
+    makeVerdictFact(1, "good"),
+    makeVerdictFact(2, "bad"),
+    makeVerdictFact(3, "good"),
+  ).text();
   for (const [outcome, count] of [["good", 2], ["bad", 1], ["none", 0]] as const) {
     const name = `epochd_verdicts_total{service="edge",outcome="${outcome}"}`;
-    assert.equal(line(text, name), `${name} ${count}`);
+    assert.equal(findLineByPrefix(text, name), `${name} ${count}`);
   }
 });
 
 Deno.test("gauges are read from the current status at scrape time", async () => {
-  const { text } = await metricsOf().text();
-  assert.equal(line(text, "epochd_ready{"), 'epochd_ready{service="edge"} 1');
-  assert.equal(line(text, "epochd_epoch{"), 'epochd_epoch{service="edge",envoy_version="1.40.0"} 4');
+  const { text } = await createMetricsWithFacts().text();
+  assert.equal(findLineByPrefix(text, "epochd_ready{"), 'epochd_ready{service="edge"} 1');
+  assert.equal(findLineByPrefix(text, "epochd_epoch{"), 'epochd_epoch{service="edge",envoy_version="1.40.0"} 4');
   assert.equal(
-    line(text, 'epochd_epochs{service="edge",role="predecessor"'),
+    findLineByPrefix(text, 'epochd_epochs{service="edge",role="predecessor"'),
     'epochd_epochs{service="edge",role="predecessor"} 1',
   );
-  assert.match(line(text, "process_cpu_seconds_total"), / \d+(\.\d+)?$/);
-  assert.match(line(text, "process_open_fds"), / [1-9]\d*$/);
+  assert.match(findLineByPrefix(text, "process_cpu_seconds_total"), / \d+(\.\d+)?$/);
+  assert.match(findLineByPrefix(text, "process_open_fds"), / [1-9]\d*$/);
 });
 
 Deno.test("metrics show draining connections, cut connections and the digests of the serving epoch", async () => {
-  const { text } = await metricsOf().text();
-  assert.equal(line(text, "epochd_connections_cut_total{"), 'epochd_connections_cut_total{service="edge"} 2');
-  assert.equal(line(text, "epochd_connections_draining{"), 'epochd_connections_draining{service="edge"} 5');
+  const { text } = await createMetricsWithFacts().text();
   assert.equal(
-    line(text, "epochd_epoch_info{"),
+    findLineByPrefix(text, "epochd_connections_cut_total{"),
+    'epochd_connections_cut_total{service="edge"} 2',
+  );
+  assert.equal(findLineByPrefix(text, "epochd_connections_draining{"), 'epochd_connections_draining{service="edge"} 5');
+  assert.equal(
+    findLineByPrefix(text, "epochd_epoch_info{"),
     'epochd_epoch_info{service="edge",bootstrap_digest="b",executable_digest="e"} 1',
   );
 });
 
 Deno.test("the child exit counter distinguishes clean exits, signals and failures", async () => {
-  const exited = (code: number, signal?: string): Fact => ({
+  const makeExitFact = (code: number, signal?: string): Fact => ({
     kind: "epoch_exited",
     epoch: 1,
     attempt: 1,
-    exit: { code, ...(signal === undefined ? {} : { signal }) },
+    exit: { code, signal },
     role: "newest",
     livedMs: 1,
   });
-  const { text } = await metricsOf(exited(0), exited(137, "SIGKILL"), exited(1)).text();
+  const { text } = await createMetricsWithFacts(makeExitFact(0), makeExitFact(137, "SIGKILL"), makeExitFact(1)).text();
   for (const how of ["clean", "SIGKILL", "failed"]) {
     const labels = `service="edge",role="newest",how="${how}"`;
-    assert.equal(line(text, `epochd_child_exits_total{${labels}`), `epochd_child_exits_total{${labels}} 1`);
+    assert.equal(findLineByPrefix(text, `epochd_child_exits_total{${labels}`), `epochd_child_exits_total{${labels}} 1`);
   }
 });
 
 Deno.test("counters start at 0, so that their first event shows as an increase", async () => {
-  const { text } = await metricsOf().text();
+  const { text } = await createMetricsWithFacts().text();
   for (
     const labels of [
       'epochd_handoffs_total{service="edge",source="signal",result="failed"}',
@@ -147,21 +160,24 @@ Deno.test("counters start at 0, so that their first event shows as an increase",
       'epochd_marker_failures_total{service="edge"}',
       'epochd_handoff_seconds_count{service="edge"}',
     ]
-  ) assert.equal(line(text, labels), `${labels} 0`);
+  ) assert.equal(findLineByPrefix(text, labels), `${labels} 0`);
 });
 
 Deno.test("metrics show API requests by route pattern, dropped log lines and the current phase", async () => {
-  const metrics = metricsOf();
+  const metrics = createMetricsWithFacts();
   const request = { route: "/v1/services/{name}/restart", method: "POST", code: 202 };
   for (const _ of [1, 2]) metrics.countRequest(request);
   const { text, type } = await metrics.text();
   const labels = 'epochd_api_requests_total{route="/v1/services/{name}/restart",method="POST",code="202"}';
-  assert.equal(line(text, labels), `${labels} 2`);
-  assert.equal(line(text, "epochd_log_lines_dropped_total"), "epochd_log_lines_dropped_total 3");
+  assert.equal(findLineByPrefix(text, labels), `${labels} 2`);
+  assert.equal(findLineByPrefix(text, "epochd_log_lines_dropped_total"), "epochd_log_lines_dropped_total 3");
   assert.equal(
-    line(text, 'epochd_phase{service="edge",phase="serving"'),
+    findLineByPrefix(text, 'epochd_phase{service="edge",phase="serving"'),
     'epochd_phase{service="edge",phase="serving"} 1',
   );
-  assert.equal(line(text, 'epochd_phase{service="edge",phase="ended"'), 'epochd_phase{service="edge",phase="ended"} 0');
+  assert.equal(
+    findLineByPrefix(text, 'epochd_phase{service="edge",phase="ended"'),
+    'epochd_phase{service="edge",phase="ended"} 0',
+  );
   assert.match(type, /^text\/plain; version=0\.0\.4/);
 });

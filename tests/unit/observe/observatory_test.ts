@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { Observatory } from "../../../lib/observe/observatory.ts";
 import type { ConnectionCount } from "../../../lib/observe/observed.ts";
 import type { EpochStatus } from "../../../lib/core/status/status.ts";
-import { FakeControl, handoffFacts, servingStatus } from "../api/support/fake_control.ts";
+import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
-function epoch(role: EpochStatus["role"]): EpochStatus {
+function makeEpochStatus(role: EpochStatus["role"]): EpochStatus {
   return { epoch: 1, attempt: 1, role, bootstrapDigest: "b", binaryDigest: "c", admin: "127.0.0.1:1", ageMs: 1 };
 }
 
-function watching(
+function observeFakeSupervisor(
   control: FakeControl,
   directory: string,
   connectionCount: () => Promise<ConnectionCount | undefined> = () => Promise.resolve(undefined),
@@ -21,7 +21,7 @@ function watching(
     droppedLogLines: () => 0,
     stateDirOf: () => directory,
     connectionCount,
-    envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not asked" }),
+    envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not used by this test" }),
     problem: (problem) => assert.fail(problem),
   });
 }
@@ -29,14 +29,14 @@ function watching(
 Deno.test("metrics include events from before the first scrape, even those evicted from the event buffer", async () => {
   await using dir = tempDir();
   const control = new FakeControl(1_000);
-  const observatory = watching(control, dir.path);
+  const observatory = observeFakeSupervisor(control, dir.path);
   observatory.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
-    control.happen({ kind: "late_answer", of: "identity", attempt: i });
+    control.emit({ kind: "late_answer", of: "identity", attempt: i });
     // The first subscriber is the object under test. The second is its metrics registry, which is loaded lazily.
     if (i === 550) await until("the metrics registry has subscribed", () => control.observers === 2);
   }
-  for (let i = 0; i < 900; i++) control.happen({ kind: "late_answer", of: "identity", attempt: i });
+  for (let i = 0; i < 900; i++) control.emit({ kind: "late_answer", of: "identity", attempt: i });
   const { text } = await observatory.metrics();
   assert.match(text, /^epochd_late_answers_total\{service="edge"\} 1500$/m);
   assert.match(text, /^epochd_api_requests_total\{route="\/v1\/status",method="GET",code="200"\} 1$/m);
@@ -46,32 +46,34 @@ Deno.test("metrics include events from before the first scrape, even those evict
 Deno.test("connection counts are cached for a second and include the predecessor's only while it drains", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
-  let asked = 0;
-  const observatory = watching(control, dir.path, () => {
-    asked++;
+  let polls = 0;
+  const observatory = observeFakeSupervisor(control, dir.path, () => {
+    polls++;
     return Promise.resolve({ active: 5, draining: 2 });
   });
-  control.services = { edge: { ...servingStatus, epochs: [epoch("newest"), epoch("predecessor")] } };
-  const answers = await Promise.all([1, 2, 3].map(() => observatory.connections()));
-  assert.deepEqual(answers[0], { edge: { active: 5, draining: 2 } });
-  assert.equal(asked, 1);
+  control.services = {
+    edge: { ...servingStatus, epochs: [makeEpochStatus("newest"), makeEpochStatus("predecessor")] },
+  };
+  const results = await Promise.all([1, 2, 3].map(() => observatory.connections()));
+  assert.deepEqual(results[0], { edge: { active: 5, draining: 2 } });
+  assert.equal(polls, 1);
   await new Promise((resolve) => setTimeout(resolve, 1_050));
-  control.services = { edge: { ...servingStatus, epochs: [epoch("newest")] } };
+  control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
   assert.deepEqual(await observatory.connections(), { edge: { active: 5 } });
-  assert.equal(asked, 2);
+  assert.equal(polls, 2);
 });
 
 Deno.test("a handoff appears in the history with its caller, both while in progress and afterwards", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
-  const observatory = watching(control, dir.path);
-  const facts = handoffFacts("r1");
+  const observatory = observeFakeSupervisor(control, dir.path);
+  const facts = makeHandoffFacts("r1");
   observatory.credit("r1", "unix socket");
-  control.happen(facts.began);
+  control.emit(facts.began);
   const [open] = await observatory.handoffs(5);
   assert.deepEqual([open?.outcome, open?.who], ["under_way", "unix socket"]);
-  control.happen(facts.live);
-  control.happen(facts.done);
+  control.emit(facts.live);
+  control.emit(facts.done);
   await observatory.close();
   assert.deepEqual((await observatory.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
 });
@@ -80,19 +82,21 @@ Deno.test("a predecessor's connections are a gauge while it drains and are count
   await using dir = tempDir();
   const control = new FakeControl();
   let draining = 3;
-  const observatory = watching(control, dir.path, () => Promise.resolve({ active: 7, draining }));
-  const value = async (name: string) =>
+  const observatory = observeFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
+  const readMetric = async (name: string) =>
     new RegExp(`^${name}\\{service="edge"\\} (\\d+)$`, "m").exec((await observatory.metrics()).text)?.[1];
-  assert.equal(await value("epochd_connections_cut_total"), "0");
-  assert.equal(await value("epochd_connections_draining"), "0");
-  const facts = handoffFacts("r1");
-  control.services = { edge: { ...servingStatus, epochs: [epoch("newest"), epoch("predecessor")] } };
-  for (const fact of [facts.began, facts.live]) control.happen(fact);
-  assert.equal(await value("epochd_connections_draining"), "3");
+  assert.equal(await readMetric("epochd_connections_cut_total"), "0");
+  assert.equal(await readMetric("epochd_connections_draining"), "0");
+  const facts = makeHandoffFacts("r1");
+  control.services = {
+    edge: { ...servingStatus, epochs: [makeEpochStatus("newest"), makeEpochStatus("predecessor")] },
+  };
+  for (const fact of [facts.began, facts.live]) control.emit(fact);
+  assert.equal(await readMetric("epochd_connections_draining"), "3");
   draining = 2;
-  control.services = { edge: { ...servingStatus, epochs: [epoch("newest")] } };
-  control.happen(facts.done);
+  control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
+  control.emit(facts.done);
   await observatory.close();
-  assert.equal(await value("epochd_connections_cut_total"), "2");
-  assert.equal(await value("epochd_connections_draining"), "0");
+  assert.equal(await readMetric("epochd_connections_cut_total"), "2");
+  assert.equal(await readMetric("epochd_connections_draining"), "0");
 });

@@ -25,12 +25,12 @@ const entry: LedgerEntry = {
   drainMs: 4_000,
 };
 
-function settings(env: Record<string, string>) {
+function parseOtelEnv(env: Record<string, string>) {
   return otelSettings((name) => env[name]);
 }
 
-function exporter(endpoint: string, more: Record<string, string> = {}, retryMs = 20) {
-  const otel = settings({ OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, ...more });
+function createExporter(endpoint: string, more: Record<string, string> = {}, retryMs = 20) {
+  const otel = parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, ...more });
   if (typeof otel !== "object") assert.fail(String(otel));
   const problems: string[] = [];
   return { problems, otlp: new OtlpExporter({ ...otel, retryMs, problem: (problem) => problems.push(problem) }) };
@@ -38,7 +38,7 @@ function exporter(endpoint: string, more: Record<string, string> = {}, retryMs =
 
 Deno.test("a handoff is exported as one OTLP trace with preflight, start and drain spans", async () => {
   await using collector = startCollector();
-  const { otlp, problems } = exporter(collector.endpoint, {
+  const { otlp, problems } = createExporter(collector.endpoint, {
     OTEL_EXPORTER_OTLP_HEADERS: "authorization=Bearer%20x,x-team=edge",
     OTEL_SERVICE_NAME: "edge-epochd",
     OTEL_RESOURCE_ATTRIBUTES: "k8s.pod.name=p1",
@@ -73,7 +73,7 @@ Deno.test("a handoff is exported as one OTLP trace with preflight, start and dra
 
 Deno.test("a refused handoff sets an error status on the root span and on the span that failed", async () => {
   await using collector = startCollector();
-  const { otlp } = exporter(collector.endpoint);
+  const { otlp } = createExporter(collector.endpoint);
   const { bootstrapDigest: _b, startMs: _s, liveMs: _l, drainMs: _d, ...rest } = entry;
   otlp.send({ ...rest, outcome: "failed", refusal: { name: "bootstrap_invalid", detail: "no such field" } });
   await otlp.close();
@@ -86,35 +86,35 @@ Deno.test("a refused handoff sets an error status on the root span and on the sp
 Deno.test("an unavailable OTLP collector is logged once and receives the queued traces when it recovers", async () => {
   await using collector = startCollector();
   collector.respond = () => new Response("busy", { status: 503 });
-  const { otlp, problems } = exporter(collector.endpoint);
+  const { otlp, problems } = createExporter(collector.endpoint);
   otlp.send(entry);
   await until("the export is retried", () => collector.posts.length >= 3);
   otlp.send({ ...entry, handoff: 4 });
   assert.equal(problems.length, 1);
   assert.match(problems[0]!, /^send traces to http:\/\/127\.0\.0\.1:\d+\/v1\/traces: status 503$/);
   collector.respond = () => new Response("{}");
-  const handoffs = () =>
+  const listExportedHandoffs = () =>
     collector.spans().filter(({ name }) => name === "handoff").map(({ attributes }) => attributes["epochd.handoff"]);
-  await until("the second handoff is exported", () => handoffs().includes("4"));
+  await until("the second handoff is exported", () => listExportedHandoffs().includes("4"));
   await otlp.close();
-  assert.ok(handoffs().includes("3"), handoffs().join());
+  assert.ok(listExportedHandoffs().includes("3"), listExportedHandoffs().join());
 });
 
 Deno.test("the OTLP exporter does not retry a 401, and closes promptly if the collector is down or hangs", async () => {
   await using collector = startCollector();
   collector.respond = () => new Response("", { status: 401 });
-  const refused = exporter(collector.endpoint);
+  const refused = createExporter(collector.endpoint);
   refused.otlp.send(entry);
   await refused.otlp.close();
   assert.deepEqual([collector.posts.length, refused.problems.length], [1, 1]);
   const [port] = freePorts(1);
-  const absent = exporter(`http://127.0.0.1:${port}`, {}, 60_000);
+  const absent = createExporter(`http://127.0.0.1:${port}`, {}, 60_000);
   absent.otlp.send(entry);
   await absent.otlp.close();
   assert.equal(absent.problems.length, 1);
   const { promise: answer, resolve } = Promise.withResolvers<Response>();
   collector.respond = () => answer;
-  const hangs = exporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
+  const hangs = createExporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
   hangs.otlp.send(entry);
   try {
     await within("the exporter to close despite the hung collector", hangs.otlp.close());
@@ -147,24 +147,27 @@ Deno.test("the OTLP exporter ignores HTTP_PROXY for a collector on localhost", a
 });
 
 Deno.test("tracing is configured by the standard OTEL_* variables", () => {
-  assert.equal(settings({}), undefined);
-  assert.equal(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_SDK_DISABLED: "true" }), undefined);
-  assert.equal(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_TRACES_EXPORTER: "none" }), undefined);
-  const of = (env: Record<string, string>) => {
-    const found = settings(env);
+  assert.equal(parseOtelEnv({}), undefined);
+  assert.equal(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_SDK_DISABLED: "true" }), undefined);
+  assert.equal(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318", OTEL_TRACES_EXPORTER: "none" }), undefined);
+  const resolveEndpoint = (env: Record<string, string>) => {
+    const found = parseOtelEnv(env);
     return typeof found === "object" ? found.endpoint : found;
   };
-  assert.equal(of({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318/" }), "http://c:4318/v1/traces");
+  assert.equal(resolveEndpoint({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4318/" }), "http://c:4318/v1/traces");
   assert.equal(
-    of({ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: "http://c:4318/own", OTEL_EXPORTER_OTLP_ENDPOINT: "http://d" }),
+    resolveEndpoint({
+      OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: "http://c:4318/own",
+      OTEL_EXPORTER_OTLP_ENDPOINT: "http://d",
+    }),
     "http://c:4318/own",
   );
   assert.match(
-    String(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "c:4317" })),
+    String(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "c:4317" })),
     /^send traces to c:4317\/v1\/traces: expected an address/,
   );
   assert.match(
-    String(settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4317", OTEL_EXPORTER_OTLP_PROTOCOL: "grpc" })),
+    String(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4317", OTEL_EXPORTER_OTLP_PROTOCOL: "grpc" })),
     /by grpc/,
   );
 });

@@ -2,29 +2,29 @@ import assert from "node:assert/strict";
 import type { RecordedFact } from "../../../lib/observe/record.ts";
 import { Ring } from "../../../lib/observe/ring.ts";
 
-function record(seq: number): RecordedFact {
+function makeRecord(seq: number): RecordedFact {
   return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_back" } };
 }
 
-function ringOf(capacity: number, count: number): Ring {
+function createFilledRing(capacity: number, count: number): Ring {
   const ring = new Ring(capacity);
-  for (let seq = 1; seq <= count; seq++) ring.push(record(seq));
+  for (let seq = 1; seq <= count; seq++) ring.push(makeRecord(seq));
   return ring;
 }
 
 Deno.test("the ring buffer keeps the newest records in order, up to its capacity", () => {
-  const seqs = (ring: Ring) => ring.all().map(({ seq }) => seq);
-  assert.deepEqual(seqs(ringOf(3, 0)), []);
-  assert.deepEqual(seqs(ringOf(3, 2)), [1, 2]);
-  assert.deepEqual(seqs(ringOf(3, 3)), [1, 2, 3]);
-  assert.deepEqual(seqs(ringOf(3, 7)), [5, 6, 7]);
-  assert.deepEqual(seqs(ringOf(1, 4)), [4]);
+  const listSequenceNumbers = (ring: Ring) => ring.all().map(({ seq }) => seq);
+  assert.deepEqual(listSequenceNumbers(createFilledRing(3, 0)), []);
+  assert.deepEqual(listSequenceNumbers(createFilledRing(3, 2)), [1, 2]);
+  assert.deepEqual(listSequenceNumbers(createFilledRing(3, 3)), [1, 2, 3]);
+  assert.deepEqual(listSequenceNumbers(createFilledRing(3, 7)), [5, 6, 7]);
+  assert.deepEqual(listSequenceNumbers(createFilledRing(1, 4)), [4]);
 });
 
 Deno.test("the ring buffer returns the records after a given sequence number", () => {
-  assert.deepEqual(ringOf(4, 6).after(4).map(({ seq }) => seq), [5, 6]);
-  assert.deepEqual(ringOf(4, 6).after(6), []);
-  assert.deepEqual(ringOf(4, 6).after(0).map(({ seq }) => seq), [3, 4, 5, 6]);
+  assert.deepEqual(createFilledRing(4, 6).after(4).map(({ seq }) => seq), [5, 6]);
+  assert.deepEqual(createFilledRing(4, 6).after(6), []);
+  assert.deepEqual(createFilledRing(4, 6).after(0).map(({ seq }) => seq), [3, 4, 5, 6]);
 });
 
 Deno.test("the ring buffer rejects a capacity of 0", () => {

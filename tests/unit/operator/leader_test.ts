@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import type { V1Lease } from "@kubernetes/client-node";
 import { LeaderElection, LEASE_SECONDS, type Leases } from "../../../lib/operator/leader.ts";
 
-class Kept implements Leases {
+class InMemoryLeases implements Leases {
   #lease: V1Lease | undefined;
   #version = 0;
   readLease = () => this.#lease === undefined ? this.#refuse(404) : Promise.resolve(structuredClone(this.#lease));
@@ -24,20 +24,20 @@ class Kept implements Leases {
 }
 
 Deno.test("a standby operator becomes leader when the Lease expires, or immediately when it is released", async () => {
-  const kept = new Kept();
+  const leases = new InMemoryLeases();
   let nowMs = 0;
-  const [one, two] = ["one", "two"].map((name) => new LeaderElection(kept, "lease", name, () => nowMs)) as [
+  const [one, two] = ["one", "two"].map((name) => new LeaderElection(leases, "lease", name, () => nowMs)) as [
     LeaderElection,
     LeaderElection,
   ];
-  const both = async () => {
+  const campaignBoth = async () => {
     await Promise.all([one.acquireOrRenew(), two.acquireOrRenew()]);
     return [one.isLeader, two.isLeader];
   };
-  assert.deepEqual(await both(), [true, false]);
+  assert.deepEqual(await campaignBoth(), [true, false]);
   nowMs += LEASE_SECONDS * 900;
   assert.equal(one.isLeader, false, "a leader that has not renewed the Lease must stop before another can take over");
-  assert.deepEqual(await both(), [true, false]);
+  assert.deepEqual(await campaignBoth(), [true, false]);
   for (let second = 0; second < LEASE_SECONDS; second++) {
     nowMs += 1_000;
     await two.acquireOrRenew();
@@ -48,5 +48,5 @@ Deno.test("a standby operator becomes leader when the Lease expires, or immediat
   await two.acquireOrRenew();
   assert.deepEqual([one.isLeader, two.isLeader], [false, true]);
   await two.release();
-  assert.deepEqual(await both(), [true, false]);
+  assert.deepEqual(await campaignBoth(), [true, false]);
 });

@@ -12,7 +12,7 @@ import { tempDir } from "../../support/tempdir.ts";
 Deno.test("the operator serves metrics and health to everyone, and fleet status only to localhost", async () => {
   const listener = new OperatorServer({ host: "0.0.0.0", port: 0 });
   try {
-    const ask = async (path: string, method = "GET", host = "localhost") => {
+    const sendRequest = async (path: string, method = "GET", host = "localhost") => {
       const connection = HttpConnection.wrap(await Deno.connect({ port: listener.port }), host);
       try {
         return await connection.request({ path, method });
@@ -20,30 +20,30 @@ Deno.test("the operator serves metrics and health to everyone, and fleet status 
         connection.close();
       }
     };
-    const statusOf = async (...call: Parameters<typeof ask>) => (await ask(...call)).status;
-    assert.deepEqual(await Promise.all(["/healthz", "/", "/fleets", "/nothing"].map((path) => statusOf(path))), [
+    const fetchStatus = async (...call: Parameters<typeof sendRequest>) => (await sendRequest(...call)).status;
+    assert.deepEqual(await Promise.all(["/healthz", "/", "/fleets", "/nothing"].map((path) => fetchStatus(path))), [
       200,
       200,
       503,
       404,
     ]);
-    assert.match((await ask("/metrics")).body, /^epochd_operator_leads 0$/m);
+    assert.match((await sendRequest("/metrics")).body, /^epochd_operator_leads 0$/m);
     const fleets = [{ name: "edge", status: { phase: "Current" } }];
     listener.setFleets(fleets);
-    const { body, headers } = await ask("/fleets");
+    const { body, headers } = await sendRequest("/fleets");
     assert.deepEqual([JSON.parse(body), headers.get("age")], [fleets, "0"]);
-    assert.equal(await statusOf("/fleets", "POST"), 405);
+    assert.equal(await fetchStatus("/fleets", "POST"), 405);
     // DNS rebinding: if an attacker's host name resolves to this machine, the browser treats the request as
     // same-origin.
-    for (const path of ["/", "/fleets"]) assert.equal(await statusOf(path, "GET", "attacker.example"), 403);
+    for (const path of ["/", "/fleets"]) assert.equal(await fetchStatus(path, "GET", "attacker.example"), 403);
 
     using elsewhere = Deno.createHttpClient({ localAddress: "127.0.0.6" });
-    const from = async (path: string) => {
+    const fetchFromOtherAddress = async (path: string) => {
       const response = await fetch(`http://127.0.0.1:${listener.port}${path}`, { client: elsewhere });
       return [response.status, await response.text()];
     };
-    assert.equal((await from("/healthz"))[0], 200);
-    const [status, text] = await from("/fleets");
+    assert.equal((await fetchFromOtherAddress("/healthz"))[0], 200);
+    const [status, text] = await fetchFromOtherAddress("/fleets");
     assert.equal(status, 403);
     assert.match(String(text), /kubectl port-forward/);
   } finally {

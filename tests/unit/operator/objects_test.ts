@@ -16,14 +16,14 @@ import {
 } from "../../../lib/operator/objects.ts";
 
 const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-approved", "/x"];
-const slot = (name: string, image = "envoy:1") => ({
+const makeSlotContainer = (name: string, image = "envoy:1") => ({
   name,
   image,
   args,
   volumeMounts: [{ name: "boot", mountPath: "/etc/envoy" }],
 });
 const spec: V1PodSpec = {
-  containers: [slot("envoy-a"), slot("envoy-b"), { name: "ready", image: "epochd:1" }],
+  containers: [makeSlotContainer("envoy-a"), makeSlotContainer("envoy-b"), { name: "ready", image: "epochd:1" }],
   volumes: [{ name: "boot", configMap: { name: "edge-bootstrap" } }],
 };
 
@@ -37,12 +37,12 @@ Deno.test("the bootstrap's ConfigMap and key are derived from epochd's arguments
   const items = [{ key: "main", path: "envoy.yaml" }];
   const renamed = { ...spec, volumes: [{ name: "boot", configMap: { name: "edge", items } }] };
   assert.equal(findBootstrapSource(renamed)?.key, "main");
-  const withMore = slot("envoy-a");
+  const withMore = makeSlotContainer("envoy-a");
   withMore.args = [...args, "--gate-bootstrap", "/etc/more/envoy.yaml"];
   withMore.volumeMounts.push({ name: "more", mountPath: "/etc/more" });
   const volumes = [...spec.volumes!, { name: "more", configMap: { name: "edge-admitted", optional: true } }];
-  const place = findBootstrapSource({ containers: [withMore], volumes });
-  assert.deepEqual(place?.forNewPods, { configMap: "edge-admitted", key: "envoy.yaml" });
+  const location = findBootstrapSource({ containers: [withMore], volumes });
+  assert.deepEqual(location?.forNewPods, { configMap: "edge-admitted", key: "envoy.yaml" });
   assert.equal(findBootstrapSource({ containers: [{ name: "x" }] }), undefined);
   assert.equal(findBootstrapSource({ ...spec, volumes: [{ name: "boot", emptyDir: {} }] }), undefined);
 });
@@ -60,22 +60,20 @@ Deno.test("rollout state written to a pod's annotations can be read back by the 
 
 Deno.test("a container that is about to be restarted with a new image does not count as the standby slot", () => {
   const standby = { kind: "stands_by", able: "yes", refusals: [] } as const;
-  const running = (containerID: string) => ({ containerStatuses: [{ name: "envoy-b", containerID }] as never });
-  const before = { metadata: { name: "p" }, spec, status: running("old") };
+  const makePodStatus = (containerID: string) => ({ containerStatuses: [{ name: "envoy-b", containerID }] as never });
+  const before = { metadata: { name: "p" }, spec, status: makePodStatus("old") };
   const action = { kind: "set_image", slot: "b", image: "envoy:2" } as const;
   const { metadata } = buildPodPatch({ kind: "change", pod: "p", action }, before) as {
     metadata: { annotations: Record<string, string> };
   };
-  const seen = (id: string) =>
-    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: running(id) }, { spec }, { b: standby })
-      .slotStatuses.b
+  const getSlotState = (id: string) => toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, { spec }, { b: standby }).slotStatuses.b
       ?.kind;
-  assert.deepEqual([seen("old"), seen("new")], ["silent", "stands_by"]);
+  assert.deepEqual([getSlotState("old"), getSlotState("new")], ["silent", "stands_by"]);
 });
 
 Deno.test("an image pulled for an earlier rollout is pulled again, because the node may have removed it", () => {
   const mark = { aspect: "images", target: "images:envoy:2", sinceMs: 1_700_000_000_123, arrived: false } as const;
-  const begun = (sinceMs: number) => {
+  const makePullPatch = (sinceMs: number) => {
     const action = { kind: "pull", image: "envoy:2" } as const;
     return buildPodPatch({ kind: "change", pod: "p", action, mark: { ...mark, sinceMs } }, {}) as {
       metadata: { annotations: Record<string, string> };
@@ -83,8 +81,8 @@ Deno.test("an image pulled for an earlier rollout is pulled again, because the n
   };
   const container = buildPullContainer("envoy:2", { spec }, mark);
   const ephemeralContainerStatuses = [{ name: container.name, state: { terminated: { exitCode: 0 } } }] as never;
-  const pulls = (sinceMs: number) => {
-    const metadata = { name: "p", ...begun(sinceMs).metadata };
+  const getPullStates = (sinceMs: number) => {
+    const metadata = { name: "p", ...makePullPatch(sinceMs).metadata };
     const pod = {
       metadata,
       spec: { ...spec, ephemeralContainers: [container] },
@@ -94,8 +92,8 @@ Deno.test("an image pulled for an earlier rollout is pulled again, because the n
     assert.equal(buildPullContainer("envoy:2", pod, undefined).name === container.name, sinceMs === mark.sinceMs);
     return toFleetPod(pod, { spec }, {}).pulls;
   };
-  assert.deepEqual(pulls(mark.sinceMs), { "envoy:2": { kind: "done" } });
-  assert.deepEqual(pulls(mark.sinceMs + 60_000), {});
+  assert.deepEqual(getPullStates(mark.sinceMs), { "envoy:2": { kind: "done" } });
+  assert.deepEqual(getPullStates(mark.sinceMs + 60_000), {});
 });
 
 Deno.test("comparing a pod with its template ignores slot images and injected containers and mounts", () => {
@@ -123,17 +121,17 @@ Deno.test("a formatted label selector includes matchExpressions", () => {
 });
 
 Deno.test("a pod belongs to the workload that controls it", () => {
-  const ownedBy = (kind: string, name: string, uid: string, controller = true) => ({
+  const makePodOwnedBy = (kind: string, name: string, uid: string, controller = true) => ({
     metadata: {
       labels: { "pod-template-hash": "5d8" },
       ownerReferences: [{ apiVersion: "apps/v1", kind, name, uid, controller }],
     },
   });
   const edge = { name: "edge", uid: "1" };
-  assert.ok(isControlledBy(ownedBy("DaemonSet", "edge", "1"), "DaemonSet", edge));
-  assert.ok(isControlledBy(ownedBy("ReplicaSet", "edge-5d8", "2"), "Deployment", edge));
-  assert.ok(!isControlledBy(ownedBy("DaemonSet", "edge", "2"), "DaemonSet", edge));
-  assert.ok(!isControlledBy(ownedBy("DaemonSet", "edge", "1", false), "DaemonSet", edge));
-  assert.ok(!isControlledBy(ownedBy("ReplicaSet", "edge-canary-5d8", "2"), "Deployment", edge));
+  assert.ok(isControlledBy(makePodOwnedBy("DaemonSet", "edge", "1"), "DaemonSet", edge));
+  assert.ok(isControlledBy(makePodOwnedBy("ReplicaSet", "edge-5d8", "2"), "Deployment", edge));
+  assert.ok(!isControlledBy(makePodOwnedBy("DaemonSet", "edge", "2"), "DaemonSet", edge));
+  assert.ok(!isControlledBy(makePodOwnedBy("DaemonSet", "edge", "1", false), "DaemonSet", edge));
+  assert.ok(!isControlledBy(makePodOwnedBy("ReplicaSet", "edge-canary-5d8", "2"), "Deployment", edge));
   assert.ok(!isControlledBy({}, "DaemonSet", edge));
 });

@@ -11,7 +11,7 @@ import { until } from "../../support/until.ts";
 
 const options = { force: false, drained: false, gone: new AbortController().signal };
 
-function upload(text: string): Upload {
+function makeUpload(text: string): Upload {
   return {
     pieces: (async function* () {
       yield await Promise.resolve(new TextEncoder().encode(text));
@@ -19,27 +19,27 @@ function upload(text: string): Upload {
   };
 }
 
-type Verdict = { readonly version: string } | Refusal;
+type CheckResult = { readonly version: string } | Refusal;
 
-async function stage() {
+async function createSwitchFixture() {
   const directory = tempDir();
   const slots = new FileBinaryStore(
     directory.at("slots"),
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
   await slots.prepare();
-  const told: SupervisorFact[] = [];
-  const links = new SwitchedLinks("envoy", slots, (fact) => void told.push(fact));
+  const logged: SupervisorFact[] = [];
+  const links = new SwitchedLinks("envoy", slots, (fact) => void logged.push(fact));
   const world = {
     binaryPath: "/envoy" as string | undefined,
     /** The state of the binary switch that the fake core reports. */
     switched: undefined as "asked" | "on_trial" | "settling" | undefined,
     notNow: undefined as string | undefined,
-    verdict: { version: "1.40.0" } as Verdict | ((path: string) => Verdict),
+    checkResult: { version: "1.40.0" } as CheckResult | ((path: string) => CheckResult),
     checks: 0,
     checking: Promise.resolve(),
     /** Runs synchronously when a hot restart is triggered, to simulate an immediate reaction of the core. */
-    atOnce: () => {},
+    onTrigger: () => {},
   };
   let requests = 0;
   const change: BinarySwitch = new BinarySwitch({
@@ -52,14 +52,14 @@ async function stage() {
     check: async (path) => {
       world.checks++;
       await world.checking;
-      return typeof world.verdict === "function" ? world.verdict(path) : world.verdict;
+      return typeof world.checkResult === "function" ? world.checkResult(path) : world.checkResult;
     },
     trigger: () => {
       world.switched = "asked";
-      world.atOnce();
+      world.onTrigger();
       return `r${++requests}`;
     },
-    tell: (fact) => void told.push(fact),
+    tell: (fact) => void logged.push(fact),
   });
   const settle = async (write: () => Promise<void>) => {
     world.switched = "settling";
@@ -68,13 +68,13 @@ async function stage() {
   };
   return {
     slots,
-    told,
+    logged,
     world,
     change,
     links,
     /** Pushes a binary with the content `text`, simulates its epoch going LIVE and returns its digest. */
-    async serve(text: string): Promise<string> {
-      const switched = await change.push(upload(text), options);
+    async pushAndGoLive(text: string): Promise<string> {
+      const switched = await change.push(makeUpload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
       world.binaryPath = slots.pathOf(switched.digest);
       world.switched = "on_trial";
@@ -83,12 +83,12 @@ async function stage() {
     keep: () => settle(() => links.keep([])),
     undo: (path?: string) => settle(() => links.undo("it died", path)),
     /** Blocks the check of a pushed binary until the returned function is called. */
-    hold(): () => void {
+    blockCheck(): () => void {
       const { promise, resolve } = Promise.withResolvers<void>();
       world.checking = promise;
       return resolve;
     },
-    toldKinds: () => told.map(({ kind }) => kind),
+    loggedKinds: () => logged.map(({ kind }) => kind),
     async [Symbol.asyncDispose]() {
       await links.close();
       await directory[Symbol.asyncDispose]();
@@ -96,157 +96,154 @@ async function stage() {
   };
 }
 
-const nameOf = (switched: Switched) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
+const getOutcomeName = (switched: Switched) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
 
 Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  deepStrictEqual(await here.slots.links(), { current: one });
-  const listed = await here.change.list();
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  deepStrictEqual(await fixture.slots.links(), { current: one });
+  const listed = await fixture.change.list();
   deepStrictEqual(listed.kind === "listed" && listed.list.trial, { to: one, live: true });
-  await here.keep();
-  deepStrictEqual(here.toldKinds(), ["binary_switched", "binary_proven"]);
-  const two = await here.serve("two");
-  deepStrictEqual(await here.slots.links(), { current: two, previous: one });
+  await fixture.keep();
+  deepStrictEqual(fixture.loggedKinds(), ["binary_switched", "binary_proven"]);
+  const two = await fixture.pushAndGoLive("two");
+  deepStrictEqual(await fixture.slots.links(), { current: two, previous: one });
 });
 
 Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  strictEqual((await here.change.push(upload("two"), options)).kind, "switched");
-  await here.undo(here.slots.pathOf(one));
-  const { from, to, why } = here.told.find((fact) => fact.kind === "binary_undone")!;
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
+  await fixture.undo(fixture.slots.pathOf(one));
+  const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_undone")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
-  deepStrictEqual(await here.slots.links(), { current: one });
-  strictEqual(await here.slots.take(), undefined);
+  deepStrictEqual(await fixture.slots.links(), { current: one });
+  strictEqual(await fixture.slots.take(), undefined);
 });
 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
-  await using here = await stage();
+  await using fixture = await createSwitchFixture();
   let undone = Promise.resolve();
-  here.world.atOnce = () => undone = here.links.undo("it was dropped", "/envoy");
-  strictEqual((await here.change.push(upload("one"), options)).kind, "switched");
+  fixture.world.onTrigger = () => undone = fixture.links.undo("it was dropped", "/envoy");
+  strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
-  deepStrictEqual(await here.slots.links(), {});
-  ok(here.toldKinds().includes("binary_undone"));
+  deepStrictEqual(await fixture.slots.links(), {});
+  ok(fixture.loggedKinds().includes("binary_undone"));
 });
 
 Deno.test("a push is refused while another switch is in progress or the service is stopping", async () => {
-  await using here = await stage();
-  const go = here.hold();
-  const first = here.change.push(upload("one"), options);
-  strictEqual(nameOf(await here.change.push(upload("two"), options)), "push_busy");
-  await until("the first push is being checked", () => here.world.checks === 1);
-  strictEqual(nameOf(await here.change.rollBack(undefined, options)), "push_busy");
-  go();
+  await using fixture = await createSwitchFixture();
+  const unblockCheck = fixture.blockCheck();
+  const first = fixture.change.push(makeUpload("one"), options);
+  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy");
+  await until("the first push is being checked", () => fixture.world.checks === 1);
+  strictEqual(getOutcomeName(await fixture.change.rollBack(undefined, options)), "push_busy");
+  unblockCheck();
   strictEqual((await first).kind, "switched");
   for (const switched of ["asked", "settling"] as const) {
-    here.world.switched = switched;
-    strictEqual(nameOf(await here.change.push(upload("two"), options)), "push_busy", switched);
+    fixture.world.switched = switched;
+    strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy", switched);
   }
-  await using other = await stage();
+  await using other = await createSwitchFixture();
   other.world.notNow = "it is stopping";
-  strictEqual(nameOf(await other.change.push(upload("two"), options)), "push_not_now");
+  strictEqual(getOutcomeName(await other.change.push(makeUpload("two"), options)), "push_not_now");
 });
 
 Deno.test("if the epoch on probation dies while the next push is checked, both binaries are discarded", async () => {
-  await using here = await stage();
-  await here.serve("one");
-  const go = here.hold();
-  const second = here.change.push(upload("two"), options);
-  await until("the second push is being checked", () => here.world.checks === 2);
-  const undone = here.undo("/envoy");
-  go();
-  strictEqual(nameOf(await second), "push_not_now");
+  await using fixture = await createSwitchFixture();
+  await fixture.pushAndGoLive("one");
+  const unblockCheck = fixture.blockCheck();
+  const second = fixture.change.push(makeUpload("two"), options);
+  await until("the second push is being checked", () => fixture.world.checks === 2);
+  const undone = fixture.undo("/envoy");
+  unblockCheck();
+  strictEqual(getOutcomeName(await second), "push_not_now");
   await undone;
-  deepStrictEqual(await here.slots.links(), {});
+  deepStrictEqual(await fixture.slots.links(), {});
 });
 
 Deno.test("a push is refused if the epoch on probation dies while the symlinks are being written", async () => {
-  await using here = await stage();
-  await here.serve("one");
-  const { slots } = here;
+  await using fixture = await createSwitchFixture();
+  await fixture.pushAndGoLive("one");
+  const { slots } = fixture;
   const switchTo = slots.switchTo.bind(slots);
   let undone = Promise.resolve();
   slots.switchTo = async (digest) => {
     const trial = await switchTo(digest);
-    undone = here.undo("/envoy");
+    undone = fixture.undo("/envoy");
     return trial;
   };
-  strictEqual(nameOf(await here.change.push(upload("two"), options)), "push_not_now");
+  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_not_now");
   await undone;
   deepStrictEqual(await slots.links(), {});
 });
 
 Deno.test("probation can end while the next push is being received, and that push continues", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  const go = here.hold();
-  const second = here.change.push(upload("two"), options);
-  await here.keep();
-  ok(here.toldKinds().includes("binary_proven"));
-  go();
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  const unblockCheck = fixture.blockCheck();
+  const second = fixture.change.push(makeUpload("two"), options);
+  await fixture.keep();
+  ok(fixture.loggedKinds().includes("binary_proven"));
+  unblockCheck();
   const switched = await second;
   ok(switched.kind === "switched");
-  deepStrictEqual(await here.slots.links(), { current: switched.digest, previous: one });
+  deepStrictEqual(await fixture.slots.links(), { current: switched.digest, previous: one });
 });
 
 Deno.test("a binary accepted just before shutdown needs no repair at the next start", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  void here.keep();
-  await here.links.close();
-  const later = new FileBinaryStore(
-    here.slots.directory,
-    () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
-  );
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  void fixture.keep();
+  await fixture.links.close();
+  const later = new FileBinaryStore(fixture.slots.directory, () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }));
   deepStrictEqual([await later.prepare(), await later.links()], [{ repairs: [] }, { current: one }]);
 });
 
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  await here.undo(here.slots.pathOf(one));
-  deepStrictEqual([await here.slots.links(), here.toldKinds()], [{ current: one }, ["binary_switched"]]);
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  await fixture.undo(fixture.slots.pathOf(one));
+  deepStrictEqual([await fixture.slots.links(), fixture.loggedKinds()], [{ current: one }, ["binary_switched"]]);
 });
 
 Deno.test("a binary that fails its check is not stored, and the store's lock is released", async () => {
-  await using here = await stage();
-  here.world.verdict = refusal("hot_restart_version_differs", "other");
-  strictEqual(nameOf(await here.change.push(upload("one"), options)), "hot_restart_version_differs");
-  deepStrictEqual(await here.slots.list(undefined), []);
-  strictEqual(await here.slots.take(), undefined);
-  here.slots.release();
+  await using fixture = await createSwitchFixture();
+  fixture.world.checkResult = refusal("hot_restart_version_differs", "other");
+  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("one"), options)), "hot_restart_version_differs");
+  deepStrictEqual(await fixture.slots.list(undefined), []);
+  strictEqual(await fixture.slots.take(), undefined);
+  fixture.slots.release();
 });
 
 Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
-  await using here = await stage();
-  here.world.verdict = (path: string) => refusal("binary_not_elf", `run ${path}: not an ELF executable`);
-  const pushed = await here.change.push(upload("one"), options);
+  await using fixture = await createSwitchFixture();
+  fixture.world.checkResult = (path: string) => refusal("binary_not_elf", `run ${path}: not an ELF executable`);
+  const pushed = await fixture.change.push(makeUpload("one"), options);
   strictEqual(pushed.kind === "refused" && pushed.refusal.detail, "run the pushed executable: not an ELF executable");
 });
 
 Deno.test("after a rollback from a binary that another tool linked, `current` points to the serving binary", async () => {
-  await using here = await stage();
-  const one = await here.serve("one");
-  await here.keep();
-  const received = await here.slots.receive(upload("two"));
+  await using fixture = await createSwitchFixture();
+  const one = await fixture.pushAndGoLive("one");
+  await fixture.keep();
+  const received = await fixture.slots.receive(makeUpload("two"));
   ok(received.kind === "received");
-  await here.slots.adopt(received, "1");
-  await here.slots.switchTo(received.digest);
-  await here.slots.accept();
-  await here.undo(here.slots.pathOf(one));
-  strictEqual((await here.slots.links()).current, one);
+  await fixture.slots.adopt(received, "1");
+  await fixture.slots.switchTo(received.digest);
+  await fixture.slots.accept();
+  await fixture.undo(fixture.slots.pathOf(one));
+  strictEqual((await fixture.slots.links()).current, one);
 });
 
 Deno.test("if a push fails as the serving epoch dies, `current` is rolled back unless another tool has changed it", async () => {
   for (const isNewer of [false, true]) {
-    await using here = await stage();
-    const { links, slots } = here;
-    const one = await here.serve("one");
-    await here.keep();
-    strictEqual((await here.change.push(upload("two"), options)).kind, "switched");
-    const received = await slots.receive(upload("three"));
+    await using fixture = await createSwitchFixture();
+    const { links, slots } = fixture;
+    const one = await fixture.pushAndGoLive("one");
+    await fixture.keep();
+    strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
+    const received = await slots.receive(makeUpload("three"));
     ok(received.kind === "received");
     await slots.adopt(received, "1");
     if (isNewer) await slots.switchTo(received.digest);

@@ -17,22 +17,22 @@ import { Configuration } from "../../../lib/runtime/configuration/configuration.
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { FakeServices } from "./fake_services.ts";
 
-export interface ConfigScene extends AsyncDisposable {
+export interface ConfigFixture extends AsyncDisposable {
   readonly dir: TempDir;
   /** Path of epochd.yaml. */
   readonly path: string;
   readonly runningServices: FakeServices;
   readonly configuration: Configuration;
-  readonly told: SupervisorFact[];
+  readonly logged: SupervisorFact[];
   readonly logs: LogConfig[];
   stopping: boolean;
   /** Returns the current contents of epochd.yaml. */
-  text(): string;
+  readYaml(): string;
   /** Replaces the first occurrence of `from` in epochd.yaml. Fails the test if there is none. */
-  edit(from: string, to: string): void;
+  editYaml(from: string, to: string): void;
 }
 
-export interface ConfigSceneOptions {
+export interface ConfigFixtureOptions {
   readonly dir?: TempDir;
   readonly flags?: FlagValues;
   readonly environment?: Variables;
@@ -41,10 +41,10 @@ export interface ConfigSceneOptions {
   readonly text?: (paths: { readonly bootstrap: string; readonly envoy: string; readonly dir: string }) => string;
 }
 
-export const twoServices: NonNullable<ConfigSceneOptions["text"]> = ({ bootstrap, envoy, dir }) =>
-  `# what runs here
+export const makeTwoServicesYaml: NonNullable<ConfigFixtureOptions["text"]> = ({ bootstrap, envoy, dir }) =>
+  `# a header comment
 services:
-  edge: # faces the world
+  edge: # the public proxy
     envoy_path: ${envoy}
     envoy_config: ${bootstrap}
     base_id: 1
@@ -60,14 +60,14 @@ log:
   level: info
 `;
 
-export async function configScene(options: ConfigSceneOptions = {}): Promise<ConfigScene> {
+export async function createConfigFixture(options: ConfigFixtureOptions = {}): Promise<ConfigFixture> {
   const dir = options.dir ?? tempDir();
   const envoy = dir.write("envoy", "#!/bin/false\n");
   Deno.chmodSync(envoy, 0o755);
   const bootstrap = dir.write("envoy.yaml", "{}\n");
   dir.write("other.yaml", "{}\n");
   Deno.mkdirSync(dir.at("state"), { recursive: true });
-  const text = (options.text ?? twoServices)({ bootstrap, envoy, dir: dir.path });
+  const text = (options.text ?? makeTwoServicesYaml)({ bootstrap, envoy, dir: dir.path });
   const path = options.file === false ? dir.at("none.yaml") : dir.write("epochd.yaml", text);
   const base: FlagValues = options.file === false
     ? { "envoy-path": envoy, "envoy-config": bootstrap, "state-dir": dir.at("state") }
@@ -75,28 +75,28 @@ export async function configScene(options: ConfigSceneOptions = {}): Promise<Con
   const loaded = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
   if (loaded.kind === "refused") assert.fail(loaded.problems.map(formatProblem).join("\n"));
   const runningServices = new FakeServices(Object.keys(loaded.config.services));
-  const told: SupervisorFact[] = [];
+  const logged: SupervisorFact[] = [];
   const logs: LogConfig[] = [];
-  const scene = { stopping: false };
+  const state = { stopping: false };
   const configuration = new Configuration({
     loaded,
     runningServices,
     history: new ConfigHistory(dir.at("state")),
-    tell: (fact) => void told.push(fact),
+    tell: (fact) => void logged.push(fact),
     useLog: (log) => void logs.push(log),
     useApi: () => {},
-    isStopping: () => scene.stopping,
+    isStopping: () => state.stopping,
   }, serializeConfig(loaded.fields));
   await configuration.begin();
-  return Object.assign(scene, {
+  return Object.assign(state, {
     dir,
     path,
     runningServices,
     configuration,
-    told,
+    logged,
     logs,
-    text: () => Deno.readTextFileSync(path),
-    edit: (from: string, to: string) => {
+    readYaml: () => Deno.readTextFileSync(path),
+    editYaml: (from: string, to: string) => {
       const before = Deno.readTextFileSync(path);
       assert.ok(before.includes(from), `${from} is not in ${before}`);
       Deno.writeTextFileSync(path, before.replace(from, to));

@@ -6,11 +6,11 @@ import type { RunningServices } from "../../../lib/runtime/configuration/running
 /** Fake running services that record the calls of the configuration manager and return results chosen by the test. */
 export class FakeServices implements RunningServices {
   /** The calls received so far, in order, such as `use edge` or `trigger edge api`. */
-  readonly done: string[] = [];
+  readonly calls: string[] = [];
   readonly configs = new Map<string, ServiceConfig>();
   readonly states = new Map<string, "running" | "leaving" | "ended">();
   preflights = new Map<string, Refusal>();
-  open = 7;
+  openConnections = 7;
   onTrigger: (name: string, source: TriggerSource, force: boolean) => string | undefined = (name) => `r-${name}`;
 
   constructor(names: readonly string[]) {
@@ -22,33 +22,33 @@ export class FakeServices implements RunningServices {
   }
 
   preflight(name: string): Promise<Refusal | undefined> {
-    this.done.push(`preflight ${name}`);
+    this.calls.push(`preflight ${name}`);
     return Promise.resolve(this.preflights.get(name));
   }
 
   connections(): Promise<number | undefined> {
-    return Promise.resolve(this.open);
+    return Promise.resolve(this.openConnections);
   }
 
   use(name: string, config: ServiceConfig): void {
     this.configs.set(name, config);
-    this.done.push(`use ${name}`);
+    this.calls.push(`use ${name}`);
   }
 
   add(name: string, config: ServiceConfig): Promise<string | undefined> {
     this.configs.set(name, config);
     this.states.set(name, "running");
-    this.done.push(`add ${name}`);
+    this.calls.push(`add ${name}`);
     return Promise.resolve(undefined);
   }
 
   remove(name: string): void {
     this.states.delete(name);
-    this.done.push(`remove ${name}`);
+    this.calls.push(`remove ${name}`);
   }
 
   trigger(name: string, source: TriggerSource, { force }: { readonly force: boolean }) {
-    this.done.push(`trigger ${name} ${source}${force ? " force" : ""}`);
+    this.calls.push(`trigger ${name} ${source}${force ? " force" : ""}`);
     const request = this.onTrigger(name, source, force);
     return request === undefined ? undefined : { request };
   }

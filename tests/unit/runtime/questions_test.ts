@@ -7,29 +7,29 @@ import { SystemClock } from "../../../lib/adapters/system/clock.ts";
 
 for (const kind of ["ask_identity", "ask_inventory"] as const) {
   Deno.test(`periodic ${kind} requests are coalesced into one in flight and one queued per epoch`, async () => {
-    const answers: (() => void)[] = [];
-    const asked = () => new Promise<undefined>((resolve) => answers.push(() => resolve(undefined)));
-    const heard: EventData[] = [];
+    const responders: (() => void)[] = [];
+    const fakeAdminRequest = () => new Promise<undefined>((resolve) => responders.push(() => resolve(undefined)));
+    const events: EventData[] = [];
     const clock = new SystemClock();
     const performer = new Performer(
-      { admin: { identity: asked, inventory: asked } } as unknown as ServicePorts,
+      { admin: { identity: fakeAdminRequest, inventory: fakeAdminRequest } } as unknown as ServicePorts,
       clock,
       new Timers(clock, () => {}),
-      (happening) => heard.push(happening),
+      (happening) => events.push(happening),
       (where, error) => assert.fail(`${where}: ${error}`),
     );
-    const ask = (attempt: number): Effect => ({ kind, attempt, admin: { kind: "unix", path: "/none" } });
-    const turn = () => new Promise((resolve) => setTimeout(resolve));
-    for (let i = 0; i < 10; i++) performer.perform(ask(1));
-    performer.perform(ask(2));
-    assert.equal(answers.length, 2, "each epoch must get one request");
-    answers[0]!();
-    await turn();
-    assert.equal(answers.length, 3, "the queued request must be sent after the first response");
-    answers[2]!();
-    await turn();
-    assert.equal(answers.length, 3);
-    const [first, second] = heard.map((one) => "askedAtMs" in one ? one.askedAtMs : NaN);
+    const makeRequestEffect = (attempt: number): Effect => ({ kind, attempt, admin: { kind: "unix", path: "/none" } });
+    const nextTick = () => new Promise((resolve) => setTimeout(resolve));
+    for (let i = 0; i < 10; i++) performer.perform(makeRequestEffect(1));
+    performer.perform(makeRequestEffect(2));
+    assert.equal(responders.length, 2, "each epoch must get one request");
+    responders[0]!();
+    await nextTick();
+    assert.equal(responders.length, 3, "the queued request must be sent after the first response");
+    responders[2]!();
+    await nextTick();
+    assert.equal(responders.length, 3);
+    const [first, second] = events.map((one) => "askedAtMs" in one ? one.askedAtMs : NaN);
     assert.ok(first! < second!, "the timestamp must be when the request was sent, not when it was queued");
   });
 }

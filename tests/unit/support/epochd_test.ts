@@ -7,7 +7,7 @@ import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 
 // A fake epochd with just what the test harness uses: flags, log events on stderr, one Envoy child and exit codes.
-const STAND_IN = `
+const FAKE_EPOCHD = `
 const [command, ...flags] = Deno.args;
 const flag = (name) => flags[flags.indexOf(name) + 1];
 const say = (event, fields) => Deno.stderr.writeSync(new TextEncoder().encode(JSON.stringify({ event, ...fields }) + "\\n"));
@@ -37,8 +37,8 @@ Deno.addSignalListener("SIGTERM", async () => {
 setInterval(() => {}, 1000000);
 `;
 
-function options(scratch: TempDir, extraArguments: readonly string[] = []): EpochdOptions {
-  const program = [Deno.execPath(), "run", "-A", "--no-config", scratch.write("stand_in.js", STAND_IN)] as const;
+function makeHarnessOptions(scratch: TempDir, extraArguments: readonly string[] = []): EpochdOptions {
+  const program = [Deno.execPath(), "run", "-A", "--no-config", scratch.write("stand_in.js", FAKE_EPOCHD)] as const;
   const bootstrapPath = scratch.write("envoy.yaml", bootstrapText({ listenPort: 1, adminPort: freePort() }));
   return {
     envoyPath: fakeEnvoy(scratch.path).path,
@@ -51,7 +51,7 @@ function options(scratch: TempDir, extraArguments: readonly string[] = []): Epoc
 
 Deno.test("the epochd harness passes flags and reports events, status and exit code", async () => {
   await using scratch = tempDir();
-  const epochd = startEpochd(options(scratch, ["--drain-time", "7s"]));
+  const epochd = startEpochd(makeHarnessOptions(scratch, ["--drain-time", "7s"]));
   const started = await epochd.waitForEvent("started", (event) => event.mark === "m");
   const args = started.args as string[];
   assert.deepEqual(args.filter((argument) => argument === "--drain-time").length, 1);
@@ -69,7 +69,7 @@ Deno.test("the epochd harness passes flags and reports events, status and exit c
 Deno.test("the epochd harness kills a leftover Envoy and fails the test", async () => {
   await using scratch = tempDir();
   const fake = fakeEnvoy(scratch.path);
-  const epochd = startEpochd({ ...options(scratch, ["--leave"]), envoyPath: fake.path });
+  const epochd = startEpochd({ ...makeHarnessOptions(scratch, ["--leave"]), envoyPath: fake.path });
   await fake.untilRecord("live");
   const pids = epochd.envoyPids();
   await assert.rejects(async () => await epochd[Symbol.asyncDispose](), /left Envoys behind/);
@@ -78,6 +78,6 @@ Deno.test("the epochd harness kills a leftover Envoy and fails the test", async 
 
 Deno.test("the epochd harness runs a command to completion", async () => {
   await using scratch = tempDir();
-  const { program } = options(scratch);
+  const { program } = makeHarnessOptions(scratch);
   assert.equal((await runEpochd(["bogus"], program)).code, 2);
 });

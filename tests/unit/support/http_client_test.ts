@@ -11,13 +11,13 @@ import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 
 /** Starts a TCP server that reads each connection's request, calls the handler and closes the connection. */
-function rawServer(treat: (conn: Deno.TcpConn) => Promise<void> | void) {
+function startRawServer(handle: (conn: Deno.TcpConn) => Promise<void> | void) {
   const port = freePort();
   const listener = Deno.listen({ hostname: "127.0.0.1", port });
   const done = (async () => {
     for await (const conn of listener) {
       await conn.read(new Uint8Array(4096));
-      await treat(conn);
+      await handle(conn);
       try {
         conn.close();
       } catch { /* Already closed by the handler. */ }
@@ -32,21 +32,26 @@ function rawServer(treat: (conn: Deno.TcpConn) => Promise<void> | void) {
   };
 }
 
-const send = (text: string) => async (conn: Deno.TcpConn) => void await conn.write(new TextEncoder().encode(text));
-const failsAs = (kind: string) => (error: unknown) => error instanceof HttpFailure && error.kind === kind;
+const respondWith = (text: string) => async (conn: Deno.TcpConn) =>
+  void await conn.write(new TextEncoder().encode(text));
+const isFailureOfKind = (kind: string) => (error: unknown) => error instanceof HttpFailure && error.kind === kind;
 
 Deno.test("the test HTTP client reports `refused` if nothing listens on the port or unix socket", async () => {
   await using scratch = tempDir();
-  await assert.rejects(fetchOnce({ port: freePort() }, { path: "/" }), failsAs("refused"));
-  await assert.rejects(fetchOnce({ path: scratch.at("none.sock") }, { path: "/" }), failsAs("refused"));
+  await assert.rejects(fetchOnce({ port: freePort() }, { path: "/" }), isFailureOfKind("refused"));
+  await assert.rejects(fetchOnce({ path: scratch.at("none.sock") }, { path: "/" }), isFailureOfKind("refused"));
 });
 
 Deno.test("the test HTTP client reports `closed_early` wherever the response is cut off", async () => {
-  const answers = ["", "HTTP/1.1 200 O", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf"];
-  answers.push("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab");
-  for (const answer of answers) {
-    await using server = rawServer(send(answer));
-    await assert.rejects(fetchOnce(server, { path: "/" }), failsAs("closed_early"), JSON.stringify(answer));
+  const responses = ["", "HTTP/1.1 200 O", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf"];
+  responses.push("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab");
+  for (const rawResponse of responses) {
+    await using server = startRawServer(respondWith(rawResponse));
+    await assert.rejects(
+      fetchOnce(server, { path: "/" }),
+      isFailureOfKind("closed_early"),
+      JSON.stringify(rawResponse),
+    );
   }
 });
 
@@ -63,7 +68,7 @@ conn.close()`;
   const server = new Deno.Command("python3", { args: ["-I", "-c", program], stdout: "piped" }).spawn();
   const lines = server.stdout.pipeThrough(new TextDecoderStream()).values();
   const { value: port } = await lines.next();
-  await assert.rejects(fetchOnce({ port: Number(port) }, { path: "/" }), failsAs("reset"));
+  await assert.rejects(fetchOnce({ port: Number(port) }, { path: "/" }), isFailureOfKind("reset"));
   await server.status;
   await lines.return?.();
 });
@@ -71,36 +76,36 @@ conn.close()`;
 Deno.test("the test HTTP client reports `timeout` for a missing response and for a stalled body", async () => {
   const port = freePort();
   using listener = Deno.listen({ hostname: "127.0.0.1", port });
-  await assert.rejects(fetchOnce({ port }, { path: "/", timeoutMs: 30 }), failsAs("timeout"));
+  await assert.rejects(fetchOnce({ port }, { path: "/", timeoutMs: 30 }), isFailureOfKind("timeout"));
   (await listener.accept()).close();
   let release = () => {};
   const released = new Promise<void>((resolve) => release = resolve);
-  await using server = rawServer(async (conn) => {
-    await send("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf")(conn);
+  await using server = startRawServer(async (conn) => {
+    await respondWith("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf")(conn);
     await released;
   });
   const stalled = fetchOnce(server, { path: "/", onPiece: () => {}, stallMs: 30 });
-  await assert.rejects(stalled, failsAs("timeout"));
+  await assert.rejects(stalled, isFailureOfKind("timeout"));
   release();
 });
 
 Deno.test("the test HTTP client reports `malformed` for a non-HTTP response or an invalid chunk size", async () => {
-  for (const answer of ["SSH-2.0-x\r\n\r\n", "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"]) {
-    await using server = rawServer(send(answer));
-    await assert.rejects(fetchOnce(server, { path: "/" }), failsAs("malformed"));
+  for (const rawResponse of ["SSH-2.0-x\r\n\r\n", "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"]) {
+    await using server = startRawServer(respondWith(rawResponse));
+    await assert.rejects(fetchOnce(server, { path: "/" }), isFailureOfKind("malformed"));
   }
 });
 
 Deno.test("the test HTTP client reads fixed-length, chunked and close-delimited bodies and skips 1xx responses", async () => {
-  const answers = [
+  const responses = [
     "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",
     "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n",
     "HTTP/1.0 200 OK\r\n\r\nhello",
     "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",
   ];
-  for (const answer of answers) {
-    await using server = rawServer(async (conn) => {
-      for (const byte of answer) await send(byte)(conn);
+  for (const rawResponse of responses) {
+    await using server = startRawServer(async (conn) => {
+      for (const byte of rawResponse) await respondWith(byte)(conn);
     });
     const response = await fetchOnce(server, { path: "/" });
     assert.deepEqual([response.status, response.body], [200, "hello"]);
@@ -115,7 +120,7 @@ Deno.test("a keep-alive connection is reusable until `connection: close` or an i
   await kept.request({ path: "/", headers: { connection: "close" } });
   assert.equal(kept.reusable, false);
 
-  await using server = rawServer(send("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"));
+  await using server = startRawServer(respondWith("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"));
   using idle = await HttpConnection.open(server);
   await idle.request({ path: "/" });
   await until("the idle close is noticed", () => !idle.reusable);

@@ -20,13 +20,13 @@ Deno.test("workers in the same process are allocated different ports", async () 
   const support = import.meta.resolve("../../support/ports.ts");
   const code = `import { freePorts } from "${support}"; postMessage(freePorts(300));
     onmessage = () => postMessage(dispatchEvent(new Event("unload")));`;
-  const start = () => new Worker(`data:application/javascript,${encodeURIComponent(code)}`, { type: "module" });
-  const ask = (worker: Worker) =>
+  const startWorker = () => new Worker(`data:application/javascript,${encodeURIComponent(code)}`, { type: "module" });
+  const receiveMessage = (worker: Worker) =>
     new Promise<number[]>((resolve) => worker.onmessage = (message: MessageEvent) => resolve(message.data));
-  const workers = [start(), start()];
-  const [some = [], others = []] = await Promise.all(workers.map(ask));
+  const workers = [startWorker(), startWorker()];
+  const [some = [], others = []] = await Promise.all(workers.map(receiveMessage));
   // A terminated worker gets no unload event, so dispatch one by hand to make it release its ports.
-  const released = workers.map(ask);
+  const released = workers.map(receiveMessage);
   workers.forEach((worker) => worker.postMessage("unload"));
   await Promise.all(released);
   workers.forEach((worker) => worker.terminate());

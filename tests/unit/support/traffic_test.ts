@@ -69,10 +69,10 @@ Deno.test("keep-alive clients reconnect after `connection: close` without counti
   const server = Deno.listen({ hostname: "127.0.0.1", port });
   const serve = async (conn: Deno.Conn) => {
     const bytes = new Uint8Array(4096);
-    for (let answers = 1; await conn.read(bytes) !== null; answers++) {
-      const close = answers === 3 ? "connection: close\r\n" : "";
+    for (let responses = 1; await conn.read(bytes) !== null; responses++) {
+      const close = responses === 3 ? "connection: close\r\n" : "";
       await conn.write(new TextEncoder().encode(`HTTP/1.1 200 OK\r\ncontent-length: 0\r\n${close}\r\n`));
-      if (answers === 3) break;
+      if (responses === 3) break;
     }
     conn.close();
   };

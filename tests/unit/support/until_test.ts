@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { until, within } from "../../support/until.ts";
 
 Deno.test("until returns the first truthy value", async () => {
-  let looks = 0;
-  assert.equal(await until("the third poll", () => ++looks >= 3 && `poll ${looks}`, { everyMs: 1 }), "poll 3");
+  let polls = 0;
+  assert.equal(await until("the third poll", () => ++polls >= 3 && `poll ${polls}`, { everyMs: 1 }), "poll 3");
 });
 
 Deno.test("until's timeout error names the condition and the last value", async () => {
@@ -14,16 +14,16 @@ Deno.test("until's timeout error names the condition and the last value", async 
 });
 
 Deno.test("until treats an exception as a reason to retry", async () => {
-  let looks = 0;
-  const look = () => {
-    if (++looks < 3) throw new Error("refused");
+  let polls = 0;
+  const failTwice = () => {
+    if (++polls < 3) throw new Error("refused");
     return true;
   };
-  assert.equal(await until("the server responds", look, { everyMs: 1 }), true);
-  const never = () => {
+  assert.equal(await until("the server responds", failTwice, { everyMs: 1 }), true);
+  const alwaysFail = () => {
     throw new Error("refused");
   };
-  await assert.rejects(until("the server responds", never, { timeoutMs: 20 }), /last seen: Error: refused/);
+  await assert.rejects(until("the server responds", alwaysFail, { timeoutMs: 20 }), /last seen: Error: refused/);
 });
 
 Deno.test("until times out even if a poll never returns", async () => {

@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import { findElfHeaderProblem, minimumElfSize } from "../../../../lib/adapters/binary_store/elf.ts";
 
-function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): Uint8Array {
+function makeElfHeader(machine: number, sections = { at: 4096, size: 64, count: 10 }): Uint8Array {
   const bytes = new Uint8Array(64);
   bytes.set([0x7f, 0x45, 0x4c, 0x46, 2, 1, 1]);
   const view = new DataView(bytes.buffer);
@@ -13,14 +13,14 @@ function header(machine: number, sections = { at: 4096, size: 64, count: 10 }): 
 }
 
 Deno.test("the ELF header check accepts this machine's architecture and scripts", () => {
-  strictEqual(findElfHeaderProblem(header(62), "x86_64"), undefined);
-  strictEqual(findElfHeaderProblem(header(183), "aarch64"), undefined);
+  strictEqual(findElfHeaderProblem(makeElfHeader(62), "x86_64"), undefined);
+  strictEqual(findElfHeaderProblem(makeElfHeader(183), "aarch64"), undefined);
   strictEqual(findElfHeaderProblem(new TextEncoder().encode("#!/bin/sh\n"), "x86_64"), undefined);
 });
 
 Deno.test("the ELF header check names both architectures on a mismatch", () => {
-  strictEqual(findElfHeaderProblem(header(183), "x86_64"), "built for aarch64, this machine is x86_64");
-  strictEqual(findElfHeaderProblem(header(243), "x86_64"), "built for ELF machine 243, this machine is x86_64");
+  strictEqual(findElfHeaderProblem(makeElfHeader(183), "x86_64"), "built for aarch64, this machine is x86_64");
+  strictEqual(findElfHeaderProblem(makeElfHeader(243), "x86_64"), "built for ELF machine 243, this machine is x86_64");
 });
 
 Deno.test("the ELF header check rejects plain text and truncated headers", () => {
@@ -28,18 +28,18 @@ Deno.test("the ELF header check rejects plain text and truncated headers", () =>
     findElfHeaderProblem(new TextEncoder().encode("hello, I am twenty bytes"), "x86_64"),
     "not an ELF executable",
   );
-  strictEqual(findElfHeaderProblem(header(62).subarray(0, 10), "x86_64"), "not an ELF executable");
+  strictEqual(findElfHeaderProblem(makeElfHeader(62).subarray(0, 10), "x86_64"), "not an ELF executable");
   strictEqual(findElfHeaderProblem(new Uint8Array(0), "x86_64"), "not an ELF executable");
 });
 
 Deno.test("the ELF header check respects the byte offset of a subarray", () => {
   const outer = new Uint8Array(100);
-  outer.set(header(183), 7);
+  outer.set(makeElfHeader(183), 7);
   strictEqual(findElfHeaderProblem(outer.subarray(7, 71), "x86_64"), "built for aarch64, this machine is x86_64");
 });
 
 Deno.test("the expected size of an ELF file is the end of its section headers", () => {
-  strictEqual(minimumElfSize(header(62)), 4096 + 640);
+  strictEqual(minimumElfSize(makeElfHeader(62)), 4096 + 640);
   using file = Deno.openSync(Deno.execPath());
   const bytes = new Uint8Array(64);
   file.readSync(bytes);
@@ -52,5 +52,5 @@ Deno.test("the expected ELF size is 0 for scripts and truncated headers", () => 
     minimumElfSize(new TextEncoder().encode("#!/bin/sh\nexec sleep 1000000000000000000000000000000000000000000000")),
     0,
   );
-  strictEqual(minimumElfSize(header(62).subarray(0, 30)), 0);
+  strictEqual(minimumElfSize(makeElfHeader(62).subarray(0, 30)), 0);
 });

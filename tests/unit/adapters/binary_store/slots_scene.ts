@@ -9,10 +9,10 @@ import { type BinaryStoreSettings, FileBinaryStore } from "../../../../lib/adapt
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 
-export const bytes = (text: string) => new TextEncoder().encode(text);
+export const encodeUtf8 = (text: string) => new TextEncoder().encode(text);
 export const sha256 = (content: Uint8Array) => createHash("sha256").update(content).digest("hex");
 
-export function upload(content: Uint8Array, more: Partial<Upload> = {}): Upload {
+export function makeUpload(content: Uint8Array, more: Partial<Upload> = {}): Upload {
   return {
     pieces: (async function* () {
       for (let at = 0; at < content.length; at += 3) yield content.subarray(at, at + 3);
@@ -21,7 +21,7 @@ export function upload(content: Uint8Array, more: Partial<Upload> = {}): Upload 
   };
 }
 
-export function slotsIn(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): FileBinaryStore {
+export function openStore(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): FileBinaryStore {
   return new FileBinaryStore(directory.at("slots"), () => ({
     publicKeys: [],
     maxBytes: 1000,
@@ -31,21 +31,21 @@ export function slotsIn(directory: TempDir, more: Partial<BinaryStoreSettings> =
 }
 
 /** Stores a binary with the content `text` and returns its digest. Throws if the store refuses it. */
-export async function put(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
-  const received = await slots.receive(upload(bytes(text), more));
+export async function storeBinary(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
+  const received = await slots.receive(makeUpload(encodeUtf8(text), more));
   if (received.kind === "refused") throw new Error(received.refusal.detail);
   strictEqual(await slots.adopt(received, "1.0"), undefined);
   return received.digest;
 }
 
-export function names(directory: TempDir): readonly string[] {
+export function listStoreEntries(directory: TempDir): readonly string[] {
   return [...Deno.readDirSync(directory.at("slots/envoy"))].map(({ name }) => name).filter((name) => name !== ".lock")
     .sort();
 }
 
 /** Creates an initialised binary store in `directory` and asserts that it needed no repair. */
-export async function prepared(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
-  const slots = slotsIn(directory, more);
+export async function prepareStore(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
+  const slots = openStore(directory, more);
   deepStrictEqual(await slots.prepare(), { repairs: [] });
   return slots;
 }

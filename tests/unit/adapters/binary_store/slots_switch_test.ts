@@ -6,74 +6,82 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { temporaryFor } from "../../../../lib/base/temporary_name.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { names, prepared, put, slotsIn } from "./slots_scene.ts";
+import { listStoreEntries, openStore, prepareStore, storeBinary } from "./slots_scene.ts";
 
 Deno.test("at startup the binary store removes temporary files, rolls back an unfinished probation and repairs dangling links", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [one, two] = [await put(slots, "one"), await put(slots, "two")];
+  const slots = await prepareStore(directory);
+  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
   await slots.switchTo(one);
   await slots.accept();
   await slots.switchTo(two);
   Deno.mkdirSync(directory.at("slots/envoy/.incoming-x"));
   Deno.writeTextFileSync(directory.at("slots/envoy/.incoming-x/envoy"), "half");
   Deno.symlinkSync(two, directory.at("slots/envoy/current.0123abcd.tmp"));
-  const result = await slotsIn(directory).prepare();
+  const result = await openStore(directory).prepare();
   ok("repairs" in result);
   strictEqual(result.repairs.length, 3, result.repairs.join("\n"));
-  deepStrictEqual(names(directory), ["current", one, two].sort());
+  deepStrictEqual(listStoreEntries(directory), ["current", one, two].sort());
   deepStrictEqual(await slots.links(), { current: one });
   await slots.switchTo(two);
   await slots.accept();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
-  ok("repairs" in await slotsIn(directory).prepare());
+  ok("repairs" in await openStore(directory).prepare());
   deepStrictEqual(await slots.links(), { current: one });
   Deno.writeTextFileSync(directory.at(`slots/envoy/${one}/envoy`), "rotten");
-  ok("repairs" in await slotsIn(directory).prepare());
+  ok("repairs" in await openStore(directory).prepare());
   deepStrictEqual(await slots.links(), {});
-  deepStrictEqual(await slotsIn(directory).prepare(), { repairs: [] });
+  deepStrictEqual(await openStore(directory).prepare(), { repairs: [] });
 });
 
 Deno.test("a binary switch that is killed between any two steps is rolled back completely", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [zero, one, two] = [await put(slots, "zero"), await put(slots, "one"), await put(slots, "two")];
+  const slots = await prepareStore(directory);
+  const [zero, one, two] = [
+    await storeBinary(slots, "zero"),
+    await storeBinary(slots, "one"),
+    await storeBinary(slots, "two"),
+  ];
   for (const digest of [zero, one]) {
     await slots.switchTo(digest);
     await slots.accept();
   }
   const before = { current: one, previous: zero };
-  const link = (name: string, digest: string) => {
+  const replaceLink = (name: string, digest: string) => {
     Deno.removeSync(directory.at(`slots/envoy/${name}`));
     Deno.symlinkSync(digest, directory.at(`slots/envoy/${name}`));
   };
   const steps = [
     () => Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), JSON.stringify({ digest: two, before })),
-    () => link("previous", one),
-    () => link("current", two),
+    () => replaceLink("previous", one),
+    () => replaceLink("current", two),
     // The first step of a rollback, which can be interrupted too.
-    () => link("current", one),
+    () => replaceLink("current", one),
   ];
   for (let count = 1; count <= steps.length; count++) {
     for (const step of steps.slice(0, count)) step();
-    ok("repairs" in await slotsIn(directory).prepare());
+    ok("repairs" in await openStore(directory).prepare());
     deepStrictEqual(await slots.links(), before, `after ${count} steps`);
-    deepStrictEqual(names(directory).filter((name) => name.includes(".")), []);
+    deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
 });
 
 Deno.test("a kill during a second binary switch rolls back to the last proven binary, not to the one on probation", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [zero, one, two] = [await put(slots, "zero"), await put(slots, "one"), await put(slots, "two")];
+  const slots = await prepareStore(directory);
+  const [zero, one, two] = [
+    await storeBinary(slots, "zero"),
+    await storeBinary(slots, "one"),
+    await storeBinary(slots, "two"),
+  ];
   await slots.switchTo(zero);
   await slots.accept();
   for (const second of [two, zero, undefined]) {
     await slots.switchTo(one);
     await slots.switchTo(second);
-    ok("repairs" in await slotsIn(directory).prepare());
+    ok("repairs" in await openStore(directory).prepare());
     deepStrictEqual(await slots.links(), { current: zero }, second);
-    deepStrictEqual(names(directory).filter((name) => name.includes(".")), []);
+    deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
   // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
   await slots.switchTo(one);
@@ -84,8 +92,8 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
 
 Deno.test("an invalid trial.json leaves the binary store's links unchanged", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  for (const digest of [await put(slots, "one"), await put(slots, "two")]) {
+  const slots = await prepareStore(directory);
+  for (const digest of [await storeBinary(slots, "one"), await storeBinary(slots, "two")]) {
     await slots.switchTo(digest);
     await slots.accept();
   }
@@ -94,39 +102,39 @@ Deno.test("an invalid trial.json leaves the binary store's links unchanged", asy
   const before = await slots.links();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
-    deepStrictEqual(await slotsIn(directory).prepare(), { repairs: [] }, text);
+    deepStrictEqual(await openStore(directory).prepare(), { repairs: [] }, text);
     deepStrictEqual(await slots.links(), before, text);
   }
 });
 
 Deno.test("a binary switch that cannot be written leaves the links and trial.json unchanged", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [one, two] = [await put(slots, "one"), await put(slots, "two")];
+  const slots = await prepareStore(directory);
+  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
   // Make each of the three writes fail in turn, by putting a non-empty directory at the path of its temporary file.
   for (const name of ["trial.json", "previous", "current"]) {
     await slots.switchTo(one);
     const before = await slots.links();
-    const record = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
-    const trial = record();
+    const readTrialFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
+    const trial = readTrialFile();
     const obstacle = temporaryFor(directory.at("slots/envoy", name));
     Deno.mkdirSync(`${obstacle}/full`, { recursive: true });
     const switched = await slots.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });
     deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
     deepStrictEqual(await slots.links(), before, name);
-    deepStrictEqual(record(), trial, name);
+    deepStrictEqual(readTrialFile(), trial, name);
     strictEqual(await slots.goBack(trial), true);
   }
 });
 
 Deno.test("while one supervisor holds the binary store's lock, another neither repairs the store nor acquires the lock", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const digest = await put(slots, "one");
+  const slots = await prepareStore(directory);
+  const digest = await storeBinary(slots, "one");
   strictEqual(await slots.take(), undefined);
   await slots.switchTo(digest);
-  const other = slotsIn(directory);
+  const other = openStore(directory);
   deepStrictEqual(await other.prepare(), { repairs: [] });
   strictEqual((await other.links()).current, digest);
   ok((await other.take())?.startsWith("another supervisor holds"));

@@ -10,29 +10,29 @@ import { FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_st
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { bytes, names, prepared, put, sha256, upload } from "./slots_scene.ts";
+import { encodeUtf8, listStoreEntries, makeUpload, prepareStore, sha256, storeBinary } from "./slots_scene.ts";
 
 Deno.test("an uploaded binary is stored under its digest and is used once `current` links to it", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
+  const slots = await prepareStore(directory);
   deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
-  const digest = await put(slots, "one");
-  strictEqual(digest, sha256(bytes("one")));
+  const digest = await storeBinary(slots, "one");
+  strictEqual(digest, sha256(encodeUtf8("one")));
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   strictEqual(Deno.readTextFileSync(path), "one");
   strictEqual(Deno.statSync(path).mode! & 0o7777, 0o755);
   strictEqual(Deno.statSync(directory.at(`slots/envoy/${digest}`)).mode! & 0o7777, 0o755);
   await slots.switchTo(digest);
   deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path });
-  deepStrictEqual(names(directory), [digest, "current", "trial.json"].sort());
+  deepStrictEqual(listStoreEntries(directory), [digest, "current", "trial.json"].sort());
   await slots.accept();
-  deepStrictEqual(names(directory), [digest, "current"].sort());
+  deepStrictEqual(listStoreEntries(directory), [digest, "current"].sort());
 });
 
 Deno.test("a binary switch moves `current` to `previous`, and a rollback restores both links", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [one, two] = [await put(slots, "one"), await put(slots, "two")];
+  const slots = await prepareStore(directory);
+  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
   await slots.switchTo(one);
   deepStrictEqual(await slots.links(), { current: one });
   await slots.accept();
@@ -50,8 +50,12 @@ Deno.test("a binary switch moves `current` to `previous`, and a rollback restore
 
 Deno.test("a rollback leaves `current` alone if another tool has changed it", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const [one, two, three] = [await put(slots, "one"), await put(slots, "two"), await put(slots, "three")];
+  const slots = await prepareStore(directory);
+  const [one, two, three] = [
+    await storeBinary(slots, "one"),
+    await storeBinary(slots, "two"),
+    await storeBinary(slots, "three"),
+  ];
   await slots.switchTo(one);
   await slots.accept();
   const trial = await slots.switchTo(two);
@@ -65,20 +69,20 @@ Deno.test("a rollback leaves `current` alone if another tool has changed it", as
 Deno.test("an upload that is invalid, too large or interrupted leaves no files in the binary store", async () => {
   await using directory = tempDir();
   const [mine, other] = [createSigner(), createSigner()];
-  const unsigned = await prepared(directory);
-  const signed = await prepared(directory, { publicKeys: [mine.publicKey] });
-  const content = bytes("content");
+  const unsigned = await prepareStore(directory);
+  const signed = await prepareStore(directory, { publicKeys: [mine.publicKey] });
+  const content = encodeUtf8("content");
   const cases: readonly (readonly [string, FileBinaryStore, Upload])[] = [
-    ["size_differs", unsigned, upload(content, { sizeBytes: 6 })],
-    ["size_differs", unsigned, upload(content, { sizeBytes: 8 })],
-    ["size_differs", unsigned, upload(bytes(""))],
-    ["digest_differs", unsigned, upload(content, { sha256: sha256(bytes("other")) })],
-    ["binary_too_large", unsigned, upload(new Uint8Array(1001))],
-    ["binary_too_large", unsigned, upload(content, { sizeBytes: 1001 })],
-    ["signature_missing", signed, upload(content)],
-    ["signature_invalid", signed, upload(content, { signature: "hello" })],
-    ["signature_invalid", signed, upload(content, { signature: other.sign(content) })],
-    ["signature_invalid", signed, upload(content, { signature: mine.sign(bytes("other")) })],
+    ["size_differs", unsigned, makeUpload(content, { sizeBytes: 6 })],
+    ["size_differs", unsigned, makeUpload(content, { sizeBytes: 8 })],
+    ["size_differs", unsigned, makeUpload(encodeUtf8(""))],
+    ["digest_differs", unsigned, makeUpload(content, { sha256: sha256(encodeUtf8("other")) })],
+    ["binary_too_large", unsigned, makeUpload(new Uint8Array(1001))],
+    ["binary_too_large", unsigned, makeUpload(content, { sizeBytes: 1001 })],
+    ["signature_missing", signed, makeUpload(content)],
+    ["signature_invalid", signed, makeUpload(content, { signature: "hello" })],
+    ["signature_invalid", signed, makeUpload(content, { signature: other.sign(content) })],
+    ["signature_invalid", signed, makeUpload(content, { signature: mine.sign(encodeUtf8("other")) })],
     ["upload_broken", unsigned, {
       pieces: (async function* () {
         yield content;
@@ -86,21 +90,21 @@ Deno.test("an upload that is invalid, too large or interrupted leaves no files i
       })(),
     }],
   ];
-  for (const [name, slots, asked] of cases) {
-    const received = await slots.receive(asked);
+  for (const [name, slots, candidate] of cases) {
+    const received = await slots.receive(candidate);
     strictEqual(received.kind === "refused" ? received.refusal.name : received.kind, name);
-    deepStrictEqual(names(directory), [], name);
+    deepStrictEqual(listStoreEntries(directory), [], name);
   }
-  const good = await signed.receive(upload(content, { signature: mine.sign(content, { legacy: true }) }));
+  const good = await signed.receive(makeUpload(content, { signature: mine.sign(content, { legacy: true }) }));
   strictEqual(good.kind, "received");
 });
 
 Deno.test("pruning the binary store keeps the current, previous and running binaries and the three newest", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
+  const slots = await prepareStore(directory);
   const digests: string[] = [];
   for (let at = 0; at < 8; at++) {
-    const digest = await put(slots, `binary ${at}`);
+    const digest = await storeBinary(slots, `binary ${at}`);
     Deno.utimeSync(directory.at(`slots/envoy/${digest}/envoy`), at + 1, at + 1);
     digests.push(digest);
   }
@@ -112,19 +116,19 @@ Deno.test("pruning the binary store keeps the current, previous and running bina
   const listed = await slots.list(slots.pathOf(digests[3]));
   deepStrictEqual(listed.map(({ digest }) => digests.indexOf(digest)), [7, 6, 5, 3, 1, 0]);
   deepStrictEqual(listed.filter(({ running }) => running).map(({ digest }) => digest), [digests[3]]);
-  deepStrictEqual(names(directory).length, 6 + 2);
+  deepStrictEqual(listStoreEntries(directory).length, 6 + 2);
 });
 
 Deno.test("identical content is stored once, and a corrupt copy is replaced", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const digest = await put(slots, "one");
+  const slots = await prepareStore(directory);
+  const digest = await storeBinary(slots, "one");
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   const before = Deno.statSync(path).ino;
-  await put(slots, "one");
+  await storeBinary(slots, "one");
   strictEqual(Deno.statSync(path).ino, before);
   Deno.writeTextFileSync(path, "rotten");
-  await put(slots, "one");
+  await storeBinary(slots, "one");
   strictEqual(Deno.readTextFileSync(path), "one");
-  deepStrictEqual(names(directory), [digest]);
+  deepStrictEqual(listStoreEntries(directory), [digest]);
 });

@@ -8,21 +8,21 @@ import { StoreLayout } from "../../../../lib/adapters/binary_store/store_layout.
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { bytes, names, prepared, put, slotsIn, upload } from "./slots_scene.ts";
+import { encodeUtf8, listStoreEntries, makeUpload, openStore, prepareStore, storeBinary } from "./slots_scene.ts";
 
 Deno.test("with a public key, a stored binary is rejected if its signature is missing, wrong or a symlink", async () => {
   await using directory = tempDir();
   const mine = createSigner();
-  const slots = await prepared(directory, { publicKeys: [mine.publicKey] });
-  const good = await put(slots, "good", { signature: mine.sign(bytes("good")) });
+  const slots = await prepareStore(directory, { publicKeys: [mine.publicKey] });
+  const good = await storeBinary(slots, "good", { signature: mine.sign(encodeUtf8("good")) });
   await slots.switchTo(good);
   strictEqual((await slots.resolveExecutable()).kind, "found");
   const signature = directory.at(`slots/envoy/${good}/envoy.minisig`);
   const text = Deno.readTextFileSync(signature);
   Deno.removeSync(signature);
-  const later = slotsIn(directory, { publicKeys: [mine.publicKey] });
+  const later = openStore(directory, { publicKeys: [mine.publicKey] });
   strictEqual((await later.verify(good))?.name, "signature_missing");
-  Deno.writeTextFileSync(signature, mine.sign(bytes("bad")));
+  Deno.writeTextFileSync(signature, mine.sign(encodeUtf8("bad")));
   strictEqual((await later.verify(good))?.name, "signature_invalid");
   Deno.removeSync(signature);
   Deno.symlinkSync("/etc/passwd", signature);
@@ -36,18 +36,18 @@ Deno.test("an oversized signature is refused and nothing is stored", async () =>
   await using directory = tempDir();
   const mine = createSigner();
   for (const publicKeys of [[mine.publicKey], []]) {
-    const slots = await prepared(directory, { publicKeys });
-    const content = bytes("binary");
+    const slots = await prepareStore(directory, { publicKeys });
+    const content = encodeUtf8("binary");
     const signature = mine.sign(content, { comment: "y".repeat(5_000) });
-    const received = await slots.receive(upload(content, { signature }));
+    const received = await slots.receive(makeUpload(content, { signature }));
     strictEqual(received.kind === "refused" && received.refusal.name, "signature_invalid");
-    deepStrictEqual(names(directory), []);
+    deepStrictEqual(listStoreEntries(directory), []);
   }
 });
 
 Deno.test("a symlink that points outside the binary store is rejected", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
+  const slots = await prepareStore(directory);
   const current = directory.at("slots/envoy/current");
   Deno.mkdirSync(directory.at("evil"));
   Deno.writeTextFileSync(directory.at("evil/envoy"), "evil", { mode: 0o755 });
@@ -64,22 +64,22 @@ Deno.test("a symlink that points outside the binary store is rejected", async ()
 
 Deno.test("a stored binary is rejected if it has the wrong digest, unsafe permissions, setuid or another owner", async (t) => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const digest = await put(slots, "one");
+  const slots = await prepareStore(directory);
+  const digest = await storeBinary(slots, "one");
   const path = directory.at(`slots/envoy/${digest}/envoy`);
-  const verdict = async () => (await slotsIn(directory).verify(digest))?.name;
-  strictEqual(await verdict(), undefined);
+  const getRefusalName = async () => (await openStore(directory).verify(digest))?.name;
+  strictEqual(await getRefusalName(), undefined);
   Deno.writeTextFileSync(path, "two");
-  strictEqual(await verdict(), "digest_differs");
+  strictEqual(await getRefusalName(), "digest_differs");
   Deno.writeTextFileSync(path, "one");
   for (const mode of [0o775, 0o757, 0o4755, 0o2755]) {
     Deno.chmodSync(path, mode);
-    strictEqual(await verdict(), "stored_binary_unsafe", mode.toString(8));
+    strictEqual(await getRefusalName(), "stored_binary_unsafe", mode.toString(8));
   }
   Deno.chmodSync(path, 0o755);
   for (const where of ["slots", "slots/envoy", `slots/envoy/${digest}`]) {
     Deno.chmodSync(directory.at(where), 0o777);
-    strictEqual(await verdict(), where.length > 12 ? "stored_binary_unsafe" : "binary_dir_unsafe", where);
+    strictEqual(await getRefusalName(), where.length > 12 ? "stored_binary_unsafe" : "binary_dir_unsafe", where);
     Deno.chmodSync(directory.at(where), 0o755);
   }
   await t.step({
@@ -87,9 +87,9 @@ Deno.test("a stored binary is rejected if it has the wrong digest, unsafe permis
     ignore: Deno.uid() !== 0,
     async fn() {
       Deno.chownSync(path, 12345, 12345);
-      strictEqual(await verdict(), "stored_binary_unsafe");
+      strictEqual(await getRefusalName(), "stored_binary_unsafe");
       Deno.chownSync(path, 0, 0);
-      strictEqual(await verdict(), undefined);
+      strictEqual(await getRefusalName(), undefined);
     },
   });
 });
@@ -98,11 +98,11 @@ Deno.test("the binary store rejects a directory that others can write to, and a 
   await using directory = tempDir();
   Deno.mkdirSync(directory.at("slots"));
   Deno.chmodSync(directory.at("slots"), 0o777);
-  const unsafe = await slotsIn(directory).prepare();
+  const unsafe = await openStore(directory).prepare();
   ok("problem" in unsafe && unsafe.problem.includes("others may write to it"), JSON.stringify(unsafe));
   Deno.removeSync(directory.at("slots"), { recursive: true });
   Deno.writeTextFileSync(directory.at("slots"), "");
-  ok("problem" in await slotsIn(directory).prepare());
+  ok("problem" in await openStore(directory).prepare());
 });
 
 Deno.test("a world-writable volume is trusted as the parent of the binary store only in a pod", async (t) => {
@@ -133,13 +133,13 @@ Deno.test("a world-writable volume is trusted as the parent of the binary store 
 
 Deno.test("a read-only binary store provides its current binary but is not repaired or switched", async () => {
   await using directory = tempDir();
-  const slots = await prepared(directory);
-  const digest = await put(slots, "one");
+  const slots = await prepareStore(directory);
+  const digest = await storeBinary(slots, "one");
   await slots.switchTo(digest);
   // Root ignores file permissions, so simulate a read-only store with a lock file that cannot be opened.
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
-  const later = slotsIn(directory);
+  const later = openStore(directory);
   deepStrictEqual(await later.prepare(), { repairs: [] });
   strictEqual((await later.resolveExecutable()).kind, "found");
   ok((await later.take())?.startsWith("cannot open "));

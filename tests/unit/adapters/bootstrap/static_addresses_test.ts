@@ -2,18 +2,27 @@ import { deepStrictEqual } from "node:assert/strict";
 import { findStaticAddresses } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
 
 const inet = { kind: "inet", protocol: "tcp", reusePort: true, takesIpv4: false, isAnywhere: false } as const;
-const socket = (address: string, port: unknown, more = {}) => ({
+const makeSocketAddress = (address: string, port: unknown, more = {}) => ({
   address: { socket_address: { address, port_value: port, ...more } },
 });
-const found = (...listeners: unknown[]) => findStaticAddresses([{ static_resources: { listeners } }]);
+const findListenerAddresses = (...listeners: unknown[]) => findStaticAddresses([{ static_resources: { listeners } }]);
 
 Deno.test("all static listener addresses and the effective admin address are extracted with their socket options", () => {
   const file = {
-    admin: socket("127.0.0.1", 9901),
+    admin: makeSocketAddress("127.0.0.1", 9901),
     staticResources: {
       listeners: [
-        { name: "edge", ...socket("::", 443, { ipv4Compat: true }), additional_addresses: [socket("10.0.0.1", "80")] },
-        { name: "quic", ...socket("0.0.0.0", 443, { protocol: "UDP" }), enableReusePort: false, freebind: true },
+        {
+          name: "edge",
+          ...makeSocketAddress("::", 443, { ipv4Compat: true }),
+          additional_addresses: [makeSocketAddress("10.0.0.1", "80")],
+        },
+        {
+          name: "quic",
+          ...makeSocketAddress("0.0.0.0", 443, { protocol: "UDP" }),
+          enableReusePort: false,
+          freebind: true,
+        },
         { address: { pipe: { path: "/run/l" } } },
       ],
     },
@@ -32,9 +41,21 @@ Deno.test("all static listener addresses and the effective admin address are ext
 });
 
 Deno.test("listeners that bind no fixed port in this network namespace have no static address", () => {
-  deepStrictEqual(found({ ...socket("127.0.0.1", 80), bind_to_port: false }), []);
-  deepStrictEqual(found({ ...socket("127.0.0.1", 80), api_listener: {} }), []);
-  deepStrictEqual(found({ name: "inner", internal_listener: {} }), []);
-  deepStrictEqual(found(socket("127.0.0.1", 0), socket("127.0.0.1", "soon"), { address: "x" }, null, "x"), []);
-  deepStrictEqual(found(socket("127.0.0.1", 80, { network_namespace_filepath: "/run/netns/a" })), []);
+  deepStrictEqual(findListenerAddresses({ ...makeSocketAddress("127.0.0.1", 80), bind_to_port: false }), []);
+  deepStrictEqual(findListenerAddresses({ ...makeSocketAddress("127.0.0.1", 80), api_listener: {} }), []);
+  deepStrictEqual(findListenerAddresses({ name: "inner", internal_listener: {} }), []);
+  deepStrictEqual(
+    findListenerAddresses(
+      makeSocketAddress("127.0.0.1", 0),
+      makeSocketAddress("127.0.0.1", "soon"),
+      { address: "x" },
+      null,
+      "x",
+    ),
+    [],
+  );
+  deepStrictEqual(
+    findListenerAddresses(makeSocketAddress("127.0.0.1", 80, { network_namespace_filepath: "/run/netns/a" })),
+    [],
+  );
 });

@@ -12,7 +12,9 @@ type Inet = Extract<StaticAddress["socket"], { kind: "inet" }>;
 const baseId = freeBaseId();
 const inet = { kind: "inet", protocol: "tcp", reusePort: true, takesIpv4: false, isAnywhere: false } as const;
 
-async function check(socket: Omit<Inet, keyof typeof inet> & Partial<Inet>): Promise<string | undefined> {
+async function checkListenerAddress(
+  socket: Omit<Inet, keyof typeof inet> & Partial<Inet>,
+): Promise<string | undefined> {
   const found = await checkAddresses([{ of: "listener a", socket: { ...inet, ...socket } }], {
     sockets: () => readHotRestartSockets(baseId),
   });
@@ -21,11 +23,17 @@ async function check(socket: Omit<Inet, keyof typeof inet> & Partial<Inet>): Pro
 
 Deno.test("a TCP address that overlaps a socket without SO_REUSEPORT is reported as in use, with the process", async () => {
   using alone = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  match(await check({ host: "127.0.0.1", port: alone.addr.port }) ?? "", /^address_in_use: .*process \d+ \(deno\)/);
-  match(await check({ host: "::", port: alone.addr.port, takesIpv4: true }) ?? "", /^address_in_use: bind tcp \[::\]:/);
+  match(
+    await checkListenerAddress({ host: "127.0.0.1", port: alone.addr.port }) ?? "",
+    /^address_in_use: .*process \d+ \(deno\)/,
+  );
+  match(
+    await checkListenerAddress({ host: "::", port: alone.addr.port, takesIpv4: true }) ?? "",
+    /^address_in_use: bind tcp \[::\]:/,
+  );
   // An IPv6 wildcard without ipv4_compat does not overlap IPv4 addresses.
-  strictEqual(await check({ host: "::", port: alone.addr.port }), undefined);
-  strictEqual(await check({ host: "127.0.0.2", port: alone.addr.port }), undefined);
+  strictEqual(await checkListenerAddress({ host: "::", port: alone.addr.port }), undefined);
+  strictEqual(await checkListenerAddress({ host: "127.0.0.2", port: alone.addr.port }), undefined);
 });
 
 Deno.test("a UDP port that cannot be shared is reported as in use, and the check does not disturb its owner", async () => {
@@ -35,9 +43,12 @@ Deno.test("a UDP port that cannot be shared is reported as in use, and the check
   stack.defer(() => new Promise<void>((closed) => socket.close(closed)));
   await new Promise<void>((bound) => socket.bind(port, "127.0.0.1", bound));
   const udp = { protocol: "udp", host: "127.0.0.1", port } as const;
-  match(await check({ ...udp, reusePort: false }) ?? "", /^address_in_use: bind udp .*process \d+ \(deno\)/);
+  match(
+    await checkListenerAddress({ ...udp, reusePort: false }) ?? "",
+    /^address_in_use: bind udp .*process \d+ \(deno\)/,
+  );
   // epochd cannot tell whether the owner set SO_REUSEPORT, so it leaves this case to Envoy.
-  strictEqual(await check(udp), undefined);
+  strictEqual(await checkListenerAddress(udp), undefined);
   const received = new Promise<Uint8Array>((got) => socket.once("message", got));
   socket.send(new Uint8Array([7]), port, "127.0.0.1");
   strictEqual((await received)[0], 7);
@@ -45,10 +56,10 @@ Deno.test("a UDP port that cannot be shared is reported as in use, and the check
 
 Deno.test("an address that is on no interface is unavailable unless freebind is set", async () => {
   const socket = { host: "192.0.2.1", port: freePort() };
-  match(await check(socket) ?? "", /^address_unavailable: .*this machine does not have the address$/);
-  strictEqual(await check({ ...socket, isAnywhere: true }), undefined);
+  match(await checkListenerAddress(socket) ?? "", /^address_unavailable: .*this machine does not have the address$/);
+  strictEqual(await checkListenerAddress({ ...socket, isAnywhere: true }), undefined);
   // Host names are not checked, because Envoy rejects them itself.
-  strictEqual(await check({ host: "example.test", port: 80 }), undefined);
+  strictEqual(await checkListenerAddress({ host: "example.test", port: 80 }), undefined);
 });
 
 Deno.test("a socket that moves between two Envoys of the same base id during the check is not reported as in use", async () => {
@@ -58,10 +69,10 @@ Deno.test("a socket that moves between two Envoys of the same base id during the
   dir.write("proc/net/unix", `0: 2 0 0 0002 01 55 @envoy_domain_socket_parent_${baseId * 10}\n`);
   Deno.mkdirSync(dir.at("proc/7/fd"), { recursive: true });
   for (const inode of [55, 101]) Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${inode}`));
-  let looks = 0;
+  let reads = 0;
   const pids = () => {
     // The first read finds the socket that the old Envoy has just closed, and the second finds the new Envoy's.
-    const inode = looks++ === 0 ? 100 : 101;
+    const inode = reads++ === 0 ? 100 : 101;
     const address = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
     dir.write("proc/net/tcp", `  sl\n   0: ${address} 00000000:0000 0A 0:0 00:0 0 0 0 ${inode} 1\n`);
     return [];
@@ -75,5 +86,5 @@ Deno.test("a socket that moves between two Envoys of the same base id during the
     }),
     undefined,
   );
-  strictEqual(looks, 2);
+  strictEqual(reads, 2);
 });

@@ -13,7 +13,7 @@ const info = {
 const identity = { epoch: 3, state: "LIVE", version: info.version, hotRestartVersion: "11.104" };
 
 /** Runs `act` against a real HTTP server that responds to every request with `body` and `status`. */
-async function answering<T>(
+async function withStubAdmin<T>(
   body: string,
   status: number,
   act: (admin: EnvoyAdmin, port: number) => Promise<T>,
@@ -27,15 +27,15 @@ async function answering<T>(
 }
 
 Deno.test("a /server_info response that takes more than a second is still accepted", async () => {
-  const late = async () => {
+  const respondLate = async () => {
     await new Promise((resolve) => setTimeout(resolve, 1_200));
     return Response.json(info);
   };
-  await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, late);
-  deepStrictEqual(await new EnvoyAdmin().identity(at(server.addr.port)), { kind: "answered", identity });
+  await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, respondLate);
+  deepStrictEqual(await new EnvoyAdmin().identity(loopbackAddress(server.addr.port)), { kind: "answered", identity });
 });
 
-const at = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port }) as const;
+const loopbackAddress = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port }) as const;
 
 Deno.test("/server_info is parsed whether it is indented or on one line", () => {
   deepStrictEqual(parseServerInfo(JSON.stringify(info, null, 1)), identity);
@@ -62,8 +62,8 @@ Deno.test("a body that is not a valid /server_info is rejected", () => {
 Deno.test("a /server_info response from a server that is not Envoy is classified as garbage", async () => {
   const cases: readonly (readonly [string, number])[] = [["<html>", 200], [JSON.stringify(info), 500], ["{}", 200]];
   for (const [body, status] of cases) {
-    const answer = await answering(body, status, (admin, port) => admin.identity(at(port)));
-    strictEqual(answer.kind === "silent" ? answer.why : answer.kind, "garbage", body);
+    const result = await withStubAdmin(body, status, (admin, port) => admin.identity(loopbackAddress(port)));
+    strictEqual(result.kind === "silent" ? result.why : result.kind, "garbage", body);
   }
 });
 
@@ -95,24 +95,24 @@ Deno.test("the inventory needs the listener and cluster stats, and omits the con
   const rows = (stats: Record<string, number>) =>
     JSON.stringify({ stats: Object.entries(stats).map(([name, value]) => ({ name, value })) });
   const both = { "listener_manager.total_listeners_active": 2, "cluster_manager.active_clusters": 5 };
-  const ask = (stats: Record<string, number>) =>
-    answering(rows(stats), 200, (admin, port) => admin.inventory(at(port)));
-  deepStrictEqual(await ask(both), { listeners: 2, clusters: 5 });
-  deepStrictEqual(await ask({ ...both, "control_plane.connected_state": 0 }), {
+  const fetchInventory = (stats: Record<string, number>) =>
+    withStubAdmin(rows(stats), 200, (admin, port) => admin.inventory(loopbackAddress(port)));
+  deepStrictEqual(await fetchInventory(both), { listeners: 2, clusters: 5 });
+  deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 0 }), {
     listeners: 2,
     clusters: 5,
     controlPlaneConnected: false,
   });
-  deepStrictEqual(await ask({ ...both, "control_plane.connected_state": 1 }), {
+  deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 1 }), {
     listeners: 2,
     clusters: 5,
     controlPlaneConnected: true,
   });
-  strictEqual(await ask({ "cluster_manager.active_clusters": 5 }), undefined);
+  strictEqual(await fetchInventory({ "cluster_manager.active_clusters": 5 }), undefined);
 });
 
 Deno.test("the control plane does not count as connected while its cluster is still connecting", async () => {
-  const inventory = async (stats: Record<string, number>) => {
+  const isControlPlaneConnected = async (stats: Record<string, number>) => {
     const rows = {
       "listener_manager.total_listeners_active": 1,
       "cluster_manager.active_clusters": 1,
@@ -120,43 +120,49 @@ Deno.test("the control plane does not count as connected while its cluster is st
       ...stats,
     };
     const body = JSON.stringify({ stats: Object.entries(rows).map(([name, value]) => ({ name, value })) });
-    return await answering(body, 200, async (admin, port) => {
-      return (await admin.inventory(at(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
+    return await withStubAdmin(body, 200, async (admin, port) => {
+      return (await admin.inventory(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
     });
   };
   const [pending, active] = ["cluster.xds_one.upstream_rq_pending_active", "cluster.xds_one.upstream_rq_active"];
-  strictEqual(await inventory({ [pending]: 1, [active]: 0 }), false);
-  strictEqual(await inventory({ [pending]: 0, [active]: 1 }), true);
+  strictEqual(await isControlPlaneConnected({ [pending]: 1, [active]: 0 }), false);
+  strictEqual(await isControlPlaneConnected({ [pending]: 0, [active]: 1 }), true);
   // One connected cluster out of two is enough. A cluster whose stats are missing (it may use another stat name) is
   // ignored.
-  strictEqual(await inventory({ [pending]: 1, [active]: 0, "cluster.x.two.upstream_rq_active": 1 }), true);
-  strictEqual(await inventory({}), true);
+  strictEqual(
+    await isControlPlaneConnected({ [pending]: 1, [active]: 0, "cluster.x.two.upstream_rq_active": 1 }),
+    true,
+  );
+  strictEqual(await isControlPlaneConnected({}), true);
 });
 
 Deno.test("a drain request fails unless Envoy responds with 200", async () => {
-  deepStrictEqual(await answering("OK\n", 200, (admin, port) => admin.drain(at(port), "listeners")), {
+  deepStrictEqual(await withStubAdmin("OK\n", 200, (admin, port) => admin.drain(loopbackAddress(port), "listeners")), {
     ok: true,
     detail: "POST /drain_listeners?graceful: 200 OK",
   });
-  deepStrictEqual(await answering("no\n", 405, (admin, port) => admin.drain(at(port), "fail_health")), {
-    ok: false,
-    detail: "POST /healthcheck/fail: 405 no",
-  });
+  deepStrictEqual(
+    await withStubAdmin("no\n", 405, (admin, port) => admin.drain(loopbackAddress(port), "fail_health")),
+    {
+      ok: false,
+      detail: "POST /healthcheck/fail: 405 no",
+    },
+  );
 });
 
 Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to every stat on its main thread", async () => {
-  const asked: URL[] = [];
+  const requests: URL[] = [];
   const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, ({ url }) => {
-    asked.push(new URL(url));
+    requests.push(new URL(url));
     return new Response('{"stats":[]}');
   });
   try {
-    await new EnvoyAdmin().inventory(at(server.addr.port), ["xds"]);
-    await countConnections(new EnvoyAdmin(), at(server.addr.port), undefined);
+    await new EnvoyAdmin().inventory(loopbackAddress(server.addr.port), ["xds"]);
+    await countConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
     // This query also reads connection totals, which are counters.
-    await new EnvoyAdmin().connections(at(server.addr.port));
+    await new EnvoyAdmin().connections(loopbackAddress(server.addr.port));
   } finally {
     await server.shutdown();
   }
-  deepStrictEqual(asked.map(({ searchParams }) => searchParams.get("type")), ["Gauges", "Gauges", null]);
+  deepStrictEqual(requests.map(({ searchParams }) => searchParams.get("type")), ["Gauges", "Gauges", null]);
 });

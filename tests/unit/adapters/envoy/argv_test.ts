@@ -17,7 +17,7 @@ const flags: EpochFlags = {
   userArgs: [],
 };
 
-function valueAfter(args: readonly string[], flag: string): string | undefined {
+function getFlagValue(args: readonly string[], flag: string): string | undefined {
   return args.includes(flag) ? args[args.indexOf(flag) + 1] : undefined;
 }
 
@@ -31,7 +31,7 @@ Deno.test("Envoy's arguments for epoch 0 have each flag and its value as separat
 
 Deno.test("hot restart socket files get mode 600 unless the user passes --socket-mode", () => {
   const args = buildEpochArgs(flags, 1, "a.yaml", "/state/envoy");
-  deepStrictEqual([valueAfter(args, "--socket-path"), valueAfter(args, "--socket-mode")], ["/state/envoy", "600"]);
+  deepStrictEqual([getFlagValue(args, "--socket-path"), getFlagValue(args, "--socket-mode")], ["/state/envoy", "600"]);
   const given = buildEpochArgs({ ...flags, userArgs: ["--socket-mode", "660"] }, 1, "a.yaml", "/state/envoy");
   deepStrictEqual(given.filter((item) => item === "--socket-mode").length, 1);
 });
@@ -39,7 +39,7 @@ Deno.test("hot restart socket files get mode 600 unless the user passes --socket
 Deno.test("epochs after 0 get --skip-hot-restart-on-no-parent", () => {
   strictEqual(buildEpochArgs(flags, 0, "a.yaml").includes("--skip-hot-restart-on-no-parent"), false);
   strictEqual(buildEpochArgs(flags, 1, "a.yaml").includes("--skip-hot-restart-on-no-parent"), true);
-  strictEqual(valueAfter(buildEpochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
+  strictEqual(getFlagValue(buildEpochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
 });
 
 Deno.test("the user's Envoy arguments come last, and their --log-format replaces the default", () => {
@@ -51,7 +51,7 @@ Deno.test("the user's Envoy arguments come last, and their --log-format replaces
 
 Deno.test("an argument that only resembles --log-format keeps the default log format", () => {
   for (const userArgs of [["--log-format-escaped"], ["--service-node", "--log-format"]]) {
-    match(valueAfter(buildEpochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
+    match(getFlagValue(buildEpochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
   }
 });
 
@@ -63,7 +63,7 @@ Deno.test("validation uses the same Envoy flags except --log-path and the log le
   const userArgs = ["--log-path", "/var/log/envoy.log", "-l", "off", "--service-node", "n", "--allow-unknown-fields"];
   const args = buildValidateArgs({ ...flags, userArgs }, "/state/a.yaml");
   deepStrictEqual(args.slice(0, 4), ["--mode", "validate", "-c", "/state/a.yaml"]);
-  strictEqual(valueAfter(args, "--base-id"), "7");
+  strictEqual(getFlagValue(args, "--base-id"), "7");
   strictEqual(args.includes("--log-path"), false);
   strictEqual(args.includes("off"), false);
   deepStrictEqual(args.slice(-3), ["--service-node", "n", "--allow-unknown-fields"]);

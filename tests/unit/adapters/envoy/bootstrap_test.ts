@@ -1,56 +1,59 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { type AdminLookup, type Bootstrap, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
 
-function adminOf(bootstrap: Bootstrap): AdminLookup {
+function getParsedAdmin(bootstrap: Bootstrap): AdminLookup {
   if (bootstrap.kind !== "parsed") throw new Error(JSON.stringify(bootstrap));
   return bootstrap.admin;
 }
 
-function addressOf(text: string, path?: string, configYaml?: string) {
-  const admin = adminOf(parseBootstrap(text, path ?? "envoy.yaml", configYaml));
+function parseAdminAddress(text: string, path?: string, configYaml?: string) {
+  const admin = getParsedAdmin(parseBootstrap(text, path ?? "envoy.yaml", configYaml));
   return admin.kind === "found" ? admin.address : admin.why;
 }
 
-const socket = (address: string, port: string) =>
+const makeAdminYaml = (address: string, port: string) =>
   `admin: {address: {socket_address: {address: "${address}", port_value: ${port}}}}`;
 
 Deno.test("a TCP admin address is read from YAML and JSON, in snake_case and camelCase", () => {
   const expected = { kind: "tcp", host: "127.0.0.1", port: 9901 };
-  deepStrictEqual(addressOf(socket("127.0.0.1", "9901")), expected);
-  deepStrictEqual(addressOf(socket("127.0.0.1", '"9901"')), expected);
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "9901")), expected);
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", '"9901"')), expected);
   const camel = { admin: { address: { socketAddress: { address: "127.0.0.1", portValue: 9901 } } } };
-  deepStrictEqual(addressOf(JSON.stringify(camel), "envoy.json"), expected);
-  deepStrictEqual(addressOf(JSON.stringify(camel), "envoy.yaml"), expected);
+  deepStrictEqual(parseAdminAddress(JSON.stringify(camel), "envoy.json"), expected);
+  deepStrictEqual(parseAdminAddress(JSON.stringify(camel), "envoy.yaml"), expected);
 });
 
 Deno.test("an admin address on a unix socket is read from the bootstrap", () => {
-  deepStrictEqual(addressOf("admin: {address: {pipe: {path: /run/a.sock}}}"), { kind: "unix", path: "/run/a.sock" });
+  deepStrictEqual(parseAdminAddress("admin: {address: {pipe: {path: /run/a.sock}}}"), {
+    kind: "unix",
+    path: "/run/a.sock",
+  });
 });
 
 Deno.test("a wildcard admin address is mapped to loopback", () => {
-  deepStrictEqual(addressOf(socket("0.0.0.0", "1")), { kind: "tcp", host: "127.0.0.1", port: 1 });
-  deepStrictEqual(addressOf(socket("::", "1")), { kind: "tcp", host: "::1", port: 1 });
-  deepStrictEqual(addressOf(socket("0:0:0:0:0:0:0:0", "1")), { kind: "tcp", host: "::1", port: 1 });
-  deepStrictEqual(addressOf(socket("::1", "1")), { kind: "tcp", host: "::1", port: 1 });
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("0.0.0.0", "1")), { kind: "tcp", host: "127.0.0.1", port: 1 });
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("::", "1")), { kind: "tcp", host: "::1", port: 1 });
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("0:0:0:0:0:0:0:0", "1")), { kind: "tcp", host: "::1", port: 1 });
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("::1", "1")), { kind: "tcp", host: "::1", port: 1 });
 });
 
 Deno.test("a bootstrap without a usable admin address gives the reason", () => {
-  strictEqual(addressOf("static_resources: {}"), "it has no admin");
-  strictEqual(addressOf("admin: {}"), "its admin has no address");
-  match(String(addressOf(socket("127.0.0.1", "0"))), /port_value is 0/);
-  match(String(addressOf("admin: {address: {socket_address: {address: 127.0.0.1}}}")), /port_value is 0/);
-  match(String(addressOf(socket("127.0.0.1", "99999"))), /port_value is 99999/);
-  match(String(addressOf('admin: {address: {pipe: {path: "@abstract"}}}')), /abstract socket @abstract/);
-  match(String(addressOf("admin: {address: {envoy_internal_address: {}}}")), /neither/);
+  strictEqual(parseAdminAddress("static_resources: {}"), "it has no admin");
+  strictEqual(parseAdminAddress("admin: {}"), "its admin has no address");
+  match(String(parseAdminAddress(makeAdminYaml("127.0.0.1", "0"))), /port_value is 0/);
+  match(String(parseAdminAddress("admin: {address: {socket_address: {address: 127.0.0.1}}}")), /port_value is 0/);
+  match(String(parseAdminAddress(makeAdminYaml("127.0.0.1", "99999"))), /port_value is 99999/);
+  match(String(parseAdminAddress('admin: {address: {pipe: {path: "@abstract"}}}')), /abstract socket @abstract/);
+  match(String(parseAdminAddress("admin: {address: {envoy_internal_address: {}}}")), /neither/);
 });
 
 Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () => {
-  deepStrictEqual(addressOf(socket("127.0.0.1", "1"), "a.yaml", socket("127.0.0.1", "2")), {
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "1"), "a.yaml", makeAdminYaml("127.0.0.1", "2")), {
     kind: "tcp",
     host: "127.0.0.1",
     port: 2,
   });
-  deepStrictEqual(addressOf(socket("127.0.0.1", "1"), "a.yaml", "node: {id: a}"), {
+  deepStrictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "1"), "a.yaml", "node: {id: a}"), {
     kind: "tcp",
     host: "127.0.0.1",
     port: 1,
@@ -58,7 +61,7 @@ Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () 
 });
 
 Deno.test("the bootstrap format is chosen by file extension, as it is in Envoy", () => {
-  const yaml = socket("127.0.0.1", "1");
+  const yaml = makeAdminYaml("127.0.0.1", "1");
   for (const path of ["a.yaml", "a.yml", "a.YAML"]) strictEqual(parseBootstrap(yaml, path).kind, "parsed", path);
   for (const path of ["a.json", "a.conf", "a"]) strictEqual(parseBootstrap(yaml, path).kind, "malformed", path);
   strictEqual(parseBootstrap("admin {}", "a.pb_text").kind, "opaque");
@@ -78,8 +81,11 @@ Deno.test("a malformed bootstrap is reported in one line", () => {
 });
 
 Deno.test("duplicate keys and many aliases in a bootstrap are left for Envoy to judge", () => {
-  strictEqual(parseBootstrap(`${socket("127.0.0.1", "1")}\nnode: {id: a}\nnode: {id: b}`, "a.yaml").kind, "parsed");
-  const anchors = `node: &n {id: a}\nlist: [${Array(200).fill("*n").join(",")}]\n${socket("127.0.0.1", "1")}`;
+  strictEqual(
+    parseBootstrap(`${makeAdminYaml("127.0.0.1", "1")}\nnode: {id: a}\nnode: {id: b}`, "a.yaml").kind,
+    "parsed",
+  );
+  const anchors = `node: &n {id: a}\nlist: [${Array(200).fill("*n").join(",")}]\n${makeAdminYaml("127.0.0.1", "1")}`;
   strictEqual(parseBootstrap(anchors, "a.yaml").kind, "parsed");
 });
 
@@ -119,12 +125,12 @@ static_resources:
 });
 
 Deno.test("a bootstrap may use YAML tags, multiple documents and hexadecimal numbers", () => {
-  const tagged = `!ignore x: 1\nnode: !ignore {id: a}\nlist: !mine [1, !ignore 2]\n${socket("127.0.0.1", "1")}`;
+  const tagged = `!ignore x: 1\nnode: !ignore {id: a}\nlist: !mine [1, !ignore 2]\n${makeAdminYaml("127.0.0.1", "1")}`;
   strictEqual(parseBootstrap(tagged, "a.yaml").kind, "parsed");
-  const several = `${socket("127.0.0.1", "1")}\n---\nadmin: {}\n`;
-  deepStrictEqual(addressOf(several, "a.yaml"), { kind: "tcp", host: "127.0.0.1", port: 1 });
+  const several = `${makeAdminYaml("127.0.0.1", "1")}\n---\nadmin: {}\n`;
+  deepStrictEqual(parseAdminAddress(several, "a.yaml"), { kind: "tcp", host: "127.0.0.1", port: 1 });
   const odd = `admin: &a\n  address:\n    socket_address: {address: "127.0.0.1", port_value: 0x26AD}\ncopy: *a\n`;
-  deepStrictEqual(addressOf(odd, "a.yaml"), { kind: "tcp", host: "127.0.0.1", port: 9901 });
+  deepStrictEqual(parseAdminAddress(odd, "a.yaml"), { kind: "tcp", host: "127.0.0.1", port: 9901 });
 });
 
 Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor crash the parser", () => {
@@ -133,9 +139,12 @@ Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor 
     const one = `*a${level - 1}`;
     bomb.push(`a${level}: &a${level} [${Array(10).fill(one).join(", ")}]`);
   }
-  const parsed = parseBootstrap(`${bomb.join("\n")}\n${socket("127.0.0.1", "1")}`, "a.yaml");
+  const parsed = parseBootstrap(`${bomb.join("\n")}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml");
   if (parsed.kind !== "parsed") throw new Error(JSON.stringify(parsed));
   deepStrictEqual(parsed.namedFiles, ["/etc/a"]);
-  strictEqual(parseBootstrap(`dynamic_resources: &a {b: [*a]}\n${socket("127.0.0.1", "1")}`, "a.yaml").kind, "parsed");
+  strictEqual(
+    parseBootstrap(`dynamic_resources: &a {b: [*a]}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml").kind,
+    "parsed",
+  );
   strictEqual(parseBootstrap("[".repeat(200_000), "a.yaml").kind, "malformed");
 });

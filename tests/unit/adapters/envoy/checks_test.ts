@@ -7,12 +7,12 @@ import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
 const flags: EpochFlags = { baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] };
-const never = new AbortController().signal;
+const neverAborted = new AbortController().signal;
 /** On a busy machine the fake Envoy, a shell script, may need longer than the default timeout. */
-const patient = { versionTimeoutMs: 60_000 };
+const LONG_TIMEOUT = { versionTimeoutMs: 60_000 };
 
 /** Returns a plan whose Envoy is a shell script that appends its arguments to the file `runs` and then runs `text`. */
-function planOf(dir: TempDir, text: string, digest = "d"): Plan {
+function makeScriptPlan(dir: TempDir, text: string, digest = "d"): Plan {
   const binaryPath = writeProgram(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
   const admin = { kind: "tcp", host: "127.0.0.1", port: 1 } as const;
   return {
@@ -25,7 +25,7 @@ function planOf(dir: TempDir, text: string, digest = "d"): Plan {
   };
 }
 
-function runs(dir: TempDir): number {
+function countRuns(dir: TempDir): number {
   try {
     return Deno.readTextFileSync(dir.at("runs")).trimEnd().split("\n").length;
   } catch {
@@ -35,69 +35,69 @@ function runs(dir: TempDir): number {
 
 Deno.test("--hot-restart-version runs once per binary, even for concurrent calls", async () => {
   await using dir = tempDir();
-  const plan = planOf(dir, "echo 11.104");
-  const checks = new EnvoyChecks(patient);
+  const plan = makeScriptPlan(dir, "echo 11.104");
+  const checks = new EnvoyChecks(LONG_TIMEOUT);
   const printed = { kind: "printed", version: "11.104" };
   deepStrictEqual(
-    await Promise.all([checks.readHotRestartVersion(plan, never), checks.readHotRestartVersion(plan, never)]),
+    await Promise.all([checks.readHotRestartVersion(plan, neverAborted), checks.readHotRestartVersion(plan, neverAborted)]),
     [
       printed,
       printed,
     ],
   );
-  deepStrictEqual(await checks.readHotRestartVersion(plan, never), printed);
+  deepStrictEqual(await checks.readHotRestartVersion(plan, neverAborted), printed);
   strictEqual(Deno.readTextFileSync(dir.at("runs")), "--hot-restart-version\n");
-  await checks.readHotRestartVersion({ ...plan, binaryDigest: "other" }, never);
-  strictEqual(runs(dir), 2);
+  await checks.readHotRestartVersion({ ...plan, binaryDigest: "other" }, neverAborted);
+  strictEqual(countRuns(dir), 2);
 });
 
 Deno.test("a warning before the hot restart version is ignored (Envoy 1.40.0 with incomplete cgroup v1)", async () => {
   await using dir = tempDir();
   const warning = "echo '[2026-01-01 00:00:00.000][67][warning][misc] files not accessible' >&2; echo 11.104 >&2";
-  const printed = await new EnvoyChecks(patient).readHotRestartVersion(planOf(dir, warning), never);
+  const printed = await new EnvoyChecks(LONG_TIMEOUT).readHotRestartVersion(makeScriptPlan(dir, warning), neverAborted);
   deepStrictEqual(printed, { kind: "printed", version: "11.104" });
 });
 
 Deno.test("the hot restart version check refuses a binary that is not Envoy, fails or hangs", async () => {
   await using dir = tempDir();
-  const ask = async (text: string, digest: string, versionTimeoutMs = 30_000) => {
+  const checkVersion = async (text: string, digest: string, versionTimeoutMs = 30_000) => {
     const printed = await new EnvoyChecks({ versionTimeoutMs }).readHotRestartVersion(
-      planOf(dir, text, digest),
-      never,
+      makeScriptPlan(dir, text, digest),
+      neverAborted,
     );
     return printed.kind === "refused" ? `${printed.refusal.name}: ${printed.refusal.detail}` : printed.version;
   };
-  match(await ask("echo hello world", "1"), /^spawn_failed: .*exited with code 0 and printed hello world; is it Envoy/);
-  match(await ask("echo broken >&2; exit 3", "2"), /^spawn_failed: .*exited with code 3 and printed broken/);
-  match(await ask("exit 0", "3"), /^spawn_failed: .*printed nothing/);
+  match(await checkVersion("echo hello world", "1"), /^spawn_failed: .*exited with code 0 and printed hello world; is it Envoy/);
+  match(await checkVersion("echo broken >&2; exit 3", "2"), /^spawn_failed: .*exited with code 3 and printed broken/);
+  match(await checkVersion("exit 0", "3"), /^spawn_failed: .*printed nothing/);
   match(
-    await ask("exec sleep 600", "4", 150),
+    await checkVersion("exec sleep 600", "4", 150),
     /^binary_hangs: run .* --hot-restart-version: did not exit within 150 ms$/,
   );
 });
 
 Deno.test("the hot restart version check waits while the binary is still open for writing", async () => {
   await using dir = tempDir();
-  const plan = { ...planOf(dir, ""), binaryPath: dir.at("copy") };
+  const plan = { ...makeScriptPlan(dir, ""), binaryPath: dir.at("copy") };
   Deno.copyFileSync(await Deno.realPath("/bin/echo"), plan.binaryPath);
   Deno.chmodSync(plan.binaryPath, 0o755);
   const writer = Deno.openSync(plan.binaryPath, { append: true });
   let ended = false;
-  const asked = new EnvoyChecks(patient).readHotRestartVersion(plan, never).finally(() => ended = true);
+  const pending = new EnvoyChecks(LONG_TIMEOUT).readHotRestartVersion(plan, neverAborted).finally(() => ended = true);
   await new Promise((resolve) => setTimeout(resolve, 120));
   strictEqual(ended, false);
   writer.close();
-  deepStrictEqual(await asked, { kind: "printed", version: "--hot-restart-version" });
+  deepStrictEqual(await pending, { kind: "printed", version: "--hot-restart-version" });
 });
 
 Deno.test("validation results are cached by bootstrap, flags, binary and referenced files", async () => {
   await using dir = tempDir();
-  const plan = planOf(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
+  const plan = makeScriptPlan(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
   const checks = new EnvoyChecks();
   const refusal = { name: "bootstrap_invalid", detail: "no such field" };
-  deepStrictEqual(await checks.validate(plan, flags, "", never), { refusal, cached: false });
-  deepStrictEqual(await checks.validate(plan, flags, "", never), { refusal, cached: true });
-  strictEqual(runs(dir), 1);
+  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: false });
+  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: true });
+  strictEqual(countRuns(dir), 1);
   match(Deno.readTextFileSync(dir.at("runs")), /^--mode validate -c \S+\/b\.yaml --base-id 7 /);
   for (
     const [other, otherFlags, files] of [
@@ -106,39 +106,39 @@ Deno.test("validation results are cached by bootstrap, flags, binary and referen
       [plan, { ...flags, userArgs: ["--allow-unknown-fields"] }, ""],
       [plan, flags, "/etc/key.pem 1-2-3"],
     ] as const
-  ) strictEqual((await checks.validate(other, otherFlags, files, never)).cached, false);
-  strictEqual(runs(dir), 5);
+  ) strictEqual((await checks.validate(other, otherFlags, files, neverAborted)).cached, false);
+  strictEqual(countRuns(dir), 5);
 });
 
 Deno.test("at most 16 validations run concurrently", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("now"));
   const now = dir.at("now");
-  const plan = planOf(dir, `: > ${now}/$$; ls ${now} | wc -l >> ${dir.at("seen")}; sleep 0.02; rm ${now}/$$`);
+  const plan = makeScriptPlan(dir, `: > ${now}/$$; ls ${now} | wc -l >> ${dir.at("seen")}; sleep 0.02; rm ${now}/$$`);
   const checks = new EnvoyChecks();
-  const asked = Array.from(
+  const pending = Array.from(
     { length: 100 },
-    (_, i) => checks.validate({ ...plan, bootstrapDigest: `${i}` }, flags, "", never),
+    (_, i) => checks.validate({ ...plan, bootstrapDigest: `${i}` }, flags, "", neverAborted),
   );
-  strictEqual((await Promise.all(asked)).filter(({ refusal }) => refusal === undefined).length, 100);
-  const seen = Deno.readTextFileSync(dir.at("seen")).trim().split("\n").map(Number);
-  strictEqual(seen.length, 100);
-  strictEqual(Math.max(...seen) <= 16, true, `${Math.max(...seen)} ran concurrently`);
+  strictEqual((await Promise.all(pending)).filter(({ refusal }) => refusal === undefined).length, 100);
+  const concurrency = Deno.readTextFileSync(dir.at("seen")).trim().split("\n").map(Number);
+  strictEqual(concurrency.length, 100);
+  strictEqual(Math.max(...concurrency) <= 16, true, `${Math.max(...concurrency)} ran concurrently`);
 });
 
 Deno.test("a validation that timed out or was killed is not cached", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks({ validateTimeoutMs: 2_000 });
-  const hangs = planOf(dir, "exec sleep 600");
-  const verdict = await checks.validate(hangs, flags, "", never);
+  const hangs = makeScriptPlan(dir, "exec sleep 600");
+  const verdict = await checks.validate(hangs, flags, "", neverAborted);
   deepStrictEqual(verdict.refusal, {
     name: "binary_hangs",
     detail: `run ${hangs.binaryPath} --mode validate: did not exit within 2000 ms`,
   });
-  const killed = await new EnvoyChecks().validate(planOf(dir, "kill -9 $$"), flags, "", never);
+  const killed = await new EnvoyChecks().validate(makeScriptPlan(dir, "kill -9 $$"), flags, "", neverAborted);
   deepStrictEqual(killed.refusal?.name, "spawn_failed");
   match(killed.refusal?.detail ?? "", /killed by SIGKILL, possibly because memory ran out/);
-  deepStrictEqual(await checks.validate(planOf(dir, "exit 0"), flags, "", never), {
+  deepStrictEqual(await checks.validate(makeScriptPlan(dir, "exit 0"), flags, "", neverAborted), {
     refusal: undefined,
     cached: false,
   });
@@ -147,13 +147,13 @@ Deno.test("a validation that timed out or was killed is not cached", async () =>
 Deno.test("aborting a validation kills the process, and the next caller starts a new one", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
-  const plan = planOf(dir, `[ -e ${dir.at("second")} ] || exec sleep 600`);
+  const plan = makeScriptPlan(dir, `[ -e ${dir.at("second")} ] || exec sleep 600`);
   const abort = new AbortController();
   const first = checks.validate(plan, flags, "", abort.signal);
-  await until("the validation is running", () => runs(dir) === 1);
+  await until("the validation is running", () => countRuns(dir) === 1);
   dir.write("second", "");
   abort.abort();
-  const second = checks.validate(plan, flags, "", never);
+  const second = checks.validate(plan, flags, "", neverAborted);
   strictEqual((await within("the first validation", first)).refusal?.name, "stopping");
   deepStrictEqual(await within("the second validation", second), { refusal: undefined, cached: false });
 });
@@ -161,12 +161,12 @@ Deno.test("aborting a validation kills the process, and the next caller starts a
 Deno.test("a shared validation continues if only one of its two callers aborts", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
-  const plan = planOf(dir, `while ! [ -e ${dir.at("go")} ]; do sleep 0.02; done`);
+  const plan = makeScriptPlan(dir, `while ! [ -e ${dir.at("go")} ]; do sleep 0.02; done`);
   const abort = new AbortController();
-  const asked = [checks.validate(plan, flags, "", abort.signal), checks.validate(plan, flags, "", never)];
-  await until("the validation is running", () => runs(dir) === 1);
+  const pending = [checks.validate(plan, flags, "", abort.signal), checks.validate(plan, flags, "", neverAborted)];
+  await until("the validation is running", () => countRuns(dir) === 1);
   abort.abort();
   dir.write("go", "");
-  strictEqual((await within("the validation result", Promise.all(asked)))[1]?.refusal, undefined);
-  strictEqual(runs(dir), 1);
+  strictEqual((await within("the validation result", Promise.all(pending)))[1]?.refusal, undefined);
+  strictEqual(countRuns(dir), 1);
 });

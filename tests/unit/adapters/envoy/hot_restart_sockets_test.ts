@@ -6,62 +6,70 @@ import {
 } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-function line(name: string, inode = 12956): string {
+function makeProcNetUnixLine(name: string, inode = 12956): string {
   return `000000003864b804: 00000002 00000000 00000000 0002 01 ${inode} ${name}`;
 }
 
-const padded = (name: string) => `@${name}`.padEnd(108, "@");
+const padAbstractName = (name: string) => `@${name}`.padEnd(108, "@");
 
-function names(text: string, baseId: number): string[] {
+function describeSockets(text: string, baseId: number): string[] {
   return parseHotRestartSockets(text, baseId).map(({ role, udp, slot }) => `${role}${udp ? " udp" : ""} ${slot}`);
 }
 
 Deno.test("an epoch's four hot restart sockets are parsed from /proc/net/unix despite name padding", () => {
   const text = [
     "Num       RefCount Protocol Flags    Type St Inode Path",
-    line(padded("envoy_domain_socket_child_7711"), 1),
-    line(padded("envoy_domain_socket_udp_parent_7711"), 2),
-    line(padded("envoy_domain_socket_udp_child_7711"), 3),
-    line(padded("envoy_domain_socket_parent_7711"), 4),
-    line("/run/other.sock"),
+    makeProcNetUnixLine(padAbstractName("envoy_domain_socket_child_7711"), 1),
+    makeProcNetUnixLine(padAbstractName("envoy_domain_socket_udp_parent_7711"), 2),
+    makeProcNetUnixLine(padAbstractName("envoy_domain_socket_udp_child_7711"), 3),
+    makeProcNetUnixLine(padAbstractName("envoy_domain_socket_parent_7711"), 4),
+    makeProcNetUnixLine("/run/other.sock"),
     "",
   ].join("\n");
-  deepStrictEqual(names(text, 771), ["child 1", "parent udp 1", "child udp 1", "parent 1"]);
+  deepStrictEqual(describeSockets(text, 771), ["child 1", "parent udp 1", "child udp 1", "parent 1"]);
   deepStrictEqual(parseHotRestartSockets(text, 771).map(({ inode }) => inode), [1, 2, 3, 4]);
 });
 
 Deno.test("hot restart sockets of another base id are ignored", () => {
   const text = ["77100", "771", "17710", "7713", "7719", "7720", "7709"].map((id) =>
-    line(padded(`envoy_domain_socket_parent_${id}`))
+    makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${id}`))
   ).join("\n");
-  deepStrictEqual(names(text, 771), []);
-  deepStrictEqual(names(text, 7710), ["parent 0"]);
+  deepStrictEqual(describeSockets(text, 771), []);
+  deepStrictEqual(describeSockets(text, 7710), ["parent 0"]);
 });
 
 Deno.test("base id 0 uses the socket numbers 0 to 2", () => {
-  const text = ["0", "2", "3", "10"].map((id) => line(padded(`envoy_domain_socket_parent_${id}`))).join("\n");
-  deepStrictEqual(names(text, 0), ["parent 0", "parent 2"]);
-  deepStrictEqual(names(text, 1), ["parent 0"]);
+  const text = ["0", "2", "3", "10"].map((id) =>
+    makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${id}`))
+  ).join("\n");
+  deepStrictEqual(describeSockets(text, 0), ["parent 0", "parent 2"]);
+  deepStrictEqual(describeSockets(text, 1), ["parent 0"]);
 });
 
 Deno.test("socket numbers from 2^31 up are sign-extended to 64 bits in hot restart socket names", () => {
-  const sockets = (...numbers: string[]) =>
-    numbers.map((number) => line(padded(`envoy_domain_socket_parent_${number}`))).join("\n");
+  const makeParentSocketLines = (...numbers: string[]) =>
+    numbers.map((number) => makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${number}`))).join("\n");
   // These are the names that Envoy 1.40.0 uses for --base-id 262729538, followed by the boundary cases.
-  deepStrictEqual(names(sockets("18446744072041879700", "18446744072041879701"), 262_729_538), [
+  deepStrictEqual(describeSockets(makeParentSocketLines("18446744072041879700", "18446744072041879701"), 262_729_538), [
     "parent 0",
     "parent 1",
   ]);
-  deepStrictEqual(names(sockets("2147483640", "2147483642"), 214_748_364), ["parent 0", "parent 2"]);
-  deepStrictEqual(names(sockets("18446744071562067970"), 214_748_365), ["parent 0"]);
-  deepStrictEqual(names(sockets("18446744073709551600", "18446744073709551602"), 429_496_728), [
+  deepStrictEqual(describeSockets(makeParentSocketLines("2147483640", "2147483642"), 214_748_364), [
+    "parent 0",
+    "parent 2",
+  ]);
+  deepStrictEqual(describeSockets(makeParentSocketLines("18446744071562067970"), 214_748_365), ["parent 0"]);
+  deepStrictEqual(describeSockets(makeParentSocketLines("18446744073709551600", "18446744073709551602"), 429_496_728), [
     "parent 0",
     "parent 2",
   ]);
 });
 
 Deno.test("a socket number from 2^31 up does not match without sign extension", () => {
-  deepStrictEqual(names(line(padded("envoy_domain_socket_parent_2627295380")), 262_729_538), []);
+  deepStrictEqual(
+    describeSockets(makeProcNetUnixLine(padAbstractName("envoy_domain_socket_parent_2627295380")), 262_729_538),
+    [],
+  );
 });
 
 Deno.test("socket names that only resemble hot restart sockets are ignored", () => {
@@ -70,8 +78,8 @@ Deno.test("socket names that only resemble hot restart sockets are ignored", () 
     "@my_envoy_domain_socket_parent_70",
     "envoy_domain_socket_parent_70",
   ];
-  deepStrictEqual(names(others.map((name) => line(name)).join("\n"), 7), []);
-  deepStrictEqual(names(line("@envoy_domain_socket_parent_70"), 7), ["parent 0"]);
+  deepStrictEqual(describeSockets(others.map((name) => makeProcNetUnixLine(name)).join("\n"), 7), []);
+  deepStrictEqual(describeSockets(makeProcNetUnixLine("@envoy_domain_socket_parent_70"), 7), ["parent 0"]);
 });
 
 Deno.test("the process that holds a socket is found by the socket's inode", async () => {
@@ -93,9 +101,9 @@ Deno.test("other processes are not scanned if the likely ones hold all the socke
     Deno.mkdirSync(dir.at(`proc/${pid}/fd`), { recursive: true });
     Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/${pid}/fd/${fd}`));
   }
-  const of = (inodes: number[], likely?: number[]) =>
+  const findHolderPids = (inodes: number[], likely?: number[]) =>
     findSocketOwnerPids(inodes.map((inode) => ({ inode })), dir.at("proc"), likely);
-  deepStrictEqual(await of([100, 101]), [7, 8]);
-  deepStrictEqual(await of([100, 101], [7]), [7]);
-  deepStrictEqual(await of([100, 102], [7, 4_711]), [7, 8, 9]);
+  deepStrictEqual(await findHolderPids([100, 101]), [7, 8]);
+  deepStrictEqual(await findHolderPids([100, 101], [7]), [7]);
+  deepStrictEqual(await findHolderPids([100, 102], [7, 4_711]), [7, 8, 9]);
 });

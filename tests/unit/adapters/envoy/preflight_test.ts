@@ -10,9 +10,9 @@ import type { PreflightOutcome, PreflightRequest } from "../../../../lib/runtime
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { within } from "../../../support/until.ts";
 
-const never = new AbortController().signal;
-const first: PreflightRequest = { depth: "first", provenKeys: [], joining: false };
-const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
+const neverAborted = new AbortController().signal;
+const FIRST_START: PreflightRequest = { depth: "first", provenKeys: [], joining: false };
+const FULL_PREFLIGHT: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
 const BOOTSTRAP = "admin: {address: {socket_address: {address: 127.0.0.1, port_value: 9901}}}\n";
 /**
  * A fake Envoy shell script. It prints a hot restart version, and accepts any bootstrap that does not contain `bad`.
@@ -28,7 +28,7 @@ class Fixture {
   flags: EpochFlags = { baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] };
 
   constructor(readonly dir: TempDir, options: Partial<EnvoyPreflightOptions> = {}) {
-    this.envoy(ENVOY);
+    this.installEnvoy(ENVOY);
     dir.write("envoy.yaml", BOOTSTRAP);
     this.options = {
       envoyPath: dir.at("envoy"),
@@ -43,13 +43,13 @@ class Fixture {
   }
 
   /** Replaces the fake Envoy with the shell script `text`, by rename, as a package manager would. */
-  envoy(text: string): void {
+  installEnvoy(text: string): void {
     const path = this.dir.write("envoy.new", `#!/bin/sh\necho "$1" >> ${this.dir.at("runs")}\n${text}\n`);
     Deno.chmodSync(path, 0o755);
     Deno.renameSync(path, this.dir.at("envoy"));
   }
 
-  bootstrap(text: string): void {
+  writeBootstrap(text: string): void {
     this.dir.write("envoy.yaml", text);
   }
 
@@ -75,19 +75,19 @@ async function withFixture(
   }
 }
 
-function passed(outcome: PreflightOutcome) {
+function expectPassed(outcome: PreflightOutcome) {
   if (outcome.kind === "refused") throw new Error(`${outcome.refusal.name}: ${outcome.refusal.detail}`);
   return outcome;
 }
 
-function no(outcome: PreflightOutcome) {
+function expectRefused(outcome: PreflightOutcome) {
   if (outcome.kind === "passed") throw new Error("the preflight passed");
   return outcome;
 }
 
 Deno.test("a passed preflight returns a plan that runs from a snapshot of the bootstrap", () =>
   withFixture(async ({ dir, preflight }) => {
-    const { plan, cached } = passed(await preflight.run(full, never));
+    const { plan, cached } = expectPassed(await preflight.run(FULL_PREFLIGHT, neverAborted));
     strictEqual(cached, false);
     deepStrictEqual({ ...plan, key: "", binaryDigest: "" }, {
       proof: undefined,
@@ -103,35 +103,35 @@ Deno.test("a passed preflight returns a plan that runs from a snapshot of the bo
 
 Deno.test("the preflight of a first start does not run Envoy", () =>
   withFixture(async (fixture) => {
-    passed(await fixture.preflight.run(first, never));
-    fixture.bootstrap(`${BOOTSTRAP}bad: true\n`);
-    passed(await fixture.preflight.run(first, never));
+    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+    fixture.writeBootstrap(`${BOOTSTRAP}bad: true\n`);
+    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
     deepStrictEqual(fixture.runs, []);
   }));
 
 Deno.test("a full preflight checks the hot restart version, then validates, and caches both results", () =>
   withFixture(async (fixture) => {
-    passed(await fixture.preflight.run(full, never));
+    expectPassed(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
     deepStrictEqual(fixture.runs, ["--hot-restart-version", "--mode"]);
-    strictEqual(passed(await fixture.preflight.run(full, never)).cached, true);
+    strictEqual(expectPassed(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted)).cached, true);
     strictEqual(fixture.runs.length, 2);
-    fixture.bootstrap(`${BOOTSTRAP}# changed\n`);
-    strictEqual(passed(await fixture.preflight.run(full, never)).cached, false);
+    fixture.writeBootstrap(`${BOOTSTRAP}# changed\n`);
+    strictEqual(expectPassed(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted)).cached, false);
     deepStrictEqual(fixture.runs.slice(2), ["--mode"]);
   }));
 
 Deno.test("the plan key changes exactly when the bootstrap, binary or flags change", () =>
   withFixture(async (fixture) => {
-    const key = async () => passed(await fixture.preflight.run(first, never)).plan.key;
+    const key = async () => expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan.key;
     const before = await key();
     strictEqual(await key(), before);
-    fixture.bootstrap(`${BOOTSTRAP}# changed\n`);
+    fixture.writeBootstrap(`${BOOTSTRAP}# changed\n`);
     notStrictEqual(await key(), before);
-    fixture.bootstrap(BOOTSTRAP);
+    fixture.writeBootstrap(BOOTSTRAP);
     strictEqual(await key(), before);
-    fixture.envoy(`${ENVOY} # other`);
+    fixture.installEnvoy(`${ENVOY} # other`);
     notStrictEqual(await key(), before);
-    fixture.envoy(ENVOY);
+    fixture.installEnvoy(ENVOY);
     strictEqual(await key(), before);
     fixture.flags = { ...fixture.flags, concurrency: 2 };
     notStrictEqual(await key(), before);
@@ -140,25 +140,28 @@ Deno.test("the plan key changes exactly when the bootstrap, binary or flags chan
 Deno.test("a plan that has been LIVE is not validated again unless a file that it references has changed", () =>
   withFixture(async (fixture) => {
     const key = fixture.dir.write("key.pem", "secret");
-    fixture.bootstrap(`${BOOTSTRAP}named: {filename: ${key}}\n`);
-    const { plan } = passed(await fixture.preflight.run(first, never));
-    const proven = { ...full, provenKeys: ["x", plan.key] };
-    const again = passed(await fixture.preflight.run(proven, never));
+    fixture.writeBootstrap(`${BOOTSTRAP}named: {filename: ${key}}\n`);
+    const { plan } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+    const proven = { ...FULL_PREFLIGHT, provenKeys: ["x", plan.key] };
+    const again = expectPassed(await fixture.preflight.run(proven, neverAborted));
     strictEqual(again.known, "live_before");
     deepStrictEqual(fixture.runs, []);
     Deno.removeSync(key);
-    strictEqual(passed(await fixture.preflight.run(proven, never)).cached, false);
+    strictEqual(expectPassed(await fixture.preflight.run(proven, neverAborted)).cached, false);
     // A settings change creates a new preflight instance, which has no record of the referenced files.
-    strictEqual(passed(await new EnvoyPreflight(fixture.options).run(proven, never)).known, "checked_before");
+    strictEqual(
+      expectPassed(await new EnvoyPreflight(fixture.options).run(proven, neverAborted)).known,
+      "checked_before",
+    );
     strictEqual(fixture.runs.length, 2);
   }));
 
 Deno.test("an invalid bootstrap is refused with Envoy's reason and the checked digests, and the result is cached", () =>
   withFixture(async (fixture) => {
-    const good = passed(await fixture.preflight.run(first, never)).plan;
-    fixture.bootstrap(`${BOOTSTRAP}bad: true\n`);
+    const good = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan;
+    fixture.writeBootstrap(`${BOOTSTRAP}bad: true\n`);
     for (let i = 0; i < 2; i++) {
-      const outcome = no(await fixture.preflight.run(full, never));
+      const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
       deepStrictEqual(outcome.refusal, { name: "bootstrap_invalid", detail: "it is bad" });
       deepStrictEqual(outcome.looked, {
         bootstrapDigest: sha256(`${BOOTSTRAP}bad: true\n`),
@@ -166,41 +169,41 @@ Deno.test("an invalid bootstrap is refused with Envoy's reason and the checked d
       });
     }
     deepStrictEqual(fixture.runs, ["--hot-restart-version", "--mode"]);
-    fixture.bootstrap(BOOTSTRAP);
-    strictEqual(passed(await fixture.preflight.run(full, never)).plan.key, good.key);
+    fixture.writeBootstrap(BOOTSTRAP);
+    strictEqual(expectPassed(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted)).plan.key, good.key);
   }));
 
 Deno.test("a binary with another hot restart version is refused before validation", () =>
   withFixture(async (fixture) => {
-    fixture.envoy("echo 12.200");
-    const outcome = no(await fixture.preflight.run(full, never));
+    fixture.installEnvoy("echo 12.200");
+    const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
     strictEqual(outcome.refusal.name, "hot_restart_version_differs");
     match(outcome.refusal.detail, /prints hot restart version 12\.200, the serving epoch has 11\.104/);
     strictEqual(outcome.looked?.bootstrapDigest, sha256(BOOTSTRAP));
     deepStrictEqual(fixture.runs, ["--hot-restart-version"]);
-    fixture.envoy("echo oops; exit 1");
-    strictEqual(no(await fixture.preflight.run(full, never)).refusal.name, "spawn_failed");
+    fixture.installEnvoy("echo oops; exit 1");
+    strictEqual(expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted)).refusal.name, "spawn_failed");
   }));
 
 Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
   withFixture(async (fixture) => {
     const { dir, preflight } = fixture;
     const name = async () => {
-      const outcome = no(await preflight.run(first, never));
+      const outcome = expectRefused(await preflight.run(FIRST_START, neverAborted));
       return `${outcome.refusal.name}${outcome.looked === undefined ? "" : " (looked)"}`;
     };
-    fixture.bootstrap("");
+    fixture.writeBootstrap("");
     strictEqual(await name(), "bootstrap_invalid");
-    fixture.bootstrap("admin: {address");
+    fixture.writeBootstrap("admin: {address");
     strictEqual(await name(), "bootstrap_invalid (looked)");
-    fixture.bootstrap("admin: {}");
+    fixture.writeBootstrap("admin: {}");
     strictEqual(await name(), "admin_address_missing (looked)");
     Deno.removeSync(dir.at("envoy.yaml"));
     strictEqual(await name(), "bootstrap_missing");
     Deno.mkdirSync(dir.at("envoy.yaml"));
     strictEqual(await name(), "bootstrap_unreadable");
     Deno.removeSync(dir.at("envoy.yaml"));
-    fixture.bootstrap(BOOTSTRAP);
+    fixture.writeBootstrap(BOOTSTRAP);
     Deno.chmodSync(dir.at("envoy"), 0o644);
     strictEqual(await name(), "binary_not_executable");
     Deno.writeTextFileSync(dir.at("envoy"), "neither ELF nor script");
@@ -213,10 +216,10 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
 Deno.test("--admin-address overrides the bootstrap's address, but the bootstrap still needs an admin with a fixed port", () =>
   withFixture(async (fixture) => {
     const admin = { kind: "tcp", host: "10.0.0.5", port: 9901 };
-    deepStrictEqual(passed(await fixture.preflight.run(first, never)).plan.admin, admin);
+    deepStrictEqual(expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan.admin, admin);
     for (const text of ["static_resources: {}\n", BOOTSTRAP.replace("9901", "0")]) {
-      fixture.bootstrap(text);
-      const { name, detail } = no(await fixture.preflight.run(first, never)).refusal;
+      fixture.writeBootstrap(text);
+      const { name, detail } = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal;
       strictEqual(name, "admin_address_missing");
       match(detail, /, so nothing would listen on --admin-address; expected an admin with a fixed address$/);
     }
@@ -224,26 +227,27 @@ Deno.test("--admin-address overrides the bootstrap's address, but the bootstrap 
 
 Deno.test("the preflight lists the admin paths that epochd needs and allow_paths blocks", () =>
   withFixture(async (fixture) => {
-    const allow = (paths: string) => fixture.bootstrap(BOOTSTRAP.replace(/\}\n$/, `, allow_paths: ${paths}}\n`));
-    allow("[{exact: /ready}, {prefix: /stats}, {safe_regex: {regex: '/drain.*'}}, {exact: /config_dump}]");
-    const { name, detail } = no(await fixture.preflight.run(first, never)).refusal;
+    const setAllowPaths = (paths: string) =>
+      fixture.writeBootstrap(BOOTSTRAP.replace(/\}\n$/, `, allow_paths: ${paths}}\n`));
+    setAllowPaths("[{exact: /ready}, {prefix: /stats}, {safe_regex: {regex: '/drain.*'}}, {exact: /config_dump}]");
+    const { name, detail } = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal;
     strictEqual(name, "admin_paths_missing");
     match(
       detail,
       /does not allow \/server_info, \/config_dump, \/healthcheck\/fail; expected it to allow \/server_info, /,
     );
-    allow("[{prefix: /}]");
-    passed(await fixture.preflight.run(first, never));
-    allow("[{contains: INFO, ignoreCase: true}, {suffix: x}, {safeRegex: {regex: '/(stats|drain|health).*'}}]");
-    passed(await fixture.preflight.run(first, never));
-    allow("[]");
-    passed(await fixture.preflight.run(first, never));
+    setAllowPaths("[{prefix: /}]");
+    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+    setAllowPaths("[{contains: INFO, ignoreCase: true}, {suffix: x}, {safeRegex: {regex: '/(stats|drain|health).*'}}]");
+    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+    setAllowPaths("[]");
+    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
   }));
 
 Deno.test("the preflight refuses a bootstrap whose admin address conflicts with --admin-address", () =>
   withFixture(async (fixture) => {
-    for (const depth of [first, full]) {
-      const { name, detail } = no(await fixture.preflight.run(depth, never)).refusal;
+    for (const depth of [FIRST_START, FULL_PREFLIGHT]) {
+      const { name, detail } = expectRefused(await fixture.preflight.run(depth, neverAborted)).refusal;
       strictEqual(name, "admin_address_differs");
       match(detail, /has its admin at 127\.0\.0\.1:9901, but --admin-address is .*\/run\/admin\.sock; make them match/);
     }
@@ -251,9 +255,9 @@ Deno.test("the preflight refuses a bootstrap whose admin address conflicts with 
 
 Deno.test("the preflight explains that the bootstrap needs an admin address", () =>
   withFixture(async (fixture) => {
-    fixture.bootstrap("static_resources: {}\n");
+    fixture.writeBootstrap("static_resources: {}\n");
     match(
-      no(await fixture.preflight.run(first, never)).refusal.detail,
+      expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal.detail,
       /envoy\.yaml: it has no admin; expected an admin with a fixed address$/,
     );
   }));
@@ -261,7 +265,7 @@ Deno.test("the preflight explains that the bootstrap needs an admin address", ()
 Deno.test("a failure to write the snapshot is not blamed on the bootstrap's content", () =>
   withFixture(async (fixture) => {
     fixture.dir.write("state", "a file in the way");
-    const outcome = no(await fixture.preflight.run(full, never));
+    const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
     strictEqual(outcome.refusal.name, "snapshot_failed");
     strictEqual(outcome.looked, undefined);
   }));
@@ -269,8 +273,8 @@ Deno.test("a failure to write the snapshot is not blamed on the bootstrap's cont
 Deno.test("a base id that is in use is refused only in the preflight of a first start", async () => {
   let layout: string | undefined;
   await withFixture(async (fixture) => {
-    passed(await fixture.preflight.run(full, never));
-    const outcome = no(await fixture.preflight.run(first, never));
+    expectPassed(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
+    const outcome = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted));
     deepStrictEqual(outcome, { kind: "refused", refusal: { name: "base_id_held", detail: "held" } });
     strictEqual(layout, "11.104");
   }, {
@@ -283,21 +287,21 @@ Deno.test("a base id that is in use is refused only in the preflight of a first 
 
 Deno.test("aborting a preflight promptly kills the process that it started", () =>
   withFixture(async (fixture) => {
-    fixture.envoy("exec sleep 600");
+    fixture.installEnvoy("exec sleep 600");
     const outcome = await within(
       "the aborted preflight to finish",
-      fixture.preflight.run(full, AbortSignal.timeout(100)),
+      fixture.preflight.run(FULL_PREFLIGHT, AbortSignal.timeout(100)),
     );
-    strictEqual(no(outcome).refusal.name, "stopping");
-    strictEqual(no(outcome).looked, undefined);
+    strictEqual(expectRefused(outcome).refusal.name, "stopping");
+    strictEqual(expectRefused(outcome).looked, undefined);
   }));
 
 Deno.test("pruning removes the snapshots of bootstraps that are no longer needed", () =>
   withFixture(async (fixture) => {
     const digests: string[] = [];
     for (let i = 0; i < 4; i++) {
-      fixture.bootstrap(`${BOOTSTRAP}# ${i}\n`);
-      digests.push(passed(await fixture.preflight.run(first, never)).plan.bootstrapDigest);
+      fixture.writeBootstrap(`${BOOTSTRAP}# ${i}\n`);
+      digests.push(expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan.bootstrapDigest);
     }
     await fixture.preflight.prune([digests[0] ?? ""]);
     const left = [...Deno.readDirSync(fixture.dir.at("state/bootstrap"))].map(({ name }) => name.slice(0, 64));
@@ -307,12 +311,12 @@ Deno.test("pruning removes the snapshots of bootstraps that are no longer needed
 
 Deno.test("a changed --config-yaml is read even if the bootstrap is unchanged", () =>
   withFixture(async (fixture) => {
-    const port = async () => {
-      const { admin } = passed(await fixture.preflight.run(first, never)).plan;
+    const getAdminPort = async () => {
+      const { admin } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan;
       return admin.kind === "tcp" ? admin.port : admin.path;
     };
-    strictEqual(await port(), 9901);
+    strictEqual(await getAdminPort(), 9901);
     const configYaml = "admin: {address: {socket_address: {address: 127.0.0.1, port_value: 9902}}}";
     fixture.flags = { ...fixture.flags, userArgs: ["--config-yaml", configYaml] };
-    strictEqual(await port(), 9902);
+    strictEqual(await getAdminPort(), 9902);
   }));

@@ -4,20 +4,20 @@ import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 const BASE_ID = 7;
 
-interface Fake {
+interface SegmentFixture {
   readonly dir: TempDir;
   readonly segment: SharedMemory;
 }
 
 /** Runs `act` with a temporary directory that replaces /dev/shm and /proc. */
-async function withFake(act: (fake: Fake) => Promise<void>): Promise<void> {
+async function withFakeSegment(act: (fake: SegmentFixture) => Promise<void>): Promise<void> {
   await using dir = tempDir();
   dir.write("proc/net/unix", "");
   await act({ dir, segment: new SharedMemory(BASE_ID, { shmDir: dir.path, procDir: dir.at("proc"), exitWaitMs: 0 }) });
 }
 
-function write(
-  fake: Fake,
+function writeSegment(
+  fake: SegmentFixture,
   options: { size?: number; header?: number; layout?: number; flags?: number } = {},
 ): Uint8Array {
   const bytes = new Uint8Array(options.size ?? 104).fill(0xee);
@@ -29,15 +29,15 @@ function write(
   return bytes;
 }
 
-const socketLine = (name: string) => `0: 00000002 00000000 00000000 0002 01 4242 @${name}`.padEnd(140, "@");
+const makeProcNetUnixLine = (name: string) => `0: 00000002 00000000 00000000 0002 01 4242 @${name}`.padEnd(140, "@");
 
 Deno.test("the shared memory segment has the path that Envoy uses", () => {
   strictEqual(new SharedMemory(12).path, "/dev/shm/envoy_shared_memory_120");
 });
 
 Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
-  withFake(async (fake) => {
-    const before = write(fake, { flags: 0x0102_0305 });
+  withFakeSegment(async (fake) => {
+    const before = writeSegment(fake, { flags: 0x0102_0305 });
     deepStrictEqual(await fake.segment.repair(), { kind: "cleared" });
     before[96] = 0x04;
     deepStrictEqual(Deno.readFileSync(fake.segment.path), before);
@@ -45,12 +45,12 @@ Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
   }));
 
 Deno.test("a segment of another size or layout is not repaired, and the error describes it", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     const cases = [{ size: 112, flags: 1 }, { header: 112, flags: 1 }, { layout: 12, flags: 1 }, { size: 16 }, {
       size: 0,
     }];
     for (const options of cases) {
-      const bytes = options.size === 0 ? new Uint8Array(0) : write(fake, options);
+      const bytes = options.size === 0 ? new Uint8Array(0) : writeSegment(fake, options);
       if (options.size === 0) Deno.writeFileSync(fake.segment.path, bytes);
       const outcome = await fake.segment.repair();
       strictEqual(outcome.kind, "failed", JSON.stringify(options));
@@ -60,7 +60,7 @@ Deno.test("a segment of another size or layout is not repaired, and the error de
   }));
 
 Deno.test("repairing a missing segment fails", () =>
-  withFake(async ({ segment }) => {
+  withFakeSegment(async ({ segment }) => {
     deepStrictEqual(await segment.repair(), {
       kind: "failed",
       detail: `clear INITIALIZING in ${segment.path}: no such file or directory`,
@@ -68,9 +68,9 @@ Deno.test("repairing a missing segment fails", () =>
   }));
 
 Deno.test("inspecting the segment distinguishes absent, clean, initialising, unknown layout and unreadable", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     deepStrictEqual(await fake.segment.inspect(), { kind: "absent" });
-    write(fake, { flags: 1 });
+    writeSegment(fake, { flags: 1 });
     const uid = Deno.uid() ?? -1;
     const header = { sizeBytes: 104, layout: 11 };
     deepStrictEqual(await fake.segment.inspect(), {
@@ -81,7 +81,7 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
       header,
       initializing: true,
     });
-    write(fake, { flags: 2 });
+    writeSegment(fake, { flags: 2 });
     deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
@@ -90,7 +90,7 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
       header,
       initializing: false,
     });
-    write(fake, { layout: 10 });
+    writeSegment(fake, { layout: 10 });
     deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
@@ -104,25 +104,25 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
   }));
 
 Deno.test("an epoch counts as alive only if its process is running and its parent socket exists", () =>
-  withFake(async (fake) => {
-    const vitals = async (state: string, sockets: string[]) => {
+  withFakeSegment(async (fake) => {
+    const readVitals = async (state: string, sockets: string[]) => {
       fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
-      fake.dir.write("proc/net/unix", sockets.map(socketLine).join("\n"));
+      fake.dir.write("proc/net/unix", sockets.map(makeProcNetUnixLine).join("\n"));
       return await fake.segment.vitals(42, 4);
     };
     const own = ["envoy_domain_socket_parent_71"];
-    deepStrictEqual(await vitals("S", own), {
+    deepStrictEqual(await readVitals("S", own), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
       listens: undefined,
     });
-    deepStrictEqual(await vitals("D", own), {
+    deepStrictEqual(await readVitals("D", own), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
       listens: undefined,
     });
-    deepStrictEqual(await vitals("T", own), { alive: false, detail: "process 42 is stopped" });
-    deepStrictEqual(await vitals("Z", own), { alive: false, detail: "process 42 is a zombie" });
+    deepStrictEqual(await readVitals("T", own), { alive: false, detail: "process 42 is stopped" });
+    deepStrictEqual(await readVitals("Z", own), { alive: false, detail: "process 42 is a zombie" });
     for (
       const other of [
         "envoy_domain_socket_parent_70",
@@ -130,7 +130,7 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
         "envoy_domain_socket_udp_parent_71",
       ]
     ) {
-      deepStrictEqual(await vitals("S", [other]), {
+      deepStrictEqual(await readVitals("S", [other]), {
         alive: false,
         detail: "process 42 is running, the parent socket of epoch 4 is gone",
         listens: undefined,
@@ -140,38 +140,38 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
   }));
 
 Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
-  withFake(async ({ dir, segment }) => {
+  withFakeSegment(async ({ dir, segment }) => {
     const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
-    const row = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
+    const makeTcpRow = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
     dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
-    dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_71"));
+    dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_71"));
     // 0x26AD is port 9901.
-    dir.write("proc/42/net/tcp", [" sl", row("26AD", 100), row("1F90", 101), ""].join("\n"));
+    dir.write("proc/42/net/tcp", [" sl", makeTcpRow("26AD", 100), makeTcpRow("1F90", 101), ""].join("\n"));
     Deno.mkdirSync(dir.at("proc/42/fd"));
     for (const [fd, inode] of [[3, 4242], [4, 100], [5, 101]]) {
       Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/42/fd/${fd}`));
     }
-    const well = await segment.vitals(42, 4, admin);
-    deepStrictEqual([well.alive, well.listens], [true, { admin: true, traffic: true }]);
+    const healthy = await segment.vitals(42, 4, admin);
+    deepStrictEqual([healthy.alive, healthy.listens], [true, { admin: true, traffic: true }]);
     // The result comes from the cache, so emptying /proc/net/unix has no effect.
     dir.write("proc/net/unix", "");
-    deepStrictEqual(await segment.vitals(42, 4, admin), well);
+    deepStrictEqual(await segment.vitals(42, 4, admin), healthy);
     Deno.removeSync(dir.at("proc/42/fd/5"));
     const after = await segment.vitals(42, 4, admin);
     deepStrictEqual([after.alive, after.listens?.traffic], [false, false]);
   }));
 
 Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     strictEqual(await fake.segment.checkFirstStart(), undefined);
-    write(fake);
+    writeSegment(fake);
     strictEqual(await fake.segment.checkFirstStart(), undefined);
-    write(fake, { flags: 1 });
+    writeSegment(fake, { flags: 1 });
     strictEqual(await fake.segment.checkFirstStart(), undefined);
   }));
 
 Deno.test("an empty segment left by an Envoy that died early does not block epoch 0", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     for (const bytes of [new Uint8Array(104), new Uint8Array(0)]) {
       Deno.writeFileSync(fake.segment.path, bytes, { mode: 0o600 });
       strictEqual(await fake.segment.checkFirstStart(), undefined);
@@ -183,10 +183,10 @@ Deno.test("an empty segment left by an Envoy that died early does not block epoc
   }));
 
 Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =>
-  withFake(async (fake) => {
-    fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_80"));
+  withFakeSegment(async (fake) => {
+    fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_80"));
     strictEqual(await fake.segment.checkFirstStart(), undefined);
-    fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_72"));
+    fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_72"));
     const obstacle = await fake.segment.checkFirstStart();
     strictEqual(obstacle?.name, "base_id_held");
     match(obstacle.detail, /base id 7: .*sockets 72.*a process that is not visible to epochd.*another --base-id$/);
@@ -196,22 +196,22 @@ Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =
   }));
 
 Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
-  withFake(async (fake) => {
-    fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_72"));
+  withFakeSegment(async (fake) => {
+    fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_72"));
     const service = new SharedMemory(BASE_ID, {
       shmDir: fake.dir.path,
       procDir: fake.dir.at("proc"),
       exitWaitMs: 20_000,
     });
-    const asked = service.checkFirstStart();
+    const pending = service.checkFirstStart();
     fake.dir.write("proc/net/unix", "");
-    strictEqual(await asked, undefined);
+    strictEqual(await pending, undefined);
   }));
 
 Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on what to do", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     for (const options of [{ header: 4096 }, { size: 200, header: 104 }, { size: 8 + 8, header: 15 }]) {
-      write(fake, options);
+      writeSegment(fake, options);
       const obstacle = await fake.segment.checkFirstStart();
       strictEqual(obstacle?.name, "segment_foreign", JSON.stringify(options));
       match(obstacle.detail, /was not created by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
@@ -219,8 +219,8 @@ Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on wh
   }));
 
 Deno.test("a segment with another layout blocks epoch 0 unless the binary uses that layout", () =>
-  withFake(async (fake) => {
-    write(fake, { size: 120, layout: 12 });
+  withFakeSegment(async (fake) => {
+    writeSegment(fake, { size: 120, layout: 12 });
     strictEqual(await fake.segment.checkFirstStart(() => Promise.resolve("12.120")), undefined);
     const other = await fake.segment.checkFirstStart(() => Promise.resolve("11.104"));
     strictEqual(other?.name, "segment_foreign");
@@ -229,9 +229,9 @@ Deno.test("a segment with another layout blocks epoch 0 unless the binary uses t
   }));
 
 Deno.test("a handoff is refused if the segment of a running Envoy was removed", () =>
-  withFake(async (fake) => {
+  withFakeSegment(async (fake) => {
     strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy is running");
-    fake.dir.write("proc/net/unix", socketLine("envoy_domain_socket_parent_70"));
+    fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_70"));
     strictEqual(await fake.segment.checkHandoff(), undefined, "the socket's owner is not visible");
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/3"));
@@ -241,6 +241,6 @@ Deno.test("a handoff is refused if the segment of a running Envoy was removed", 
     fake.dir.write(`proc/4711/root${fake.segment.path}`, "");
     strictEqual(await fake.segment.checkHandoff(), undefined, "the Envoy uses another /dev/shm");
     Deno.removeSync(fake.dir.at("proc/4711/root"), { recursive: true });
-    write(fake);
+    writeSegment(fake);
     strictEqual(await fake.segment.checkHandoff(), undefined, "the segment exists");
   }));

@@ -3,43 +3,43 @@ import { sha256 } from "../../../../lib/base/content.ts";
 import { Snapshots } from "../../../../lib/adapters/envoy/snapshots.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
-const bytesOf = (text: string) => new TextEncoder().encode(text);
-const files = (dir: TempDir) => [...Deno.readDirSync(dir.at("bootstrap"))].map(({ name }) => name).sort();
+const encodeUtf8 = (text: string) => new TextEncoder().encode(text);
+const listSnapshots = (dir: TempDir) => [...Deno.readDirSync(dir.at("bootstrap"))].map(({ name }) => name).sort();
 
-async function take(snapshots: Snapshots, text: string, original = "/etc/envoy/envoy.yaml"): Promise<string> {
-  const taken = await snapshots.save(sha256(text), original, bytesOf(text));
+async function takeSnapshot(snapshots: Snapshots, text: string, original = "/etc/envoy/envoy.yaml"): Promise<string> {
+  const taken = await snapshots.save(sha256(text), original, encodeUtf8(text));
   if (taken.kind === "failed") throw new Error(taken.problem);
   return taken.path;
 }
 
 Deno.test("a bootstrap snapshot is named by its digest and readable only by its owner", async () => {
   await using dir = tempDir();
-  const path = await take(new Snapshots(dir.path), "admin: {}");
+  const path = await takeSnapshot(new Snapshots(dir.path), "admin: {}");
   strictEqual(path, dir.at("bootstrap", `${sha256("admin: {}")}.yaml`));
   strictEqual(Deno.readTextFileSync(path), "admin: {}");
   strictEqual((Deno.statSync(path).mode ?? 0) & 0o777, 0o600);
   strictEqual((Deno.statSync(dir.at("bootstrap")).mode ?? 0) & 0o777, 0o700);
-  deepStrictEqual(files(dir), [`${sha256("admin: {}")}.yaml`]);
+  deepStrictEqual(listSnapshots(dir), [`${sha256("admin: {}")}.yaml`]);
 });
 
 Deno.test("a snapshot keeps the original file extension, from which Envoy infers the format", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
-  match(await take(snapshots, "a", "/x/envoy.json"), /[0-9a-f]{64}\.json$/);
-  match(await take(snapshots, "b", "/x/envoy.pb_text"), /[0-9a-f]{64}\.pb_text$/);
-  match(await take(snapshots, "c", "/x.y/envoy"), /[0-9a-f]{64}$/);
+  match(await takeSnapshot(snapshots, "a", "/x/envoy.json"), /[0-9a-f]{64}\.json$/);
+  match(await takeSnapshot(snapshots, "b", "/x/envoy.pb_text"), /[0-9a-f]{64}\.pb_text$/);
+  match(await takeSnapshot(snapshots, "c", "/x.y/envoy"), /[0-9a-f]{64}$/);
 });
 
 Deno.test("an existing snapshot is rewritten only if it is damaged", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
-  const path = await take(snapshots, "content");
+  const path = await takeSnapshot(snapshots, "content");
   const inode = Deno.statSync(path).ino;
-  strictEqual(await take(snapshots, "content"), path);
+  strictEqual(await takeSnapshot(snapshots, "content"), path);
   strictEqual(Deno.statSync(path).ino, inode);
   for (const damage of ["con", "CONTENT", ""]) {
     Deno.writeTextFileSync(path, damage);
-    await take(snapshots, "content");
+    await takeSnapshot(snapshots, "content");
     strictEqual(Deno.readTextFileSync(path), "content");
   }
 });
@@ -47,33 +47,33 @@ Deno.test("an existing snapshot is rewritten only if it is damaged", async () =>
 Deno.test("concurrent snapshots of the same content share one file", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
-  const [one, two] = await Promise.all([take(snapshots, "content"), take(snapshots, "content")]);
+  const [one, two] = await Promise.all([takeSnapshot(snapshots, "content"), takeSnapshot(snapshots, "content")]);
   strictEqual(one, two);
-  deepStrictEqual(files(dir).length, 1);
+  deepStrictEqual(listSnapshots(dir).length, 1);
 });
 
 Deno.test("pruning keeps the snapshots that may be needed again and those being written", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   await snapshots.prune([]);
-  for (const text of ["a", "b", "c", "d", "e"]) await take(snapshots, text);
+  for (const text of ["a", "b", "c", "d", "e"]) await takeSnapshot(snapshots, text);
   dir.write("bootstrap/x.yaml.1.tmp", "half");
   dir.write("bootstrap/y.yaml.1.tmp", "left by a crash");
   Deno.utimeSync(dir.at("bootstrap/y.yaml.1.tmp"), 1000, 1000);
   await snapshots.prune([sha256("b"), sha256("unknown")]);
   const kept = [..."bde"].map((text) => `${sha256(text)}.yaml`);
-  deepStrictEqual(files(dir), [...kept, "x.yaml.1.tmp"].sort());
+  deepStrictEqual(listSnapshots(dir), [...kept, "x.yaml.1.tmp"].sort());
 });
 
 Deno.test("a snapshot taken during pruning is not removed", async () => {
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   for (let round = 0; round < 50; round++) {
-    const back = await take(snapshots, "back");
-    await take(snapshots, "x");
-    await take(snapshots, "y");
+    const back = await takeSnapshot(snapshots, "back");
+    await takeSnapshot(snapshots, "x");
+    await takeSnapshot(snapshots, "y");
     // The snapshot "back" is not in the list to keep, and is taken again while the pruning runs.
-    const [, path] = await Promise.all([snapshots.prune([]), take(snapshots, "back")]);
+    const [, path] = await Promise.all([snapshots.prune([]), takeSnapshot(snapshots, "back")]);
     strictEqual(path, back);
     strictEqual(Deno.readTextFileSync(path), "back");
   }
@@ -82,7 +82,7 @@ Deno.test("a snapshot taken during pruning is not removed", async () => {
 Deno.test("a snapshot that cannot be written returns the reason", async () => {
   await using dir = tempDir();
   dir.write("bootstrap", "a file in the way");
-  const taken = await new Snapshots(dir.path).save(sha256("a"), "a.yaml", bytesOf("a"));
+  const taken = await new Snapshots(dir.path).save(sha256("a"), "a.yaml", encodeUtf8("a"));
   strictEqual(taken.kind, "failed");
   if (taken.kind === "failed") {
     match(taken.problem, /^write the bootstrap snapshot .*\.yaml: (file exists|not a directory)$/);
@@ -92,11 +92,11 @@ Deno.test("a snapshot that cannot be written returns the reason", async () => {
 Deno.test("in a shared directory, pruning keeps snapshots that another supervisor has just taken or restored", async () => {
   await using dir = tempDir();
   const [serving, standby] = [new Snapshots(dir.path, { isShared: true }), new Snapshots(dir.path, { isShared: true })];
-  for (const text of ["old", "again"]) Deno.utimeSync(await take(standby, text), 1000, 1000);
-  const restored = await take(standby, "restored");
+  for (const text of ["old", "again"]) Deno.utimeSync(await takeSnapshot(standby, text), 1000, 1000);
+  const restored = await takeSnapshot(standby, "restored");
   Deno.utimeSync(restored, 1000, 1000);
   standby.restore(restored);
-  for (const text of ["new", "again"]) await take(standby, text);
+  for (const text of ["new", "again"]) await takeSnapshot(standby, text);
   await serving.prune([]);
-  deepStrictEqual(files(dir), ["new", "again", "restored"].map((text) => `${sha256(text)}.yaml`).sort());
+  deepStrictEqual(listSnapshots(dir), ["new", "again", "restored"].map((text) => `${sha256(text)}.yaml`).sort());
 });

@@ -6,16 +6,20 @@ import { DatagramSocket } from "../../../support/system/datagrams.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
-function names(baseId: number, stateDir: string, more: { kind?: "files" | "abstract"; isShared?: boolean } = {}) {
+function makeSocketNames(
+  baseId: number,
+  stateDir: string,
+  more: { kind?: "files" | "abstract"; isShared?: boolean } = {},
+) {
   return new SocketNames({ baseId, stateDir, kind: "files", isShared: true, ...more });
 }
 
 /** Spawns a long-running process in place of Envoy. */
-function sleeper(): Deno.ChildProcess {
+function spawnSleep(): Deno.ChildProcess {
   return new Deno.Command("sleep", { args: ["600"], stdin: "null", stdout: "null", stderr: "null" }).spawn();
 }
 
-async function end(child: Deno.ChildProcess): Promise<void> {
+async function killAndWait(child: Deno.ChildProcess): Promise<void> {
   child.kill("SIGKILL");
   await child.status;
 }
@@ -23,28 +27,28 @@ async function end(child: Deno.ChildProcess): Promise<void> {
 Deno.test("an Envoy with socket files also reserves its abstract socket name until it exits", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
-  const own = names(baseId, dir.path);
-  const first = own.startWithReservedName(0, "/x/envoy", sleeper);
+  const own = makeSocketNames(baseId, dir.path);
+  const first = own.startWithReservedName(0, "/x/envoy", spawnSleep);
   ok("started" in first);
   deepStrictEqual(domainSockets(baseId), [`envoy_domain_socket_child_${baseId * 10}`]);
-  const second = own.startWithReservedName(0, "/x/envoy", sleeper);
+  const second = own.startWithReservedName(0, "/x/envoy", spawnSleep);
   ok("refusal" in second);
   strictEqual(second.refusal.name, "base_id_held");
-  await end(first.started);
+  await killAndWait(first.started);
   await until("the abstract socket name is released", () => domainSockets(baseId).length === 0);
 });
 
 Deno.test("a later epoch starts even if its abstract name is taken, but not if another Envoy holds its socket files", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
-  const own = names(baseId, dir.path);
+  const own = makeSocketNames(baseId, dir.path);
   await using _squatter = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 1}`, "x").untilBound();
-  const next = own.startWithReservedName(1, getSocketPathPrefix(dir.path), sleeper);
+  const next = own.startWithReservedName(1, getSocketPathPrefix(dir.path), spawnSleep);
   ok("started" in next);
-  await end(next.started);
+  await killAndWait(next.started);
   await using _older = await new DatagramSocket(`${getSocketPathPrefix(dir.path)}_child_${baseId * 10 + 1}`, "/x")
     .untilBound();
-  const refused = own.startWithReservedName(4, getSocketPathPrefix(dir.path), sleeper);
+  const refused = own.startWithReservedName(4, getSocketPathPrefix(dir.path), spawnSleep);
   ok("refusal" in refused);
   strictEqual(refused.refusal.name, "spawn_failed");
 });
@@ -53,7 +57,10 @@ Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoc
   await using dir = tempDir();
   const baseId = freeBaseId();
   const path = getSocketPathPrefix(dir.path);
-  const [files, abstract] = [names(baseId, dir.path), names(baseId, dir.path, { kind: "abstract" })];
+  const [files, abstract] = [
+    makeSocketNames(baseId, dir.path),
+    makeSocketNames(baseId, dir.path, { kind: "abstract" }),
+  ];
   deepStrictEqual([files, abstract].map((one) => [one.getSocketPath(0), one.getSocketPath(1)]), [[path, path], [
     undefined,
     undefined,
@@ -67,7 +74,7 @@ Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoc
     ]);
     // If the base id is not shared, no peer can have started an epoch, so the abstract name belongs to an unrelated
     // process.
-    strictEqual(names(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
+    strictEqual(makeSocketNames(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
   await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").untilBound();
   deepStrictEqual([abstract.getSocketPath(1), abstract.getSocketPath(0), abstract.getKindIfNotConfigured(path)], [
@@ -81,22 +88,22 @@ Deno.test("hot restart socket files count only while bound, and take precedence 
   await using dir = tempDir();
   const baseId = freeBaseId();
   const path = getSocketPathPrefix(dir.path);
-  const read = async () =>
+  const readSockets = async () =>
     (await readHotRestartSockets(baseId, { path })).map(({ role, slot, inode }) => [role, slot, inode > 0]);
   {
-    await using _sign = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x").untilBound();
+    await using _reservedName = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x").untilBound();
     await using _child = await new DatagramSocket(`${path}_child_${baseId * 10 + 2}`, "/x").untilBound();
     await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10 + 2}`, "/x").untilBound();
-    deepStrictEqual(await read(), [["child", 2, true], ["parent", 2, true]]);
+    deepStrictEqual(await readSockets(), [["child", 2, true], ["parent", 2, true]]);
   }
-  await until("the sockets are closed", async () => (await read()).length === 0);
+  await until("the sockets are closed", async () => (await readSockets()).length === 0);
   deepStrictEqual([...Deno.readDirSync(dir.path)].length, 2, "the socket files must still exist");
 });
 
 Deno.test("an Envoy's exit is explained by a removed socket file or a socket name held by another process", async () => {
   await using dir = tempDir();
   const baseId = freeBaseId();
-  const own = names(baseId, dir.path);
+  const own = makeSocketNames(baseId, dir.path);
   const path = getSocketPathPrefix(dir.path);
   strictEqual(await own.explainExit(0, path), undefined);
   match(await own.explainExit(3, path) ?? "", new RegExp(`envoy_parent_${baseId * 10 + 2}, .* was removed$`));

@@ -68,9 +68,9 @@ Deno.test("slow requests are counted from the histogram bins at or above the thr
 });
 
 Deno.test("histograms are requested from Envoy only if a slow request threshold is set", () => {
-  const asks = (slowRequestMs?: number) => {
+  const requestsHistograms = (slowRequestMs?: number) => {
     const { searchParams } = new URL(
-      buildTrafficStatsUrl(slowRequestMs === undefined ? {} : { slowRequestMs }),
+      buildTrafficStatsUrl({ slowRequestMs }),
       "http://admin",
     );
     return [
@@ -78,5 +78,5 @@ Deno.test("histograms are requested from Envoy only if a slow request threshold 
       searchParams.has("histogram_buckets"),
     ];
   };
-  assert.deepEqual([asks(), asks(250)], [[false, false], [true, true]]);
+  assert.deepEqual([requestsHistograms(), requestsHistograms(250)], [[false, false], [true, true]]);
 });

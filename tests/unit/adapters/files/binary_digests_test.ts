@@ -4,25 +4,28 @@ import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts"
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 /** A clock that is an hour ahead, so that no file counts as recently written. */
-const later = () => Date.now() + 3_600_000;
+const clockAnHourAhead = () => Date.now() + 3_600_000;
 
 /** The time of a frozen clock, so that a file counts as just written however slow the machine is. */
 const loadedAtMs = Date.now();
-const whenLoaded = () => loadedAtMs;
+const frozenClock = () => loadedAtMs;
 
-function binary(dir: TempDir, name: string, text: string): string {
+function writeBinary(dir: TempDir, name: string, text: string): string {
   const path = dir.write(name, text);
   Deno.chmodSync(path, 0o755);
   return path;
 }
 
-async function digestOf(digests: BinaryDigests, path: string): Promise<string> {
-  const look = await digests.inspect(path);
-  if (look.kind === "unusable") throw new Error(look.problem);
-  return look.digest;
+async function getDigest(digests: BinaryDigests, path: string): Promise<string> {
+  const result = await digests.inspect(path);
+  if (result.kind === "unusable") throw new Error(result.problem);
+  return result.digest;
 }
 
-async function using(test: (digests: BinaryDigests, dir: TempDir) => Promise<void>, wallMs = later): Promise<void> {
+async function withDigestCache(
+  test: (digests: BinaryDigests, dir: TempDir) => Promise<void>,
+  wallMs = clockAnHourAhead,
+): Promise<void> {
   await using dir = tempDir();
   const digests = new BinaryDigests(wallMs);
   try {
@@ -33,18 +36,18 @@ async function using(test: (digests: BinaryDigests, dir: TempDir) => Promise<voi
 }
 
 Deno.test("the first binary is identified by its stat and not hashed while it is unchanged", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
-    const first = await digestOf(digests, path);
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    const first = await getDigest(digests, path);
     match(first, /^stat:[0-9a-f]{16}$/);
-    strictEqual(await digestOf(digests, path), first);
+    strictEqual(await getDigest(digests, path), first);
     strictEqual(digests.hasDigest(path, first), true);
     strictEqual(digests.hashedCount, 0);
   }));
 
 Deno.test("the SHA-256 of a binary identified by its stat becomes available later", () =>
-  using(async (digests, dir) => {
-    const first = await digestOf(digests, binary(dir, "envoy", "#!one"));
+  withDigestCache(async (digests, dir) => {
+    const first = await getDigest(digests, writeBinary(dir, "envoy", "#!one"));
     strictEqual(digests.resolveSha256(first), first);
     await digests.hashPending();
     strictEqual(digests.resolveSha256(first), createHash("sha256").update("#!one").digest("hex"));
@@ -52,95 +55,95 @@ Deno.test("the SHA-256 of a binary identified by its stat becomes available late
   }));
 
 Deno.test("touching or reinstalling a binary with the same bytes keeps its digest", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
-    const first = await digestOf(digests, path);
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    const first = await getDigest(digests, path);
     Deno.utimeSync(path, 1000, 1000);
     strictEqual(digests.hasDigest(path, first), false);
-    strictEqual(await digestOf(digests, path), first);
+    strictEqual(await getDigest(digests, path), first);
     strictEqual(digests.hasDigest(path, first), true);
-    Deno.renameSync(binary(dir, "new", "#!one"), path);
-    strictEqual(await digestOf(digests, path), first);
+    Deno.renameSync(writeBinary(dir, "new", "#!one"), path);
+    strictEqual(await getDigest(digests, path), first);
     const hashed = digests.hashedCount;
-    strictEqual(await digestOf(digests, path), first);
+    strictEqual(await getDigest(digests, path), first);
     strictEqual(digests.hashedCount, hashed, "an unchanged file was hashed again");
   }));
 
 Deno.test("a binary of the same size with other bytes gets another digest, and the original is recognised again", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
-    const first = await digestOf(digests, path);
-    Deno.renameSync(binary(dir, "new", "#!two"), path);
-    const second = await digestOf(digests, path);
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    const first = await getDigest(digests, path);
+    Deno.renameSync(writeBinary(dir, "new", "#!two"), path);
+    const second = await getDigest(digests, path);
     notStrictEqual(second, first);
-    Deno.renameSync(binary(dir, "new", "#!one"), path);
-    strictEqual(await digestOf(digests, path), first);
+    Deno.renameSync(writeBinary(dir, "new", "#!one"), path);
+    strictEqual(await getDigest(digests, path), first);
   }));
 
 Deno.test("the first binary is recognised when it is reinstalled after being removed", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
-    const first = await digestOf(digests, path);
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    const first = await getDigest(digests, path);
     Deno.removeSync(path);
-    const second = await digestOf(digests, binary(dir, "envoy", "#!longer"));
+    const second = await getDigest(digests, writeBinary(dir, "envoy", "#!longer"));
     notStrictEqual(second, first);
     Deno.removeSync(path);
-    strictEqual(await digestOf(digests, binary(dir, "envoy", "#!one")), first);
+    strictEqual(await getDigest(digests, writeBinary(dir, "envoy", "#!one")), first);
   }));
 
 Deno.test("a binary that is overwritten in place gets another digest", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
     Deno.utimeSync(path, 1000, 1000);
-    const first = await digestOf(digests, path);
+    const first = await getDigest(digests, path);
     await digests.hashPending();
     strictEqual(digests.hasDigest(path, first), true);
-    binary(dir, "envoy", "#!two");
-    notStrictEqual(await digestOf(digests, path), first);
+    writeBinary(dir, "envoy", "#!two");
+    notStrictEqual(await getDigest(digests, path), first);
   }));
 
 Deno.test("a binary that was just written is identified by its content, not by its stat", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
     Deno.utimeSync(path, new Date(loadedAtMs), new Date(loadedAtMs));
-    const first = await digestOf(digests, path);
+    const first = await getDigest(digests, path);
     match(first, /^[0-9a-f]{64}$/);
     strictEqual(digests.hasDigest(path, first), false);
-  }, whenLoaded));
+  }, frozenClock));
 
 Deno.test("concurrent checks hash a binary only once", () =>
-  using(async (digests, dir) => {
-    const path = binary(dir, "envoy", "#!one");
-    await digestOf(digests, path);
-    const other = binary(dir, "other", "#!two");
-    const [one, two] = await Promise.all([digestOf(digests, other), digestOf(digests, other)]);
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    await getDigest(digests, path);
+    const other = writeBinary(dir, "other", "#!two");
+    const [one, two] = await Promise.all([getDigest(digests, other), getDigest(digests, other)]);
     strictEqual(one, two);
     strictEqual(digests.hashedCount, 2, "each of the two binaries must be hashed once");
   }));
 
 Deno.test("a missing, empty, truncated or non-executable binary is reported with the reason", () =>
-  using(async (digests, dir) => {
-    const why = async (path: string) => {
-      const look = await digests.inspect(path);
-      return look.kind === "unusable"
-        ? `${look.why}: ${look.problem.slice(look.problem.indexOf("binary: ") + 8)}`
+  withDigestCache(async (digests, dir) => {
+    const describeProblem = async (path: string) => {
+      const result = await digests.inspect(path);
+      return result.kind === "unusable"
+        ? `${result.why}: ${result.problem.slice(result.problem.indexOf("binary: ") + 8)}`
         : "usable";
     };
-    strictEqual(await why(dir.at("no")), "missing: no such file or directory");
-    strictEqual(await why(dir.path), "not_executable: is a directory, expected a file");
-    strictEqual(await why(dir.write("plain", "x")), "not_executable: is not executable (mode 0644)");
-    strictEqual(await why(binary(dir, "empty", "")), "not_executable: is empty");
+    strictEqual(await describeProblem(dir.at("no")), "missing: no such file or directory");
+    strictEqual(await describeProblem(dir.path), "not_executable: is a directory, expected a file");
+    strictEqual(await describeProblem(dir.write("plain", "x")), "not_executable: is not executable (mode 0644)");
+    strictEqual(await describeProblem(writeBinary(dir, "empty", "")), "not_executable: is empty");
     const cut = dir.at("cut");
     const head = new Uint8Array(100_000);
     using deno = Deno.openSync(Deno.execPath());
     deno.readSync(head);
     Deno.writeFileSync(cut, head, { mode: 0o755 });
-    match(await why(cut), /^not_executable: is truncated: 100000 of at least \d+ bytes$/);
+    match(await describeProblem(cut), /^not_executable: is truncated: 100000 of at least \d+ bytes$/);
   }));
 
 Deno.test("the binary digest cache holds at most one file open", () =>
-  using(async (digests, dir) => {
-    const open = () =>
+  withDigestCache(async (digests, dir) => {
+    const countOpenFiles = () =>
       [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {
         try {
           return Deno.readLinkSync(`/proc/self/fd/${name}`).startsWith(dir.path);
@@ -148,8 +151,8 @@ Deno.test("the binary digest cache holds at most one file open", () =>
           return false;
         }
       }).length;
-    for (let i = 1; i <= 5; i++) await digestOf(digests, binary(dir, `envoy${i}`, `#!${"x".repeat(i)}`));
-    strictEqual(open(), 1);
+    for (let i = 1; i <= 5; i++) await getDigest(digests, writeBinary(dir, `envoy${i}`, `#!${"x".repeat(i)}`));
+    strictEqual(countOpenFiles(), 1);
     digests.close();
-    strictEqual(open(), 0);
+    strictEqual(countOpenFiles(), 0);
   }));

@@ -4,7 +4,7 @@ import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/referenc
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
-function replace(path: string, text: string): void {
+function replaceByRename(path: string, text: string): void {
   Deno.writeTextFileSync(`${path}.new`, text);
   Deno.renameSync(`${path}.new`, path);
 }
@@ -13,7 +13,7 @@ function replace(path: string, text: string): void {
  * Updates `directory` as kubelet updates a ConfigMap volume: the files are symlinks into `..data`, which is swapped
  * atomically.
  */
-function publish(directory: string, version: string, files: Readonly<Record<string, string>>): void {
+function publishConfigMap(directory: string, version: string, files: Readonly<Record<string, string>>): void {
   Deno.mkdirSync(`${directory}/..${version}`, { recursive: true });
   for (const [name, text] of Object.entries(files)) {
     Deno.writeTextFileSync(`${directory}/..${version}/${name}`, text);
@@ -25,7 +25,7 @@ function publish(directory: string, version: string, files: Readonly<Record<stri
   Deno.renameSync(`${directory}/..data_tmp`, `${directory}/..data`);
 }
 
-function sds(dir: TempDir): string {
+function makeSdsYaml(dir: TempDir): string {
   return `resources:
 - "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
   name: edge
@@ -33,7 +33,7 @@ function sds(dir: TempDir): string {
 `;
 }
 
-function bootstrap(dir: TempDir): string {
+function makeBootstrapYaml(dir: TempDir): string {
   return `
 admin: {access_log: [{typed_config: {path: ${dir.at("admin.log")}}}]}
 dynamic_resources:
@@ -49,8 +49,8 @@ static_resources:
 
 Deno.test("files referenced by the bootstrap or its resource files are classified by when Envoy reloads them", async () => {
   await using dir = tempDir();
-  dir.write("sds.yaml", sds(dir));
-  const found = findReferencedFiles(dir.write("envoy.yaml", bootstrap(dir)), `{x: {filename: ${dir.at("more")}}}`);
+  dir.write("sds.yaml", makeSdsYaml(dir));
+  const found = findReferencedFiles(dir.write("envoy.yaml", makeBootstrapYaml(dir)), `{x: {filename: ${dir.at("more")}}}`);
   assert.deepEqual(found.map(({ path, readAgain }) => [path.slice(dir.path.length + 1), readAgain]), [
     ["map/lds.yaml", "moved_over"],
     ["map/cds.yaml", "moved_near"],
@@ -67,54 +67,54 @@ Deno.test("files referenced by the bootstrap or its resource files are classifie
 Deno.test("only changes to referenced files that Envoy would not reload itself are reported", async () => {
   await using dir = tempDir();
   for (const name of ["body", "static.crt", "sds.crt"]) dir.write(name, "one");
-  dir.write("sds.yaml", sds(dir));
-  publish(dir.at("map"), "one", { "lds.yaml": "{}", "cds.yaml": "{}" });
+  dir.write("sds.yaml", makeSdsYaml(dir));
+  publishConfigMap(dir.at("map"), "one", { "lds.yaml": "{}", "cds.yaml": "{}" });
   const changed: string[] = [];
   let watching: readonly string[] = [];
   const watch = new NamedFilesWatch({
-    bootstrapPath: dir.write("envoy.yaml", bootstrap(dir)),
+    bootstrapPath: dir.write("envoy.yaml", makeBootstrapYaml(dir)),
     pollMs: 500,
     onWatchListChange: (paths) => watching = paths,
     onFileChange: (path) => changed.push(path.slice(dir.path.length + 1)),
   });
   try {
     await until("the files are watched", () => watching.length === 6);
-    const sees = async (...names: string[]) => {
+    const expectChanges = async (...names: string[]) => {
       await until(`changes to ${names.join(", ")} are reported`, () => names.every((name) => changed.includes(name)));
       // Change a sentinel file. Once that is reported, any unexpected report for the earlier change has arrived too.
-      replace(dir.at("body"), crypto.randomUUID());
+      replaceByRename(dir.at("body"), crypto.randomUUID());
       await until("the sentinel change is reported", () => changed.includes("body"));
       assert.deepEqual([...new Set(changed.filter((name) => name !== "body"))].sort(), [...names].sort());
       changed.length = 0;
     };
-    replace(dir.at("static.crt"), "two");
-    await sees("static.crt");
+    replaceByRename(dir.at("static.crt"), "two");
+    await expectChanges("static.crt");
     // Envoy reloads these files itself when they are replaced by a rename.
-    replace(dir.at("sds.crt"), "two");
-    replace(dir.at("sds.yaml"), `${sds(dir)}# two\n`);
-    await sees();
+    replaceByRename(dir.at("sds.crt"), "two");
+    replaceByRename(dir.at("sds.yaml"), `${makeSdsYaml(dir)}# two\n`);
+    await expectChanges();
     // Envoy does not reload them when they are written in place.
     dir.write("sds.crt", "three");
-    dir.write("sds.yaml", `${sds(dir)}# three\n`);
-    await sees("sds.crt", "sds.yaml");
+    dir.write("sds.yaml", `${makeSdsYaml(dir)}# three\n`);
+    await expectChanges("sds.crt", "sds.yaml");
     // An in-place write is reported even if the watcher sees it together with an earlier rename.
-    for (const [name, text] of [["sds.crt", ""], ["sds.yaml", sds(dir)]] as const) {
-      replace(dir.at(name), `${text}# four\n`);
+    for (const [name, text] of [["sds.crt", ""], ["sds.yaml", makeSdsYaml(dir)]] as const) {
+      replaceByRename(dir.at(name), `${text}# four\n`);
       dir.write(name, `${text}# five\n`);
     }
-    await sees("sds.crt", "sds.yaml");
+    await expectChanges("sds.crt", "sds.yaml");
     // Envoy does not reload a file that is deleted and recreated, as install(1) does.
     Deno.removeSync(dir.at("sds.crt"));
     dir.write("sds.crt", "six");
-    await sees("sds.crt");
+    await expectChanges("sds.crt");
     // An in-place write followed by a rename is not reported, because the rename makes Envoy reload.
     dir.write("sds.crt", "seven");
-    replace(dir.at("sds.crt"), "eight");
-    await sees();
+    replaceByRename(dir.at("sds.crt"), "eight");
+    await expectChanges();
     // kubelet's symlink swap does not rename anything onto the path itself, so Envoy notices it only with
     // watched_directory.
-    publish(dir.at("map"), "two", { "lds.yaml": "{a: 1}", "cds.yaml": "{a: 1}" });
-    await sees("map/lds.yaml");
+    publishConfigMap(dir.at("map"), "two", { "lds.yaml": "{a: 1}", "cds.yaml": "{a: 1}" });
+    await expectChanges("map/lds.yaml");
   } finally {
     watch.close();
   }

@@ -3,7 +3,7 @@ import { FileReadyMarker, parseMarker } from "../../../../lib/adapters/files/rea
 import { tempDir } from "../../../support/tempdir.ts";
 import { pause } from "../../../support/until.ts";
 
-const names = (path: string) => [...Deno.readDirSync(path)].map(({ name }) => name);
+const listFileNames = (path: string) => [...Deno.readDirSync(path)].map(({ name }) => name);
 
 Deno.test("the ready marker contains time, epoch and pid, and no temporary file is left", async () => {
   await using dir = tempDir();
@@ -11,7 +11,7 @@ Deno.test("the ready marker contains time, epoch and pid, and no temporary file 
   const marker = new FileReadyMarker(path, { wallMs: () => 1_700_000_000_123, pid: 42 });
   strictEqual(await marker.write(3), undefined);
   strictEqual(Deno.readTextFileSync(path), "1700000000123 3 42\n");
-  deepStrictEqual(names(dir.path), ["ready"]);
+  deepStrictEqual(listFileNames(dir.path), ["ready"]);
 });
 
 Deno.test("a reader never sees a partially written ready marker", async () => {
@@ -37,11 +37,11 @@ Deno.test("a reader never sees a partially written ready marker", async () => {
 Deno.test("ready marker writes and removals are applied in order", async () => {
   await using dir = tempDir();
   const marker = new FileReadyMarker(dir.at("ready"));
-  const asked = [marker.write(1), marker.remove(), marker.write(2), marker.write(3)];
-  deepStrictEqual(await Promise.all(asked), [undefined, undefined, undefined, undefined]);
+  const pending = [marker.write(1), marker.remove(), marker.write(2), marker.write(3)];
+  deepStrictEqual(await Promise.all(pending), [undefined, undefined, undefined, undefined]);
   strictEqual(parseMarker(Deno.readTextFileSync(dir.at("ready")))?.epoch, 3);
   await Promise.all([marker.write(4), marker.remove()]);
-  deepStrictEqual(names(dir.path), []);
+  deepStrictEqual(listFileNames(dir.path), []);
 });
 
 Deno.test("a supervisor removes only the ready marker that it wrote", async () => {
@@ -51,13 +51,13 @@ Deno.test("a supervisor removes only the ready marker that it wrote", async () =
   strictEqual(await ours.remove(), undefined);
   await theirs.write(1);
   strictEqual(await ours.remove(), undefined);
-  deepStrictEqual(names(dir.path), ["ready"]);
+  deepStrictEqual(listFileNames(dir.path), ["ready"]);
   // Two containers in one pod can have main processes with the same pid.
   const twin = new FileReadyMarker(path, { pid: 43 });
   strictEqual(await twin.remove(), undefined);
-  deepStrictEqual(names(dir.path), ["ready"]);
+  deepStrictEqual(listFileNames(dir.path), ["ready"]);
   strictEqual(await theirs.remove(), undefined);
-  deepStrictEqual(names(dir.path), []);
+  deepStrictEqual(listFileNames(dir.path), []);
 });
 
 Deno.test("a stale ready marker is removed at startup, whatever it contains", async () => {
@@ -67,7 +67,7 @@ Deno.test("a stale ready marker is removed at startup, whatever it contains", as
   for (const text of ["1700000000123 3 42\n", "nonsense", ""]) {
     dir.write("ready", text);
     strictEqual(await marker.removeStale(), undefined);
-    deepStrictEqual(names(dir.path), []);
+    deepStrictEqual(listFileNames(dir.path), []);
   }
 });
 
@@ -79,35 +79,40 @@ Deno.test("a ready marker that a running supervisor keeps fresh is kept and repo
   const args = ["run", "--quiet", "--no-config", program.write("epochd.js", main)];
   const beganMs = Date.now();
   const other = new Deno.Command(Deno.execPath(), { args, stdin: "null" }).spawn();
-  const stranger = new Deno.Command("sleep", { args: ["60"] }).spawn();
+  const unrelated = new Deno.Command("sleep", { args: ["60"] }).spawn();
   const { pid } = other;
   // Process start times have a resolution of 10 ms, so wait until the marker is clearly newer than the process.
   await pause(300);
-  const write = (ageMs: number) => dir.write("ready", `${Date.now() - ageMs} 3 ${pid}\n`);
+  const writeMarker = (ageMs: number) => dir.write("ready", `${Date.now() - ageMs} 3 ${pid}\n`);
   const marker = new FileReadyMarker(path);
   const problem =
     `cannot remove the old ready marker ${path}: it is held by pid ${pid}, a supervisor that is still refreshing it: ` +
     "use a different --ready-marker";
-  const isGone = async (one: FileReadyMarker) => await one.removeStale() === undefined && names(dir.path).length === 0;
-  write(0);
+  const isRemovedAsStale = async (one: FileReadyMarker) =>
+    await one.removeStale() === undefined && listFileNames(dir.path).length === 0;
+  writeMarker(0);
   strictEqual(await marker.removeStale(), problem);
-  deepStrictEqual(names(dir.path), ["ready"]);
-  strictEqual(await isGone(new FileReadyMarker(path, { isPodLocal: true })), true, "pod-local");
-  write(0);
-  strictEqual(await isGone(new FileReadyMarker(path, { pid })), true, "the marker has this process's own pid");
-  write(11_000);
-  strictEqual(await isGone(marker), true, "the marker is stale");
-  write(Date.now() - beganMs + 4_000);
-  strictEqual(await isGone(marker), true, "the marker predates the process, so the pid was reused");
-  write(0);
-  dir.write("ready", `${Date.now()} 3 ${stranger.pid}\n`);
-  strictEqual(await isGone(marker), true, "the pid is not a supervisor's");
-  write(0);
-  for (const child of [other, stranger]) {
+  deepStrictEqual(listFileNames(dir.path), ["ready"]);
+  strictEqual(await isRemovedAsStale(new FileReadyMarker(path, { isPodLocal: true })), true, "pod-local");
+  writeMarker(0);
+  strictEqual(
+    await isRemovedAsStale(new FileReadyMarker(path, { pid })),
+    true,
+    "the marker has this process's own pid",
+  );
+  writeMarker(11_000);
+  strictEqual(await isRemovedAsStale(marker), true, "the marker is stale");
+  writeMarker(Date.now() - beganMs + 4_000);
+  strictEqual(await isRemovedAsStale(marker), true, "the marker predates the process, so the pid was reused");
+  writeMarker(0);
+  dir.write("ready", `${Date.now()} 3 ${unrelated.pid}\n`);
+  strictEqual(await isRemovedAsStale(marker), true, "the pid is not a supervisor's");
+  writeMarker(0);
+  for (const child of [other, unrelated]) {
     child.kill("SIGKILL");
     await child.status;
   }
-  strictEqual(await isGone(marker), true, "the process has exited");
+  strictEqual(await isRemovedAsStale(marker), true, "the process has exited");
 });
 
 Deno.test("a symlink or directory at the ready marker's path is rejected and left alone", async () => {
@@ -125,7 +130,7 @@ Deno.test("a symlink or directory at the ready marker's path is rejected and lef
     strictEqual(await marker.removeStale(), `cannot remove the old ${problem}`);
   }
   strictEqual(Deno.readTextFileSync(target), "precious");
-  deepStrictEqual(names(dir.path).sort(), ["dangling", "directory", "link", "target"]);
+  deepStrictEqual(listFileNames(dir.path).sort(), ["dangling", "directory", "link", "target"]);
 });
 
 Deno.test("a symlink at the ready marker's temporary path is not followed", async () => {

@@ -14,15 +14,17 @@ const BAD = { digest: sha256("bad"), refusal: refusal("verdict_bad", "all reques
 Deno.test("if the configured bootstrap was rolled back, the last good one is tried for up to two starts", async () => {
   await using directory = tempDir();
   const bootstrap = directory.write("envoy.yaml", "bad");
-  const begin = () => new RefusedFile(directory.path).loadAtStartup(bootstrap);
-  assert.deepEqual(await begin(), { refused: [] });
+  const startSupervisor = () => new RefusedFile(directory.path).loadAtStartup(bootstrap);
+  assert.deepEqual(await startSupervisor(), { refused: [] });
   await new RefusedFile(directory.path).keep([BAD], "good.yaml");
   const instead = { refused: [BAD], instead: { first: "good.yaml", configured: BAD } };
-  assert.deepEqual([await begin(), await begin(), await begin()], [instead, instead, { refused: [BAD] }]);
+  assert.deepEqual([await startSupervisor(), await startSupervisor(), await startSupervisor()], [instead, instead, {
+    refused: [BAD],
+  }]);
   await new RefusedFile(directory.path).keep([BAD], "good.yaml");
-  assert.deepEqual(await begin(), instead);
+  assert.deepEqual(await startSupervisor(), instead);
   directory.write("envoy.yaml", "mended");
-  assert.deepEqual(await begin(), { refused: [BAD] });
+  assert.deepEqual(await startSupervisor(), { refused: [BAD] });
 });
 
 Deno.test("a corrupt refused.json counts as empty", async () => {

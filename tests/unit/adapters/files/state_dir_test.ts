@@ -2,13 +2,13 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { prepareStateDir } from "../../../../lib/adapters/files/state_dir.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-const modeOf = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o777).toString(8);
+const readOctalMode = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o777).toString(8);
 
 Deno.test("the state directory is created with its parents and mode 0700", async () => {
   await using dir = tempDir();
   const path = dir.at("run/epochd/state");
   strictEqual(await prepareStateDir(path), undefined);
-  strictEqual(modeOf(path), "700");
+  strictEqual(readOctalMode(path), "700");
   deepStrictEqual([...Deno.readDirSync(path)], []);
   strictEqual(await prepareStateDir(path), undefined);
 });
@@ -23,7 +23,7 @@ Deno.test("a state directory that others can write to is rejected and not modifi
     const expected = `cannot use state directory ${path}: has mode 1777, others may write to it: expected 0700`;
     strictEqual(await prepareStateDir(path), expected);
   }
-  strictEqual(modeOf(shared), "777");
+  strictEqual(readOctalMode(shared), "777");
   deepStrictEqual([...Deno.readDirSync(shared)], []);
 });
 
@@ -32,7 +32,7 @@ Deno.test("a state directory that others can only read is used unchanged", async
   Deno.mkdirSync(dir.at("state"));
   Deno.chmodSync(dir.at("state"), 0o755);
   strictEqual(await prepareStateDir(dir.at("state")), undefined);
-  strictEqual(modeOf(dir.at("state")), "755");
+  strictEqual(readOctalMode(dir.at("state")), "755");
 });
 
 Deno.test("a state directory that cannot be created is reported with the reason", async () => {

@@ -9,10 +9,10 @@ import { tempDir } from "../../../support/tempdir.ts";
 
 const trust = { uid: Deno.uid(), inPod: false };
 /** Trust settings for a user other than the one that runs the test. Every user also trusts root. */
-const stranger = { uid: 12_345, inPod: false };
+const otherUser = { uid: 12_345, inPod: false };
 const isRoot = Deno.uid() === 0;
 
-function directory(path: string, mode: number, uid?: number): string {
+function makeDirectory(path: string, mode: number, uid?: number): string {
   Deno.mkdirSync(path);
   Deno.chmodSync(path, mode);
   if (uid !== undefined) Deno.chownSync(path, uid, uid);
@@ -22,8 +22,8 @@ function directory(path: string, mode: number, uid?: number): string {
 Deno.test("a path is untrusted if others can write to an ancestor that has no sticky bit", async () => {
   await using dir = tempDir();
   strictEqual(findUntrustedComponent(dir.path, trust), undefined);
-  directory(dir.at("open"), 0o777);
-  directory(dir.at("open/own"), 0o700);
+  makeDirectory(dir.at("open"), 0o777);
+  makeDirectory(dir.at("open/own"), 0o700);
   match(findUntrustedComponent(dir.at("open/own"), trust) ?? "", /\/open has mode 0777, others may write to it/);
   Deno.chmodSync(dir.at("open"), 0o1777);
   strictEqual(findUntrustedComponent(dir.at("open/own"), trust), undefined);
@@ -32,8 +32,8 @@ Deno.test("a path is untrusted if others can write to an ancestor that has no st
 
 Deno.test("the path trust check follows symlinks and accepts a missing path", async () => {
   await using dir = tempDir();
-  directory(dir.at("open"), 0o777);
-  directory(dir.at("open/own"), 0o700);
+  makeDirectory(dir.at("open"), 0o777);
+  makeDirectory(dir.at("open/own"), 0o700);
   Deno.symlinkSync(dir.at("open/own"), dir.at("link"));
   match(findUntrustedComponent(dir.at("link"), trust) ?? "", /\/open has mode 0777/);
   match(findUntrustedComponent(dir.at("link"), trust, "refused") ?? "", /is a symbolic link/);
@@ -41,15 +41,19 @@ Deno.test("the path trust check follows symlinks and accepts a missing path", as
   strictEqual(findUntrustedComponent(dir.at("absent/state"), trust), undefined);
 });
 
-Deno.test("a path below another user's directory is untrusted, and the error names the owner", { ignore: !isRoot }, async () => {
-  await using dir = tempDir();
-  directory(dir.at("theirs"), 0o755, 65_534);
-  directory(dir.at("theirs/own"), 0o700, 0);
-  match(
-    findUntrustedComponent(dir.at("theirs/own"), stranger) ?? "",
+Deno.test(
+  "a path below another user's directory is untrusted, and the error names the owner",
+  { ignore: !isRoot },
+  async () => {
+    await using dir = tempDir();
+    makeDirectory(dir.at("theirs"), 0o755, 65_534);
+    makeDirectory(dir.at("theirs/own"), 0o700, 0);
+    match(
+    findUntrustedComponent(dir.at("theirs/own"), otherUser) ?? "",
     /\/theirs belongs to uid 65534: expected root or epochd's uid 12345/,
   );
-});
+  },
+);
 
 Deno.test("root does not follow another user's symlink or write into their directory", {
   ignore: !isRoot,
@@ -64,7 +68,7 @@ Deno.test("root does not follow another user's symlink or write into their direc
   strictEqual(findUntrustedLogPath(dir.at("own"), trust), undefined);
   await new Deno.Command("chown", { args: ["-h", "65534", dir.at("own")] }).output();
   match(findUntrustedLogPath(dir.at("own"), trust) ?? "", /\/own belongs to uid 65534/);
-  directory(dir.at("theirs"), 0o755, 65_534);
+  makeDirectory(dir.at("theirs"), 0o755, 65_534);
   match(findUntrustedLogPath(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
 });
 
@@ -72,7 +76,7 @@ Deno.test("root rejects a state directory in or below another user's directory a
   ignore: !isRoot,
 }, async () => {
   await using dir = tempDir();
-  const theirs = directory(dir.at("theirs"), 0o755, 65_534);
+  const theirs = makeDirectory(dir.at("theirs"), 0o755, 65_534);
   strictEqual(
     await prepareStateDir(theirs, trust),
     `cannot use state directory ${theirs}: belongs to uid 65534, epochd runs as uid 0`,
@@ -84,7 +88,7 @@ Deno.test("root rejects a state directory in or below another user's directory a
 Deno.test("in a pod, a state directory that fsGroup made group-writable is reset to 0700", async () => {
   await using dir = tempDir();
   const pod = { ...trust, inPod: true };
-  const state = directory(dir.at("state"), 0o2770);
+  const state = makeDirectory(dir.at("state"), 0o2770);
   strictEqual(await prepareStateDir(state, pod), undefined);
   strictEqual((Deno.statSync(state).mode ?? 0) & 0o777, 0o700);
   Deno.chmodSync(state, 0o777);
@@ -95,9 +99,9 @@ Deno.test("in a pod, a state directory that fsGroup made group-writable is reset
 
 Deno.test("the path trust check resolves .. after symlinks, as the kernel does", async () => {
   await using dir = tempDir();
-  directory(dir.at("open"), 0o777);
-  directory(dir.at("open/own"), 0o700);
-  directory(dir.at("state"), 0o700);
+  makeDirectory(dir.at("open"), 0o777);
+  makeDirectory(dir.at("open/own"), 0o700);
+  makeDirectory(dir.at("state"), 0o700);
   Deno.symlinkSync("open/own", dir.at("inner"));
   Deno.symlinkSync("inner/../state", dir.at("link"));
   match(findUntrustedComponent(dir.at("link"), trust) ?? "", /\/open has mode 0777/);

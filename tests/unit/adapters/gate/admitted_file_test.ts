@@ -18,7 +18,7 @@ Deno.test("a new bootstrap is approved only if the approval file lists its diges
   Deno.writeTextFileSync(bootstrapPath, "admin: {}\n");
   const digest = sha256("admin: {}\n");
   const file = new ApprovalFile(path, () => bootstrapPath);
-  const ask = async (text: string) => {
+  const checkApproval = async (text: string) => {
     Deno.writeTextFileSync(path, text);
     return await file.requestApproval(OTHER);
   };
@@ -26,19 +26,27 @@ Deno.test("a new bootstrap is approved only if the approval file lists its diges
   const open = { kind: "open", digest };
   assert.deepEqual(await file.requestApproval(digest), open);
   for (const text of [digest, digest.slice(0, 12), `${OTHER},${digest}`, `${OTHER}\n${digest}\n`, "*"]) {
-    assert.deepEqual(await ask(text), open, text);
+    assert.deepEqual(await checkApproval(text), open, text);
   }
-  const again = async (text: string, mark?: string) => {
+  const checkApprovalAfterRefusal = async (text: string, mark?: string) => {
     Deno.writeTextFileSync(path, text);
-    const refused = [{ digest, refusal: refusal("verdict_bad", "x"), ...(mark === undefined ? {} : { mark }) }];
-    const answer = await file.requestApproval(OTHER, refused);
-    return answer.kind === "open" ? answer.mark : answer.kind;
+    const refused = [{ digest, refusal: refusal("verdict_bad", "x"), mark }];
+    const result = await file.requestApproval(OTHER, refused);
+    return result.kind === "open" ? result.mark : result.kind;
   };
-  assert.deepEqual([await again(digest), await again("*"), await again(`${digest}@1`)], ["closed", "closed", "1"]);
-  assert.deepEqual([await again(`${digest}@1`, "1"), await again(`${digest},${digest}@2`, "1")], ["closed", "2"]);
-  const why = (names: string) => `bootstrap ${digest.slice(0, 12)} is not approved yet; ${path} lists ${names}`;
-  assert.deepEqual(await ask(""), { kind: "closed", why: why("none") });
-  assert.deepEqual(await ask(OTHER), { kind: "closed", why: why("0123456789ab") });
+  assert.deepEqual([
+    await checkApprovalAfterRefusal(digest),
+    await checkApprovalAfterRefusal("*"),
+    await checkApprovalAfterRefusal(`${digest}@1`),
+  ], ["closed", "closed", "1"]);
+  assert.deepEqual([
+    await checkApprovalAfterRefusal(`${digest}@1`, "1"),
+    await checkApprovalAfterRefusal(`${digest},${digest}@2`, "1"),
+  ], ["closed", "2"]);
+  const notApprovedMessage = (names: string) =>
+    `bootstrap ${digest.slice(0, 12)} is not approved yet; ${path} lists ${names}`;
+  assert.deepEqual(await checkApproval(""), { kind: "closed", why: notApprovedMessage("none") });
+  assert.deepEqual(await checkApproval(OTHER), { kind: "closed", why: notApprovedMessage("0123456789ab") });
   const problem = `${path} contains "latest", expected bootstrap digests or *`;
-  assert.deepEqual(await ask(`${digest} latest`), { kind: "away", problem });
+  assert.deepEqual(await checkApproval(`${digest} latest`), { kind: "away", problem });
 });

@@ -12,94 +12,97 @@ import { Snapshots } from "../../../../lib/adapters/envoy/snapshots.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-class Backend implements GateBackend {
+class FakeGateBackend implements GateBackend {
   readonly usesLock = true;
-  answer: GateResponse = { kind: "open" };
-  left = 0;
+  result: GateResponse = { kind: "open" };
+  releaseCount = 0;
 
   requestApproval(): Promise<GateResponse> {
-    return Promise.resolve(this.answer);
+    return Promise.resolve(this.result);
   }
 
   releaseLock(): Promise<string | undefined> {
-    this.left++;
+    this.releaseCount++;
     return Promise.resolve(undefined);
   }
 }
 
 Deno.test("a fleet lock that may be held stays recorded until it is released", async () => {
   await using directory = tempDir();
-  const backend = new Backend();
-  const found = async () => (await new RecordedGate(directory.path, backend).load()).record.place;
+  const backend = new FakeGateBackend();
+  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).load()).record.place;
   const gate = new RecordedGate(directory.path, backend);
   assert.deepEqual((await gate.load()).record, { place: undefined });
-  backend.answer = { kind: "closed", why: "taken" };
+  backend.result = { kind: "closed", why: "taken" };
   await gate.ask(undefined);
-  assert.equal(await found(), undefined);
-  backend.answer = { kind: "away", problem: "no answer" };
+  assert.equal(await readRecordedLock(), undefined);
+  backend.result = { kind: "away", problem: "no answer" };
   await gate.ask(undefined);
-  assert.deepEqual(await found(), {});
-  backend.answer = { kind: "closed", why: "429" };
+  assert.deepEqual(await readRecordedLock(), {});
+  backend.result = { kind: "closed", why: "429" };
   await gate.ask(undefined);
-  assert.deepEqual(await found(), {}, "the request that got no response may have acquired the lock");
-  backend.answer = { kind: "open" };
+  assert.deepEqual(await readRecordedLock(), {}, "the request that got no response may have acquired the lock");
+  backend.result = { kind: "open" };
   await gate.ask(undefined);
   await gate.keepPlace("it died");
-  assert.deepEqual(await found(), { keptFor: "it died" });
+  assert.deepEqual(await readRecordedLock(), { keptFor: "it died" });
   await gate.close();
-  assert.equal(backend.left, 0);
+  assert.equal(backend.releaseCount, 0);
   await gate.leave();
-  assert.equal(await found(), undefined);
+  assert.equal(await readRecordedLock(), undefined);
 });
 
 Deno.test("a clean shutdown releases a fleet lock that was just requested", async () => {
   await using directory = tempDir();
-  const backend = new Backend();
+  const backend = new FakeGateBackend();
   const gate = new RecordedGate(directory.path, backend);
   void gate.ask(undefined);
   await gate.close();
-  assert.equal(backend.left, 1);
+  assert.equal(backend.releaseCount, 1);
   await gate.close();
-  assert.equal(backend.left, 1);
+  assert.equal(backend.releaseCount, 1);
 });
 
 Deno.test("the fleet lock is not requested if gate.json cannot be written", async () => {
   await using directory = tempDir();
-  const answer = await new RecordedGate(directory.at("gone"), new Backend()).ask(undefined);
-  assert.ok(answer.kind === "away" && answer.problem.startsWith("write "), JSON.stringify(answer));
+  const result = await new RecordedGate(directory.at("gone"), new FakeGateBackend()).ask(undefined);
+  assert.ok(result.kind === "away" && result.problem.startsWith("write "), JSON.stringify(result));
 });
 
 Deno.test("the last approved bootstrap is tried for two starts, and then the configured one", async () => {
   await using directory = tempDir();
-  const start = () => new RecordedGate(directory.path, new Backend()).load();
-  const admitted = async () => (await start()).record.admitted;
-  const gate = new RecordedGate(directory.path, new Backend());
+  const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).load();
+  const readApprovedBootstrap = async () => (await startSupervisor()).record.admitted;
+  const gate = new RecordedGate(directory.path, new FakeGateBackend());
   await gate.keepAdmitted("b0.yaml");
-  assert.equal(await admitted(), "b0.yaml");
+  assert.equal(await readApprovedBootstrap(), "b0.yaml");
   // Recording the bootstrap again, as happens when it goes LIVE, resets the count of starts.
   await gate.keepAdmitted("b0.yaml");
-  assert.deepEqual([await admitted(), await admitted()], ["b0.yaml", "b0.yaml"]);
-  assert.deepEqual(await start(), { record: { place: undefined }, first: { from: "configured", givenUp: "b0.yaml" } });
-  assert.equal(await admitted(), "b0.yaml");
-  const slot = await new RecordedGate(directory.path, new Backend()).load(true);
+  assert.deepEqual([await readApprovedBootstrap(), await readApprovedBootstrap()], ["b0.yaml", "b0.yaml"]);
+  assert.deepEqual(await startSupervisor(), {
+    record: { place: undefined },
+    first: { from: "configured", givenUp: "b0.yaml" },
+  });
+  assert.equal(await readApprovedBootstrap(), "b0.yaml");
+  const slot = await new RecordedGate(directory.path, new FakeGateBackend()).load(true);
   assert.deepEqual(slot, { record: { place: undefined } });
 });
 
 Deno.test("a node without gate.json starts with the fleet's last bootstrap, or reports why it cannot", async () => {
   await using directory = tempDir();
   const copy = directory.at("fleet/envoy.yaml");
-  const start = (isSlot: boolean) => {
+  const startSupervisor = (isSlot: boolean) => {
     const snapshots = new Snapshots(directory.path);
-    return new RecordedGate(directory.path, new Backend(), () => snapshots.saveFromFile(copy)).load(isSlot);
+    return new RecordedGate(directory.path, new FakeGateBackend(), () => snapshots.saveFromFile(copy)).load(isSlot);
   };
-  const without = await start(false);
+  const without = await startSupervisor(false);
   assert.equal(without.first?.from, "configured");
   assert.match(String(without.problem), /^read .*envoy\.yaml: no such file/i);
   Deno.mkdirSync(directory.at("fleet"));
   Deno.writeTextFileSync(copy, "{}");
   const name = `${sha256("{}")}.yaml`;
   for (const isSlot of [false, true]) {
-    const { record, first } = await start(isSlot);
+    const { record, first } = await startSupervisor(isSlot);
     assert.deepEqual([record.admitted, first?.from], [name, "fleet"]);
   }
   assert.equal(Deno.readTextFileSync(directory.at(`bootstrap/${name}`)), "{}");
@@ -109,7 +112,7 @@ Deno.test("a corrupt gate.json counts as empty", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"place":7,"admitted":[]}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);
-    const { record } = await new RecordedGate(directory.path, new Backend()).load();
+    const { record } = await new RecordedGate(directory.path, new FakeGateBackend()).load();
     assert.deepEqual(record, { place: undefined }, text);
   }
 });

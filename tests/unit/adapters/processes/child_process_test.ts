@@ -19,7 +19,7 @@ const flags: EpochFlags = {
   userArgs: ["-l", "debug"],
 };
 
-function planOf(binaryPath: string): Plan {
+function makePlan(binaryPath: string): Plan {
   return {
     key: "k",
     bootstrapDigest: "b",
@@ -30,20 +30,20 @@ function planOf(binaryPath: string): Plan {
   };
 }
 
-function script(dir: TempDir, text: string): string {
+function writeEnvoyScript(dir: TempDir, text: string): string {
   return writeProgram(dir.at("envoy"), `#!/bin/sh\n${text}\n`);
 }
 
-function spawn(request: SpawnRequest, isStill = true): ChildProcess {
+function spawnOrThrow(request: SpawnRequest, isStill = true): ChildProcess {
   const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => isStill }).spawn(request);
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   return spawned.process;
 }
 
-function refusalOf(binaryPath: string) {
+function expectSpawnRefusal(binaryPath: string) {
   const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn({
     epoch: 0,
-    plan: planOf(binaryPath),
+    plan: makePlan(binaryPath),
   });
   if (spawned.kind === "spawned") throw new Error("the process was spawned");
   return spawned.refusal;
@@ -52,11 +52,11 @@ function refusalOf(binaryPath: string) {
 Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited environment and no stdin", async () => {
   await using dir = tempDir();
   const out = dir.at("out");
-  const path = script(
+  const path = writeEnvoyScript(
     dir,
     `{ printf '%s\\n' "$@" "$RESTART_EPOCH" "$HOME"; cat; } > ${out}.part; mv ${out}.part ${out}`,
   );
-  const child = spawn({ epoch: 5, plan: planOf(path) });
+  const child = spawnOrThrow({ epoch: 5, plan: makePlan(path) });
   deepStrictEqual(await within("the child to exit", child.exit), { code: 0 });
   const lines = Deno.readTextFileSync(out).trimEnd().split("\n");
   deepStrictEqual(lines.slice(0, 4), ["-c", "/state/b.yaml", "--restart-epoch", "5"]);
@@ -66,14 +66,14 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
 Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   await using dir = tempDir();
   const processes = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true });
-  const spawned = processes.spawn({ epoch: 0, plan: planOf(script(dir, "exec sleep 600")) });
+  const spawned = processes.spawn({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exec sleep 600")) });
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
-  const valueOf = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
+  const readOomScoreAdj = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
   const { pid } = spawned.process;
   try {
-    strictEqual(valueOf(pid), Math.min(1_000, valueOf("self") + 1_000));
+    strictEqual(readOomScoreAdj(pid), Math.min(1_000, readOomScoreAdj("self") + 1_000));
     processes.serves(pid);
-    strictEqual(valueOf(pid), valueOf("self"));
+    strictEqual(readOomScoreAdj(pid), readOomScoreAdj("self"));
   } finally {
     spawned.process.signal("SIGKILL");
     await spawned.process.exit;
@@ -82,10 +82,11 @@ Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
 
 Deno.test("Envoy runs in its own session", async () => {
   await using dir = tempDir();
-  const child = spawn({ epoch: 0, plan: planOf(script(dir, "exec sleep 600")) });
-  const sessionOf = (pid: number | "self") => Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ")[1]?.split(" ")[3];
+  const child = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exec sleep 600")) });
+  const readSessionId = (pid: number | "self") =>
+    Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ")[1]?.split(" ")[3];
   try {
-    strictEqual(sessionOf(child.pid), String(child.pid));
+    strictEqual(readSessionId(child.pid), String(child.pid));
   } finally {
     child.signal("SIGKILL");
     await child.exit;
@@ -94,32 +95,32 @@ Deno.test("Envoy runs in its own session", async () => {
 
 Deno.test("Envoy's exit status is reported, and a reaped pid is never signalled", async () => {
   await using dir = tempDir();
-  const plan = planOf(script(dir, "exec sleep 600"));
+  const plan = makePlan(writeEnvoyScript(dir, "exec sleep 600"));
   for (const [signal, code] of [["SIGTERM", 143], ["SIGKILL", 137]] as const) {
-    const child = spawn({ epoch: 0, plan });
+    const child = spawnOrThrow({ epoch: 0, plan });
     strictEqual(child.signal(signal), true);
     deepStrictEqual(await within("the child to exit", child.exit), { code, signal });
     strictEqual(child.signal(signal), false);
   }
-  const exits = spawn({ epoch: 0, plan: planOf(script(dir, "exit 9")) });
+  const exits = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exit 9")) });
   deepStrictEqual(await within("the child to exit", exits.exit), { code: 9 });
 });
 
 Deno.test("each reason why Envoy cannot be spawned has its own refusal", async () => {
   await using dir = tempDir();
-  const missing = refusalOf(dir.at("no"));
+  const missing = expectSpawnRefusal(dir.at("no"));
   deepStrictEqual(missing, { name: "binary_missing", detail: `cannot run ${dir.at("no")}: no such file` });
-  strictEqual(refusalOf(`${script(dir, "")}/below`).name, "binary_missing");
+  strictEqual(expectSpawnRefusal(`${writeEnvoyScript(dir, "")}/below`).name, "binary_missing");
   const plain = dir.write("plain", "#!/bin/sh\n");
-  deepStrictEqual(refusalOf(plain), {
+  deepStrictEqual(expectSpawnRefusal(plain), {
     name: "binary_not_executable",
     detail: `cannot run ${plain}: permission denied`,
   });
-  strictEqual(refusalOf(dir.path).name, "binary_not_executable");
+  strictEqual(expectSpawnRefusal(dir.path).name, "binary_not_executable");
   const text = writeProgram(dir.at("text"), "just some text, executable by its mode");
-  deepStrictEqual(refusalOf(text), { name: "binary_not_elf", detail: `cannot run ${text}: not an ELF executable` });
+  deepStrictEqual(expectSpawnRefusal(text), { name: "binary_not_elf", detail: `cannot run ${text}: not an ELF executable` });
   const loaderless = writeProgram(dir.at("loaderless"), "#!/nowhere/sh\n");
-  deepStrictEqual(refusalOf(loaderless), {
+  deepStrictEqual(expectSpawnRefusal(loaderless), {
     name: "spawn_failed",
     detail: `cannot run ${loaderless}: the loader or interpreter that it names is missing`,
   });
@@ -148,22 +149,22 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
   const sleep = await Deno.realPath("/bin/sleep");
   // Copy in a subprocess, so that this process never has the executable open for writing (ETXTBSY).
   new Deno.Command("cp", { args: [sleep, path] }).outputSync();
-  const living = new Deno.Command(path, { args: ["600"], stdin: "null" }).spawn();
+  const running = new Deno.Command(path, { args: ["600"], stdin: "null" }).spawn();
   try {
-    await until("sleep is running", () => Deno.readLinkSync(`/proc/${living.pid}/exe`) === path);
+    await until("sleep is running", () => Deno.readLinkSync(`/proc/${running.pid}/exe`) === path);
     Deno.removeSync(path);
-    const request = { epoch: 1, plan: planOf(path), sameBinaryAsPid: living.pid };
-    const again = spawn(request, false);
+    const request = { epoch: 1, plan: makePlan(path), sameBinaryAsPid: running.pid };
+    const again = spawnOrThrow(request, false);
     // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
     deepStrictEqual(await within("the child to exit", again.exit), { code: 1 });
     const gone = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn(request);
     strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
   } finally {
-    living.kill("SIGKILL");
-    await living.status;
+    running.kill("SIGKILL");
+    await running.status;
   }
   const dead = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => false })
-    .spawn({ epoch: 1, plan: planOf(path), sameBinaryAsPid: living.pid });
+    .spawn({ epoch: 1, plan: makePlan(path), sameBinaryAsPid: running.pid });
   strictEqual(dead.kind, "failed");
   if (dead.kind === "failed") {
     match(dead.refusal.detail, /^cannot run \/proc\/\d+\/exe: the process that was running this binary has exited$/);

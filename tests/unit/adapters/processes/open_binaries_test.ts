@@ -3,17 +3,17 @@ import { OpenBinaries } from "../../../../lib/adapters/processes/open_binaries.t
 import { writeProgram } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
-function binary(dir: TempDir, name: string, says: string): string {
-  return writeProgram(dir.at(name), `#!/bin/sh\necho ${says}\n`);
+function writeEchoScript(dir: TempDir, name: string, output: string): string {
+  return writeProgram(dir.at(name), `#!/bin/sh\necho ${output}\n`);
 }
 
-function run(path: string | undefined): string {
+function runAndCapture(path: string | undefined): string {
   ok(path !== undefined, "the binary is not held open");
   return new TextDecoder().decode(new Deno.Command(path).outputSync().stdout).trim();
 }
 
 /** Returns how many file descriptors this process has open on files in `dir`. */
-function open(dir: TempDir): number {
+function countOpenFiles(dir: TempDir): number {
   return [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {
     try {
       return Deno.readLinkSync(`/proc/self/fd/${name}`).startsWith(dir.path);
@@ -23,50 +23,50 @@ function open(dir: TempDir): number {
   }).length;
 }
 
-const always = () => true;
-const never = () => false;
+const alwaysUnchanged = () => true;
+const alwaysChanged = () => false;
 
 Deno.test("a binary that is held open can be run after its file is replaced or removed", async () => {
   await using dir = tempDir();
-  const kept = new OpenBinaries(always);
-  const path = binary(dir, "envoy", "old");
+  const kept = new OpenBinaries(alwaysUnchanged);
+  const path = writeEchoScript(dir, "envoy", "old");
   strictEqual(kept.find("d1"), undefined);
   strictEqual(kept.keep("d1", path, Deno.pid), undefined);
-  Deno.renameSync(binary(dir, "envoy.new", "new"), path);
-  strictEqual(run(kept.find("d1")), "old");
+  Deno.renameSync(writeEchoScript(dir, "envoy.new", "new"), path);
+  strictEqual(runAndCapture(kept.find("d1")), "old");
   Deno.removeSync(path);
-  strictEqual(run(kept.find("d1")), "old");
+  strictEqual(runAndCapture(kept.find("d1")), "old");
   kept.prune([]);
 });
 
 Deno.test("pruning closes the binaries that are no longer needed", async () => {
   await using dir = tempDir();
-  const kept = new OpenBinaries(always);
-  const before = open(dir);
-  for (const digest of ["d1", "d2", "d3"]) kept.keep(digest, binary(dir, digest, digest), Deno.pid);
-  strictEqual(open(dir), before + 3);
+  const kept = new OpenBinaries(alwaysUnchanged);
+  const before = countOpenFiles(dir);
+  for (const digest of ["d1", "d2", "d3"]) kept.keep(digest, writeEchoScript(dir, digest, digest), Deno.pid);
+  strictEqual(countOpenFiles(dir), before + 3);
   kept.prune(["d2"]);
-  strictEqual(open(dir), before + 1);
+  strictEqual(countOpenFiles(dir), before + 1);
   strictEqual(kept.find("d1"), undefined);
-  strictEqual(run(kept.find("d2")), "d2");
+  strictEqual(runAndCapture(kept.find("d2")), "d2");
   kept.prune([]);
-  strictEqual(open(dir), before);
+  strictEqual(countOpenFiles(dir), before);
 });
 
 Deno.test("the same binary is held open only once", async () => {
   await using dir = tempDir();
-  const kept = new OpenBinaries(always);
-  const path = binary(dir, "envoy", "old");
-  const before = open(dir);
+  const kept = new OpenBinaries(alwaysUnchanged);
+  const path = writeEchoScript(dir, "envoy", "old");
+  const before = countOpenFiles(dir);
   for (let round = 0; round < 3; round++) strictEqual(kept.keep("d1", path, Deno.pid), undefined);
-  strictEqual(open(dir), before + 1);
+  strictEqual(countOpenFiles(dir), before + 1);
   kept.prune([]);
 });
 
 Deno.test("the running process's executable is held open if the file has already changed", async () => {
   await using dir = tempDir();
-  const kept = new OpenBinaries(never);
-  const path = binary(dir, "envoy", "new");
+  const kept = new OpenBinaries(alwaysChanged);
+  const path = writeEchoScript(dir, "envoy", "new");
   strictEqual(kept.keep("d1", path, Deno.pid), undefined);
   const found = kept.find("d1");
   strictEqual(Deno.statSync(found ?? "").ino, Deno.statSync(Deno.execPath()).ino);
@@ -75,8 +75,8 @@ Deno.test("the running process's executable is held open if the file has already
 
 Deno.test("a held binary is discarded if it was overwritten in place", async () => {
   await using dir = tempDir();
-  const kept = new OpenBinaries(always);
-  const path = binary(dir, "envoy", "old");
+  const kept = new OpenBinaries(alwaysUnchanged);
+  const path = writeEchoScript(dir, "envoy", "old");
   kept.keep("d1", path, Deno.pid);
   Deno.writeTextFileSync(path, "#!/bin/sh\necho something else\n");
   strictEqual(kept.find("d1"), undefined);
@@ -85,6 +85,6 @@ Deno.test("a held binary is discarded if it was overwritten in place", async () 
 
 Deno.test("a binary that cannot be opened is reported with the reason", async () => {
   await using dir = tempDir();
-  const problem = new OpenBinaries(always).keep("d1", dir.at("none"), Deno.pid);
+  const problem = new OpenBinaries(alwaysUnchanged).keep("d1", dir.at("none"), Deno.pid);
   match(problem ?? "", /keep the executable .*none open for a rollback: .*no such file/);
 });

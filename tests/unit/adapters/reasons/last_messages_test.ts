@@ -9,16 +9,22 @@ Deno.test("Envoy's last stderr message is used as its exit reason only if it is 
   await using dir = tempDir();
   const plan = { bootstrapPath: dir.write("b.yaml", "node: {id: hunter2hunter2}") } as unknown as Plan;
   const messages = new LastMessages(dir.path, () => FLAGS);
-  const said = async (text: string) => {
+  const extractReason = async (text: string) => {
     Deno.writeTextFileSync(messages.prepareFile(4), text);
     return await messages.consumeExitReason(4, plan);
   };
-  strictEqual(await said("cannot bind '[::1]:80': Permission denied"), "cannot bind '[::1]:80': Permission denied");
+  strictEqual(
+    await extractReason("cannot bind '[::1]:80': Permission denied"),
+    "cannot bind '[::1]:80': Permission denied",
+  );
   const prefix = "[2026-12-17 09:16:51.502][epoch 4][1395]";
-  strictEqual(await said(`${prefix}[critical][assert] [a/b.cc:44] panic: cannot open [it]`), "panic: cannot open [it]");
-  strictEqual(await said(`${prefix}[info][main] [source/server/server.cc:1] exiting`), undefined);
-  strictEqual(await said("\n"), undefined);
+  strictEqual(
+    await extractReason(`${prefix}[critical][assert] [a/b.cc:44] panic: cannot open [it]`),
+    "panic: cannot open [it]",
+  );
+  strictEqual(await extractReason(`${prefix}[info][main] [source/server/server.cc:1] exiting`), undefined);
+  strictEqual(await extractReason("\n"), undefined);
   strictEqual(await messages.consumeExitReason(4, plan), undefined);
-  match((await said("no node hunter2hunter2"))!, /^no node \*\*\*$/);
+  match((await extractReason("no node hunter2hunter2"))!, /^no node \*\*\*$/);
   deepStrictEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name), ["b.yaml"]);
 });

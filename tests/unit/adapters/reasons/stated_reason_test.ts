@@ -31,9 +31,9 @@ Deno.test("Envoy's error output is reduced to the one line that gives the cause"
 });
 
 Deno.test("the reason extracted from Envoy's error never includes bootstrap content, which may hold secrets", () => {
-  const said =
+  const stderr =
     "error initializing configuration 'x.yaml': Unable to parse JSON as proto (INVALID_ARGUMENT: could not find " +
     'type "nope")): {"static_resources":{"secrets":[{"generic_secret":{"secret":{"inline_string":"hunter2"}}}]}}\n';
-  strictEqual(extractEnvoyError(said), 'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))');
+  strictEqual(extractEnvoyError(stderr), 'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))');
   strictEqual(extractEnvoyError('error: {"inline_string":"hunter2"}').includes("hunter2"), false);
 });

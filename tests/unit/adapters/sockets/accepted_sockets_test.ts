@@ -5,7 +5,7 @@ import { tempDir } from "../../../support/tempdir.ts";
 const ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 const TCP = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
 const UNIX = "Num       RefCount Protocol Flags    Type St Inode Path";
-const row = (port: number, state: string, inode: number) =>
+const makeTcpRow = (port: number, state: string, inode: number) =>
   `   0: 0100007F:${port.toString(16).toUpperCase().padStart(4, "0")} 0100007F:1F90 ${state} 00000000:00000000 ` +
   `00:00000000 00000000     0        0 ${inode} 1 0 100 0 0 10 0`;
 
@@ -13,16 +13,16 @@ Deno.test("a process's accepted connections are counted in any TCP state, exclud
   await using dir = tempDir();
   const procDir = dir.at("proc");
   const rows = [
-    row(40_000, "0A", 1),
+    makeTcpRow(40_000, "0A", 1),
     // Two connections accepted on port 40000, one of them half closed, then an outgoing one from an ephemeral port.
-    row(40_000, "01", 2),
-    row(40_000, "08", 3),
-    row(50_000, "01", 4),
+    makeTcpRow(40_000, "01", 2),
+    makeTcpRow(40_000, "08", 3),
+    makeTcpRow(50_000, "01", 4),
     // Nothing listens on 443 any more, but it is not an ephemeral port, so these were accepted.
-    row(443, "01", 5),
-    row(443, "01", 6),
+    makeTcpRow(443, "01", 5),
+    makeTcpRow(443, "01", 6),
     // A scraper's connection to the admin port.
-    row(9901, "01", 7),
+    makeTcpRow(9901, "01", 7),
   ];
   dir.write("proc/7/net/tcp", [TCP, ...rows, ""].join("\n"));
   const unix = [

@@ -8,10 +8,10 @@ const HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when
 const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 
 /** Returns a /proc/net/tcp row for a socket that listens on port 9901 (0x26AD). */
-const row = (inode: number, uid: number, host = "0100007F") =>
+const makeListenerRow = (inode: number, uid: number, host = "0100007F") =>
   `   0: ${host}:26AD 00000000:0000 0A 00000000:00000000 00:00000000 00000000  ${uid}        0 ${inode} 1 0 100 0 0 10 0`;
 
-function machine() {
+function createFakeProc() {
   const dir = tempDir();
   dir.write("proc/7/fd/.keep", "");
   // The fake Envoy starts with an inherited socket and a hot restart socket.
@@ -19,53 +19,53 @@ function machine() {
   Deno.symlinkSync("socket:[1]", dir.at("proc/7/fd/3"));
   return {
     procDir: dir.at("proc"),
-    listens: (...rows: string[]) => dir.write("proc/net/tcp", [HEAD, ...rows, ""].join("\n")),
-    hold: (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`)),
-    letGo: (fd: number) => Deno.removeSync(dir.at(`proc/7/fd/${fd}`)),
+    setListeners: (...rows: string[]) => dir.write("proc/net/tcp", [HEAD, ...rows, ""].join("\n")),
+    openSocketFd: (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`)),
+    closeFd: (fd: number) => Deno.removeSync(dir.at(`proc/7/fd/${fd}`)),
     [Symbol.asyncDispose]: () => dir[Symbol.asyncDispose](),
   };
 }
 
 Deno.test("Envoy owns the admin address while it holds a file descriptor for the listening socket", async () => {
-  await using here = machine();
-  const holder = new AdminSocketVerifier({ procDir: here.procDir });
-  here.listens(row(100, 65_534));
-  here.hold(5, 100);
+  await using proc = createFakeProc();
+  const holder = new AdminSocketVerifier({ procDir: proc.procDir });
+  proc.setListeners(makeListenerRow(100, 65_534));
+  proc.openSocketFd(5, 100);
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "own", by: "descriptor" });
-  here.letGo(5);
+  proc.closeFd(5);
   const taken = await holder.checkOwner(admin, 7);
   match(taken.kind === "other" ? taken.detail : "", /a process with uid 65534 other than Envoy 7 is listening/);
-  here.listens();
+  proc.setListeners();
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
 });
 
 Deno.test("an Envoy with only its inherited socket has no admin yet, and another listener's uid is reported if that persists", async () => {
-  await using here = machine();
-  const holder = new AdminSocketVerifier({ procDir: here.procDir });
-  here.letGo(3);
-  here.listens(row(100, 65_534));
+  await using proc = createFakeProc();
+  const holder = new AdminSocketVerifier({ procDir: proc.procDir });
+  proc.closeFd(3);
+  proc.setListeners(makeListenerRow(100, 65_534));
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
   await until("the listener's uid is reported", async () => {
-    const seen = await holder.checkOwner(admin, 7);
-    return seen.kind === "other" && seen.detail.includes("uid 65534");
+    const result = await holder.checkOwner(admin, 7);
+    return result.kind === "other" && result.detail.includes("uid 65534");
   });
 });
 
 Deno.test("an Envoy socket on another address or port does not prove ownership of the admin address", async () => {
-  await using here = machine();
-  const holder = new AdminSocketVerifier({ procDir: here.procDir });
-  here.hold(5, 100);
-  here.listens(row(100, 0, "0100000A"), row(101, 65_534));
+  await using proc = createFakeProc();
+  const holder = new AdminSocketVerifier({ procDir: proc.procDir });
+  proc.openSocketFd(5, 100);
+  proc.setListeners(makeListenerRow(100, 0, "0100000A"), makeListenerRow(101, 65_534));
   strictEqual((await holder.checkOwner(admin, 7)).kind, "other");
   strictEqual((await holder.checkOwner({ ...admin, port: 9902 }, 7)).kind, "other");
 });
 
 Deno.test("without a pid, ownership of the admin address is decided by the socket's uid", async () => {
-  await using here = machine();
-  const holder = new AdminSocketVerifier({ procDir: here.procDir, uids: () => [1000, 0] });
-  here.listens(row(100, 1000));
+  await using proc = createFakeProc();
+  const holder = new AdminSocketVerifier({ procDir: proc.procDir, uids: () => [1000, 0] });
+  proc.setListeners(makeListenerRow(100, 1000));
   deepStrictEqual(await holder.checkOwner(admin), { kind: "own", by: "user" });
-  here.listens(row(100, 65_534));
+  proc.setListeners(makeListenerRow(100, 65_534));
   const taken = await holder.checkOwner(admin);
   match(
     taken.kind === "other" ? taken.detail : "",
@@ -74,8 +74,8 @@ Deno.test("without a pid, ownership of the admin address is decided by the socke
 });
 
 Deno.test("ownership of the admin address is unknown if /proc/net/tcp is missing", async () => {
-  await using here = machine();
-  strictEqual((await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner(admin, 7)).kind, "unseen");
+  await using proc = createFakeProc();
+  strictEqual((await new AdminSocketVerifier({ procDir: proc.procDir }).checkOwner(admin, 7)).kind, "unseen");
 });
 
 Deno.test("an admin socket path with two listeners is not trusted in a directory that others can write to", async () => {
@@ -86,7 +86,7 @@ Deno.test("an admin socket path with two listeners is not trusted in a directory
   using _mine = Deno.listen({ transport: "unix", path: at.path });
   deepStrictEqual(await holder.checkOwner(at, Deno.pid), { kind: "own", by: "descriptor" });
   Deno.removeSync(at.path);
-  const thief = new Deno.Command("python3", {
+  const otherListener = new Deno.Command("python3", {
     args: [
       "-c",
       "import socket,sys\ns=socket.socket(socket.AF_UNIX)\ns.bind(sys.argv[1])\ns.listen()\nprint('up',flush=True)\nsys.stdin.read()",
@@ -95,16 +95,16 @@ Deno.test("an admin socket path with two listeners is not trusted in a directory
     stdin: "piped",
     stdout: "piped",
   }).spawn();
-  const reader = thief.stdout.getReader();
+  const reader = otherListener.stdout.getReader();
   await reader.read();
   // Use a new instance, because the first one has cached that this process owns the socket.
-  const seen = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
+  const result = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
   Deno.chmodSync(dir.path, 0o700);
   const inPrivate = await new AdminSocketVerifier().checkOwner(at, Deno.pid);
-  await thief.stdin.close();
+  await otherListener.stdin.close();
   await reader.cancel();
-  await thief.status;
-  match(seen.kind === "other" ? seen.detail : seen.kind, /another process besides Envoy \d+ is listening/);
+  await otherListener.status;
+  match(result.kind === "other" ? result.detail : result.kind, /another process besides Envoy \d+ is listening/);
   deepStrictEqual(inPrivate, { kind: "own", by: "descriptor" });
 });
 
@@ -121,9 +121,9 @@ Deno.test("a replaced admin socket file is not trusted in a directory that other
   const gone = await holder.checkOwner(at, Deno.pid);
   strictEqual(gone.kind, "other");
   Deno.symlinkSync(dir.at("evil"), at.path);
-  const led = await holder.checkOwner(at, Deno.pid);
+  const viaSymlink = await holder.checkOwner(at, Deno.pid);
   match(
-    led.kind === "other" ? led.detail : led.kind,
+    viaSymlink.kind === "other" ? viaSymlink.detail : viaSymlink.kind,
     /is a symbolic link, and other users can write to the socket's directory/,
   );
   await t.step({
@@ -140,17 +140,17 @@ Deno.test("a replaced admin socket file is not trusted in a directory that other
 });
 
 Deno.test("of several sockets on the admin port, the one that would receive the connection decides ownership", async () => {
-  await using here = machine();
-  here.hold(5, 100);
-  const holder = new AdminSocketVerifier({ procDir: here.procDir });
+  await using proc = createFakeProc();
+  proc.openSocketFd(5, 100);
+  const holder = new AdminSocketVerifier({ procDir: proc.procDir });
   // Envoy's socket is the IPv6 wildcard, which may accept IPv4 too, but the other socket is a more specific match.
-  here.listens(row(100, 0, "0".repeat(32)), row(101, 65_534));
+  proc.setListeners(makeListenerRow(100, 0, "0".repeat(32)), makeListenerRow(101, 65_534));
   strictEqual((await holder.checkOwner(admin, 7)).kind, "other");
   strictEqual((await holder.checkOwner({ ...admin, host: "::1" }, 7)).kind, "own");
-  here.listens(row(100, 0), row(101, 65_534, "00000000000000000000000001000000"));
-  strictEqual((await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner(admin, 7)).kind, "own");
+  proc.setListeners(makeListenerRow(100, 0), makeListenerRow(101, 65_534, "00000000000000000000000001000000"));
+  strictEqual((await new AdminSocketVerifier({ procDir: proc.procDir }).checkOwner(admin, 7)).kind, "own");
   strictEqual(
-    (await new AdminSocketVerifier({ procDir: here.procDir }).checkOwner({ ...admin, host: "localhost" }, 7)).kind,
+    (await new AdminSocketVerifier({ procDir: proc.procDir }).checkOwner({ ...admin, host: "localhost" }, 7)).kind,
     "other",
   );
 });
@@ -177,11 +177,11 @@ Deno.test("a connection reaches the exact address first, then its IPv4-mapped fo
     ["localhost", [other, v4, v6], [v4, v6]],
     ["proxy.local", [other, v4], [other, v4]],
   ];
-  for (const [host, there, expected] of cases) {
+  for (const [host, boundHosts, expected] of cases) {
     deepStrictEqual(
-      selectListenersForHost(host, there.map((host) => ({ host }))).map(({ host }) => host),
+      selectListenersForHost(host, boundHosts.map((host) => ({ host }))).map(({ host }) => host),
       expected,
-      `${host} ${there}`,
+      `${host} ${boundHosts}`,
     );
   }
 });

@@ -4,19 +4,19 @@ import { parseListeningTcpRows, readListeningTable } from "../../../../lib/adapt
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-const tcp = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port } as const);
+const loopbackAddress = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port } as const);
 
 Deno.test("a process's listening sockets are classified as admin or traffic", async () => {
   const [adminPort, otherPort] = [freePort(), freePort()];
   const traffic = Deno.listen({ hostname: "127.0.0.1", port: otherPort });
   try {
-    strictEqual((await readListenerPresence(Deno.pid, tcp(adminPort)))?.admin, false);
-    strictEqual((await readListenerPresence(Deno.pid, tcp(adminPort)))?.traffic, true);
-    strictEqual((await readListenerPresence(Deno.pid, tcp(otherPort)))?.admin, true);
+    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(adminPort)))?.admin, false);
+    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(adminPort)))?.traffic, true);
+    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(otherPort)))?.admin, true);
   } finally {
     traffic.close();
   }
-  strictEqual((await readListenerPresence(Deno.pid, tcp(otherPort)))?.admin, false);
+  strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(otherPort)))?.admin, false);
 });
 
 Deno.test("an admin listener on a unix socket is detected", async () => {
@@ -41,20 +41,20 @@ Deno.test("connected sockets and other processes' listeners do not count as list
   dir.write("proc/7/net/udp", [head, row("1F90", "01", 103), ""].join("\n"));
   dir.write("proc/7/net/unix", "Num RefCount Protocol Flags Type St Inode Path\n");
   Deno.mkdirSync(dir.at("proc/7/fd"));
-  const hold = (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`));
-  hold(3, 102);
-  hold(4, 103);
-  const look = () => readListenerPresence(7, tcp(9901), dir.at("proc"));
-  deepStrictEqual(await look(), { admin: false, traffic: false });
-  hold(5, 101);
-  deepStrictEqual(await look(), { admin: false, traffic: true });
-  hold(6, 100);
-  deepStrictEqual(await look(), { admin: true, traffic: true });
+  const openSocketFd = (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`));
+  openSocketFd(3, 102);
+  openSocketFd(4, 103);
+  const readFakeListening = () => readListenerPresence(7, loopbackAddress(9901), dir.at("proc"));
+  deepStrictEqual(await readFakeListening(), { admin: false, traffic: false });
+  openSocketFd(5, 101);
+  deepStrictEqual(await readFakeListening(), { admin: false, traffic: true });
+  openSocketFd(6, 100);
+  deepStrictEqual(await readFakeListening(), { admin: true, traffic: true });
 });
 
 Deno.test("the listening sockets of a process that has exited are unknown", async () => {
   await using dir = tempDir();
-  strictEqual(await readListenerPresence(7, tcp(9901), dir.at("proc")), undefined);
+  strictEqual(await readListenerPresence(7, loopbackAddress(9901), dir.at("proc")), undefined);
 });
 
 Deno.test("listeners are found by port among 60,000 sockets, without reading the connections that follow them", async () => {

@@ -4,7 +4,7 @@ import { within } from "../../../support/until.ts";
 
 Deno.test("a timer fires once and not early", async () => {
   const clock = new SystemClock();
-  const asked = clock.nowMs();
+  const startMs = clock.nowMs();
   let fired = 0;
   await within(
     "the timer",
@@ -15,7 +15,7 @@ Deno.test("a timer fires once and not early", async () => {
       });
     }),
   );
-  strictEqual(clock.nowMs() - asked >= 29, true);
+  strictEqual(clock.nowMs() - startMs >= 29, true);
   strictEqual(fired, 1);
 });
 

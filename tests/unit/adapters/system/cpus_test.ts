@@ -17,7 +17,7 @@ const MOUNT_V1 = [
   "32 30 0:28 /docker/abc /sys/fs/cgroup/cpuset ro,nosuid - cgroup cgroup rw,cpuset",
 ].join("\n");
 
-function fakeRoot(dir: TempDir, cpus: string, cgroup: string, mountinfo: string): void {
+function writeFakeProc(dir: TempDir, cpus: string, cgroup: string, mountinfo: string): void {
   dir.write("proc/self/status", `Name:\tdeno\nCpus_allowed:\tff\nCpus_allowed_list:\t${cpus}\nMems_allowed_list:\t0\n`);
   dir.write("proc/self/cgroup", cgroup);
   dir.write("proc/self/mountinfo", mountinfo);
@@ -66,7 +66,7 @@ Deno.test("cgroup ancestors are listed up to the mount point, even if a containe
 
 Deno.test("with cgroup v2, a CPU limit on any ancestor applies", async () => {
   await using dir = tempDir();
-  fakeRoot(dir, "0-7", "0::/kube/pod/container\n", MOUNT_V2);
+  writeFakeProc(dir, "0-7", "0::/kube/pod/container\n", MOUNT_V2);
   dir.write("sys/fs/cgroup/kube/pod/container/cpu.max", "max 100000\n");
   strictEqual(countUsableCpus(dir.path), 8);
   dir.write("sys/fs/cgroup/kube/pod/cpu.max", "250000 100000\n");
@@ -77,7 +77,7 @@ Deno.test("with cgroup v2, a CPU limit on any ancestor applies", async () => {
 
 Deno.test("with cgroup v1, the CPU limit is read from the container's cgroup at the mount point", async () => {
   await using dir = tempDir();
-  fakeRoot(dir, "0,2,4,6", "4:cpu,cpuacct:/docker/abc\n", MOUNT_V1);
+  writeFakeProc(dir, "0,2,4,6", "4:cpu,cpuacct:/docker/abc\n", MOUNT_V1);
   strictEqual(countUsableCpus(dir.path), 4);
   dir.write("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "-1\n");
   dir.write("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us", "100000\n");
@@ -89,6 +89,6 @@ Deno.test("with cgroup v1, the CPU limit is read from the container's cgroup at 
 Deno.test("the CPU count falls back to hardwareConcurrency without /proc", async () => {
   await using dir = tempDir();
   strictEqual(countUsableCpus(dir.path), navigator.hardwareConcurrency);
-  const here = countUsableCpus();
-  strictEqual(here >= 1 && here <= 1024, true, `${here}`);
+  const count = countUsableCpus();
+  strictEqual(count >= 1 && count <= 1024, true, `${count}`);
 });

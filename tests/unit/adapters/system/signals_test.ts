@@ -3,23 +3,23 @@ import { installSignalHandlers } from "../../../../lib/adapters/system/signals.t
 import { until } from "../../../support/until.ts";
 
 Deno.test("signal handlers are called until they are removed", async () => {
-  const heard: string[] = [];
-  const end = installSignalHandlers({ SIGHUP: () => heard.push("HUP"), SIGUSR1: () => heard.push("USR1") });
+  const received: string[] = [];
+  const removeFirst = installSignalHandlers({ SIGHUP: () => received.push("HUP"), SIGUSR1: () => received.push("USR1") });
   // A second handler prevents the default action, which would kill the test, once the first is removed.
-  const keep = installSignalHandlers({ SIGHUP: () => heard.push("kept") });
+  const removeSecond = installSignalHandlers({ SIGHUP: () => received.push("kept") });
   try {
     Deno.kill(Deno.pid, "SIGHUP");
-    await until("both handlers have received SIGHUP", () => heard.includes("HUP") && heard.includes("kept"));
+    await until("both handlers have received SIGHUP", () => received.includes("HUP") && received.includes("kept"));
     Deno.kill(Deno.pid, "SIGUSR1");
-    await until("SIGUSR1 is received", () => heard.includes("USR1"));
-    end();
-    heard.length = 0;
+    await until("SIGUSR1 is received", () => received.includes("USR1"));
+    removeFirst();
+    received.length = 0;
     Deno.kill(Deno.pid, "SIGHUP");
-    await until("the remaining handler has received SIGHUP", () => heard.includes("kept"));
-    deepStrictEqual(heard, ["kept"]);
-    end();
+    await until("the remaining handler has received SIGHUP", () => received.includes("kept"));
+    deepStrictEqual(received, ["kept"]);
+    removeFirst();
   } finally {
-    keep();
+    removeSecond();
   }
 });
 

@@ -2,10 +2,14 @@ import assert from "node:assert/strict";
 import { addFetchDeadlines } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
 
 const names = ["cluster_manager.cds", "listener_manager.lds", "http.a.rds.b"] as const;
-const ads = (timeout?: string) => ({ ads: {}, ...(timeout === undefined ? {} : { initial_fetch_timeout: timeout }) });
+const adsConfigSource = (timeout?: string) => ({ ads: {}, initial_fetch_timeout: timeout });
 
-function left(updated: Partial<Record<string, number>>, listener: unknown, lds = ads("30s")) {
-  const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: ads() };
+function computeFetchDeadlines(
+  updated: Partial<Record<string, number>>,
+  listener: unknown,
+  lds = adsConfigSource("30s"),
+) {
+  const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: adsConfigSource() };
   return addFetchDeadlines({
     subscriptions: names.map((name) => ({ name, isAnswered: name in updated, accepted: 0, rejected: 0 })),
     updatedAt: (name) => updated[name] ?? 0,
@@ -17,17 +21,26 @@ function left(updated: Partial<Record<string, number>>, listener: unknown, lds =
 }
 
 Deno.test("each xDS fetch timeout counts from when Envoy subscribes: clusters, then listeners, then routes", () => {
-  assert.deepEqual(left({}, undefined), [{ inMs: 11_000, ofMs: 15_000 }, { inMs: 26_000, ofMs: 30_000 }, undefined]);
+  assert.deepEqual(computeFetchDeadlines({}, undefined), [{ inMs: 11_000, ofMs: 15_000 }, {
+    inMs: 26_000,
+    ofMs: 30_000,
+  }, undefined]);
   const listener = {
-    warming_state: { listener: { filter: [{ rds: { config_source: ads("2s") } }, { sds_config: ads() }] } },
+    warming_state: {
+      listener: { filter: [{ rds: { config_source: adsConfigSource("2s") } }, { sds_config: adsConfigSource() }] },
+    },
   };
   const updated = { [names[0]]: 2_000, [names[1]]: 4_000 };
-  assert.deepEqual(left(updated, listener), [undefined, undefined, { inMs: 1_000, ofMs: 2_000 }]);
+  assert.deepEqual(computeFetchDeadlines(updated, listener), [undefined, undefined, { inMs: 1_000, ofMs: 2_000 }]);
 });
 
 Deno.test("a fetch timeout of 0s means no deadline, and routes use the LDS timeout if their own is unknown", () => {
-  assert.deepEqual(left({ [names[0]]: 2_000 }, undefined, ads("0s")), [undefined, undefined, undefined]);
+  assert.deepEqual(computeFetchDeadlines({ [names[0]]: 2_000 }, undefined, adsConfigSource("0s")), [
+    undefined,
+    undefined,
+    undefined,
+  ]);
   const updated = { [names[0]]: 2_000, [names[1]]: 4_000 };
-  assert.deepEqual(left(updated, undefined)[2], { inMs: 29_000, ofMs: 30_000 });
-  assert.deepEqual(left(updated, undefined, ads("0s"))[2], undefined);
+  assert.deepEqual(computeFetchDeadlines(updated, undefined)[2], { inMs: 29_000, ofMs: 30_000 });
+  assert.deepEqual(computeFetchDeadlines(updated, undefined, adsConfigSource("0s"))[2], undefined);
 });

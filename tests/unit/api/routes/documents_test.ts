@@ -11,7 +11,7 @@ import { serviceHandlers } from "../../../../lib/api/routes/service_routes.ts";
 import { upgradeHandlers } from "../../../../lib/api/routes/upgrade_routes.ts";
 import { configJsonSchema } from "../../../../lib/config/fields/json_schema.ts";
 import { configFieldRows } from "../../../../lib/config/fields/schema.ts";
-import { request, serve } from "../support/serving.ts";
+import { sendRequest, startTestApi } from "../support/serving.ts";
 
 type Json = Record<string, Record<string, unknown>>;
 
@@ -60,13 +60,13 @@ Deno.test("the JSON schema of epochd.yaml gives the lifecycle, description and f
 });
 
 Deno.test("the API serves openapi.json, the configuration schema and a self-contained reference page", async () => {
-  await using api = await serve();
-  const openapi = await request(api.path, "GET", "/openapi.json");
+  await using api = await startTestApi();
+  const openapi = await sendRequest(api.path, "GET", "/openapi.json");
   assert.deepEqual(JSON.parse(openapi.body), openApi());
-  const schema = await request(api.path, "GET", "/v1/config/schema");
+  const schema = await sendRequest(api.path, "GET", "/v1/config/schema");
   assert.equal(schema.headers.get("content-type"), "application/schema+json");
   assert.deepEqual(JSON.parse(schema.body), configJsonSchema());
-  const page = await request(api.path, "GET", "/reference");
+  const page = await sendRequest(api.path, "GET", "/reference");
   assert.match(page.headers.get("content-type") ?? "", /^text\/html/);
   for (const { path } of operations) assert.ok(page.body.includes(`<code>${path}</code>`), path);
   assert.doesNotMatch(page.body, /<script|src=|url\(|@import|https?:\/\//);

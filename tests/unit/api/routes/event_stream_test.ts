@@ -4,16 +4,16 @@ import { eventStream, resumeAfter } from "../../../../lib/api/routes/event_strea
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { until, within } from "../../../support/until.ts";
 import { FakeControl } from "../support/fake_control.ts";
-import { request, sendRaw, serve } from "../support/serving.ts";
+import { sendRaw, sendRequest, startTestApi } from "../support/serving.ts";
 
-const back: Fact = { kind: "marker_back" };
+const SAMPLE_FACT: Fact = { kind: "marker_back" };
 
-async function subscribe(path: string, afterSeq?: number): Promise<EventStream> {
-  const answer = await createApiClient(path).events(afterSeq === undefined ? {} : { afterSeq });
-  return answer.kind === "ok" ? answer.value : assert.fail(JSON.stringify(answer));
+async function openEventStream(path: string, afterSeq?: number): Promise<EventStream> {
+  const result = await createApiClient(path).events({ afterSeq });
+  return result.kind === "ok" ? result.value : assert.fail(JSON.stringify(result));
 }
 
-async function take(stream: EventStream, count: number): Promise<readonly number[]> {
+async function readSequenceNumbers(stream: EventStream, count: number): Promise<readonly number[]> {
   const seqs: number[] = [];
   const collect = async () => {
     for await (const { seq } of stream.records) if (seqs.push(seq) === count) break;
@@ -24,26 +24,26 @@ async function take(stream: EventStream, count: number): Promise<readonly number
 }
 
 Deno.test("the event stream delivers new events to every subscriber", async () => {
-  await using api = await serve();
-  api.control.happen(back);
-  const streams = [await subscribe(api.path), await subscribe(api.path)];
-  for (let n = 0; n < 3; n++) api.control.happen(back);
-  for (const stream of streams) assert.deepEqual(await take(stream, 3), [2, 3, 4]);
+  await using api = await startTestApi();
+  api.control.emit(SAMPLE_FACT);
+  const streams = [await openEventStream(api.path), await openEventStream(api.path)];
+  for (let n = 0; n < 3; n++) api.control.emit(SAMPLE_FACT);
+  for (const stream of streams) assert.deepEqual(await readSequenceNumbers(stream, 3), [2, 3, 4]);
   await until("no client is subscribed", () => api.control.observers === 0);
 });
 
 Deno.test("the event stream resumes after Last-Event-ID without gaps or duplicates", async () => {
-  await using api = await serve();
-  for (let n = 0; n < 5; n++) api.control.happen(back);
-  const stream = await subscribe(api.path, 2);
-  api.control.happen(back);
-  assert.deepEqual(await take(stream, 4), [3, 4, 5, 6]);
+  await using api = await startTestApi();
+  for (let n = 0; n < 5; n++) api.control.emit(SAMPLE_FACT);
+  const stream = await openEventStream(api.path, 2);
+  api.control.emit(SAMPLE_FACT);
+  assert.deepEqual(await readSequenceNumbers(stream, 4), [3, 4, 5, 6]);
 });
 
 Deno.test("the event stream replays all buffered events if Last-Event-ID is from an earlier supervisor", () => {
   const control = new FakeControl();
-  control.happen(back);
-  control.happen(back);
+  control.emit(SAMPLE_FACT);
+  control.emit(SAMPLE_FACT);
   assert.equal(resumeAfter("900", control), 0);
   assert.equal(resumeAfter("2", control), 2);
   assert.equal(resumeAfter("1", control), 1);
@@ -54,7 +54,7 @@ Deno.test("the event stream replays all buffered events if Last-Event-ID is from
 });
 
 Deno.test("the event stream sends heartbeats while it is idle", async () => {
-  await using api = await serve({ heartbeatMs: 10 });
+  await using api = await startTestApi({ heartbeatMs: 10 });
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode("GET /v1/events HTTP/1.1\r\n\r\n"));
   const decoder = new TextDecoder();
@@ -74,7 +74,7 @@ Deno.test("the event stream drops a subscriber that does not read instead of blo
   const gone = new AbortController();
   const options = { heartbeatMs: 60_000, backlogEvents: 10, signal: gone.signal };
   const stream = eventStream(control, options);
-  for (let n = 0; n < 100; n++) control.happen(back);
+  for (let n = 0; n < 100; n++) control.emit(SAMPLE_FACT);
   assert.equal(control.observers, 0);
   const text = await new Response(stream).text();
   assert.equal(text.split("\n\n").length - 1, 10);
@@ -82,7 +82,7 @@ Deno.test("the event stream drops a subscriber that does not read instead of blo
 });
 
 Deno.test("the event stream unsubscribes when its client disconnects", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const connection = await Deno.connect({ transport: "unix", path: api.path });
   await connection.write(new TextEncoder().encode("GET /v1/events HTTP/1.1\r\n\r\n"));
   await until("the client is subscribed", () => api.control.observers === 1);
@@ -91,20 +91,20 @@ Deno.test("the event stream unsubscribes when its client disconnects", async () 
 });
 
 Deno.test("the event stream rejects subscribers over the limit until one disconnects", async () => {
-  await using api = await serve({ eventStreams: 1 });
-  const first = await subscribe(api.path);
-  const { status, body } = await request(api.path, "GET", "/v1/events");
+  await using api = await startTestApi({ eventStreams: 1 });
+  const first = await openEventStream(api.path);
+  const { status, body } = await sendRequest(api.path, "GET", "/v1/events");
   assert.equal(status, 503);
   assert.match(body, /too_many_streams/);
   const refused = await createApiClient(api.path).events();
   assert.equal(refused.kind, "problem");
   first.close();
   await until("the first client is unsubscribed", () => api.control.observers === 0);
-  (await subscribe(api.path)).close();
+  (await openEventStream(api.path)).close();
 });
 
 Deno.test("a HEAD request for the event stream does not leak a subscription", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   await sendRaw(api.path, "HEAD /v1/events HTTP/1.1\r\n\r\n");
   await until("no client is subscribed", () => api.control.observers === 0);
 });

@@ -6,11 +6,11 @@
 
 import assert from "node:assert/strict";
 import { FakeControl, servingStatus } from "../support/fake_control.ts";
-import { request, serve } from "../support/serving.ts";
+import { sendRequest, startTestApi } from "../support/serving.ts";
 
 const PATH = "/v1/services/edge/gate/release";
 
-function atGate(onRelease: (control: FakeControl) => void): FakeControl {
+function makeControlHoldingLock(onRelease: (control: FakeControl) => void): FakeControl {
   const control = new FakeControl();
   control.services = { edge: { ...servingStatus, gate: { place: "kept", forMs: 1, why: "it died" } } };
   control.onRelease = () => onRelease(control);
@@ -18,24 +18,24 @@ function atGate(onRelease: (control: FakeControl) => void): FakeControl {
 }
 
 Deno.test("POST gate/release responds once the gate has released the lock", async () => {
-  const control = atGate((control) => control.happen({ kind: "gate_left", heldMs: 1 }));
-  await using api = await serve({}, control);
-  const { status, body } = await request(api.path, "POST", PATH);
+  const control = makeControlHoldingLock((control) => control.emit({ kind: "gate_left", heldMs: 1 }));
+  await using api = await startTestApi({}, control);
+  const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.deepEqual([status, JSON.parse(body)], [200, { service: "edge", outcome: "released" }]);
   assert.equal(control.observers, 0);
 });
 
 Deno.test("POST gate/release returns 503 with the reason if the gate is unreachable", async () => {
-  const away = { kind: "gate_away", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
-  await using api = await serve({}, atGate((control) => control.happen(away)));
-  const { status, body } = await request(api.path, "POST", PATH);
+  const unreachable = { kind: "gate_away", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
+  await using api = await startTestApi({}, makeControlHoldingLock((control) => control.emit(unreachable)));
+  const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.equal(status, 503);
   assert.match(JSON.parse(body).detail, /connection refused/);
 });
 
 Deno.test("POST gate/release returns 409 if the service has no gate and 404 for an unknown service", async () => {
-  await using api = await serve();
-  const { status, body } = await request(api.path, "POST", PATH);
+  await using api = await startTestApi();
+  const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.deepEqual([status, JSON.parse(body).type], [409, "urn:epochd:problem:no_gate"]);
-  assert.equal((await request(api.path, "POST", "/v1/services/other/gate/release")).status, 404);
+  assert.equal((await sendRequest(api.path, "POST", "/v1/services/other/gate/release")).status, 404);
 });

@@ -4,14 +4,14 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { serve, type Serving } from "../support/serving.ts";
+import { startTestApi, type TestApiServer } from "../support/serving.ts";
 import { until } from "../../../support/until.ts";
 
 const digest = "ab".repeat(32);
 const path = "/v1/services/envoy/binary";
 
-const bodyOf = (answer: string) => JSON.parse(answer.slice(answer.indexOf("\r\n\r\n") + 4));
-const statusOf = (answer: string) => Number(/^HTTP\/1\.1 (\d+)/.exec(answer)?.[1]);
+const parseJsonBody = (response: string) => JSON.parse(response.slice(response.indexOf("\r\n\r\n") + 4));
+const parseStatusCode = (response: string) => Number(/^HTTP\/1\.1 (\d+)/.exec(response)?.[1]);
 
 /**
  * Sends a raw request while reading the response, and disconnects once the response is complete, as real clients do.
@@ -23,48 +23,52 @@ async function sendRaw(socket: string, request: string): Promise<string> {
     for (let done = 0; done < bytes.length;) done += await connection.write(bytes.subarray(done));
   };
   const written = write().catch(() => {});
-  let answer = "";
+  let response = "";
   const buffer = new Uint8Array(65_536);
-  const isWhole = () => {
-    const head = answer.lastIndexOf("\r\n\r\n");
-    const length = /content-length: (\d+)/.exec(answer)?.[1];
-    return length !== undefined && answer.length >= head + 4 + Number(length);
+  const isComplete = () => {
+    const head = response.lastIndexOf("\r\n\r\n");
+    const length = /content-length: (\d+)/.exec(response)?.[1];
+    return length !== undefined && response.length >= head + 4 + Number(length);
   };
-  while (!isWhole()) {
+  while (!isComplete()) {
     const count = await connection.read(buffer).catch(() => null);
     if (count === null) break;
-    answer += new TextDecoder().decode(buffer.subarray(0, count));
+    response += new TextDecoder().decode(buffer.subarray(0, count));
   }
   connection.close();
   await written;
-  return answer;
+  return response;
 }
 
-function put(query: string, head: readonly string[], body: string, version = "1.1"): string {
+function formatPutRequest(query: string, head: readonly string[], body: string, version = "1.1"): string {
   return [`PUT ${path}${query} HTTP/${version}`, "host: localhost", ...head, "", body].join("\r\n");
 }
 
-function pushedText({ binaries }: Serving, at = -1): string {
+function getUploadedText({ binaries }: TestApiServer, at = -1): string {
   return new TextDecoder().decode(binaries.pushed.at(at)?.bytes);
 }
 
 Deno.test("push: an upload may exceed the normal body limit and is passed on with its size, digest and signature", async () => {
-  await using api = await serve({ bodyBytes: 100 });
+  await using api = await startTestApi({ bodyBytes: 100 });
   const content = "x".repeat(1_000_000);
   const signature = btoa("untrusted comment: hello\n");
-  const answer = await sendRaw(
+  const response = await sendRaw(
     api.path,
-    put(`?sha256=${digest}`, [`content-length: ${content.length}`, `epochd-signature: ${signature}`], content),
+    formatPutRequest(
+      `?sha256=${digest}`,
+      [`content-length: ${content.length}`, `epochd-signature: ${signature}`],
+      content,
+    ),
   );
-  assert.equal(statusOf(answer), 202, answer);
-  assert.deepEqual(bodyOf(answer), {
+  assert.equal(parseStatusCode(response), 202, response);
+  assert.deepEqual(parseJsonBody(response), {
     service: "envoy",
     digest,
     version: "1.40.0",
     request: "r1",
     outcome: "accepted",
   });
-  assert.equal(pushedText(api), content);
+  assert.equal(getUploadedText(api), content);
   const { upload } = api.binaries.pushed[0]!;
   assert.deepEqual([upload.sizeBytes, upload.sha256, upload.signature], [
     content.length,
@@ -74,18 +78,22 @@ Deno.test("push: an upload may exceed the normal body limit and is passed on wit
 });
 
 Deno.test("push: a chunked body with extensions and a trailer is decoded", async () => {
-  await using api = await serve();
-  const answer = await sendRaw(
+  await using api = await startTestApi();
+  const response = await sendRaw(
     api.path,
-    put("", ["transfer-encoding: chunked"], "5\r\nhello\r\n1;a=b\r\n,\r\n6\r\n world\r\n0\r\nX-Sum: 1\r\n\r\n"),
+    formatPutRequest(
+      "",
+      ["transfer-encoding: chunked"],
+      "5\r\nhello\r\n1;a=b\r\n,\r\n6\r\n world\r\n0\r\nX-Sum: 1\r\n\r\n",
+    ),
   );
-  assert.equal(statusOf(answer), 202, answer);
-  assert.equal(pushedText(api), "hello, world");
+  assert.equal(parseStatusCode(response), 202, response);
+  assert.equal(getUploadedText(api), "hello, world");
   assert.equal(api.binaries.pushed[0]!.upload.sizeBytes, undefined);
 });
 
 Deno.test("push: a malformed chunk fails the upload with an error", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const broken = [
     "hello\r\n",
     "5\r\nhello!\r\n0\r\n\r\n",
@@ -95,77 +103,79 @@ Deno.test("push: a malformed chunk fails the upload with an error", async () => 
     `0\r\n${"a: b\r\n".repeat(100)}\r\n`,
   ];
   for (const [at, body] of broken.entries()) {
-    await sendRaw(api.path, put("", ["transfer-encoding: chunked"], body));
+    await sendRaw(api.path, formatPutRequest("", ["transfer-encoding: chunked"], body));
     await until("the upload is recorded", () => api.binaries.pushed.length === at + 1);
-    assert.match(String(api.binaries.pushed[at]!.broken), /chunk|connection ended/, body.slice(0, 20));
+    assert.match(String(api.binaries.pushed[at]!.uploadError), /chunk|connection ended/, body.slice(0, 20));
   }
 });
 
 Deno.test("push: the upload fails if the client disconnects in the middle of the body", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const connection = await Deno.connect({ transport: "unix", path: api.path });
-  await connection.write(new TextEncoder().encode(put("", ["content-length: 1000"], "hello")));
+  await connection.write(new TextEncoder().encode(formatPutRequest("", ["content-length: 1000"], "hello")));
   connection.close();
   await until("the upload is recorded", () => api.binaries.pushed.length === 1);
-  assert.match(String(api.binaries.pushed[0]!.broken), /ended in the middle of the body/);
-  assert.equal(pushedText(api), "hello");
+  assert.match(String(api.binaries.pushed[0]!.uploadError), /ended in the middle of the body/);
+  assert.equal(getUploadedText(api), "hello");
 });
 
 Deno.test("push: the upload times out if the client stalls in the middle of the body", async () => {
-  await using api = await serve({ stallMs: 100 });
-  await sendRaw(api.path, put("", ["content-length: 1000"], "hello"));
+  await using api = await startTestApi({ stallMs: 100 });
+  await sendRaw(api.path, formatPutRequest("", ["content-length: 1000"], "hello"));
   await until("the upload is recorded", () => api.binaries.pushed.length === 1);
-  assert.match(String(api.binaries.pushed[0]!.broken), /timed out after 100 ms/);
+  assert.match(String(api.binaries.pushed[0]!.uploadError), /timed out after 100 ms/);
 });
 
 Deno.test("push: 100 Continue is sent only if the server is going to read the body", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const head = ["content-length: 5", "expect: 100-continue"];
-  const wanted = await sendRaw(api.path, put("", head, "hello"));
+  const wanted = await sendRaw(api.path, formatPutRequest("", head, "hello"));
   assert.match(wanted, /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 202 /);
-  api.binaries.readsNothing = true;
-  api.binaries.answer = { kind: "unchanged", digest };
+  api.binaries.skipsBody = true;
+  api.binaries.result = { kind: "unchanged", digest };
   const connection = await Deno.connect({ transport: "unix", path: api.path });
-  await connection.write(new TextEncoder().encode(put(`?sha256=${digest}`, head, "")));
+  await connection.write(new TextEncoder().encode(formatPutRequest(`?sha256=${digest}`, head, "")));
   await connection.closeWrite();
-  const answer = await new Response(connection.readable).text();
-  assert.equal(statusOf(answer), 200, answer);
-  assert.deepEqual(bodyOf(answer), { service: "envoy", outcome: "unchanged", digest });
+  const response = await new Response(connection.readable).text();
+  assert.equal(parseStatusCode(response), 200, response);
+  assert.deepEqual(parseJsonBody(response), { service: "envoy", outcome: "unchanged", digest });
 });
 
 Deno.test("push: an early response reaches a client that is still sending", async () => {
-  await using api = await serve();
-  api.binaries.readsNothing = true;
-  api.binaries.answer = { kind: "refused", refusal: { name: "push_busy", detail: "busy" } };
+  await using api = await startTestApi();
+  api.binaries.skipsBody = true;
+  api.binaries.result = { kind: "refused", refusal: { name: "push_busy", detail: "busy" } };
   const content = "x".repeat(3_000_000);
-  const answer = await sendRaw(api.path, put("", [`content-length: ${content.length}`], content));
-  assert.equal(statusOf(answer), 409);
-  assert.equal(bodyOf(answer).refusal, "push_busy");
+  const response = await sendRaw(api.path, formatPutRequest("", [`content-length: ${content.length}`], content));
+  assert.equal(parseStatusCode(response), 409);
+  assert.equal(parseJsonBody(response).refusal, "push_busy");
 });
 
 Deno.test("push: invalid parameters and headers are rejected before the body is read", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const cases: readonly (readonly [number, string])[] = [
-    [400, put("?sha256=ABC", ["content-length: 1"], "x")],
-    [400, put(`?sha256=${digest}&sha256=${digest}`, ["content-length: 1"], "x")],
-    [400, put("?size=0", ["content-length: 1"], "x")],
-    [422, put("?size=2", ["content-length: 1"], "x")],
-    [400, put("?force=perhaps", ["content-length: 1"], "x")],
-    [422, put("", ["content-length: 1", "epochd-signature: %%%"], "x")],
-    [400, put("", ["content-length: one"], "x")],
-    [411, put("", ["content-length: 1", "transfer-encoding: chunked"], "x")],
-    [411, put("", ["transfer-encoding: gzip"], "x")],
-    [411, put("", [], "")],
-    [412, put("", ["content-length: 1", 'if-match: "other"'], "x")],
-    [404, put("", ["content-length: 1"], "x").replace("/envoy/", "/nobody/")],
+    [400, formatPutRequest("?sha256=ABC", ["content-length: 1"], "x")],
+    [400, formatPutRequest(`?sha256=${digest}&sha256=${digest}`, ["content-length: 1"], "x")],
+    [400, formatPutRequest("?size=0", ["content-length: 1"], "x")],
+    [422, formatPutRequest("?size=2", ["content-length: 1"], "x")],
+    [400, formatPutRequest("?force=perhaps", ["content-length: 1"], "x")],
+    [422, formatPutRequest("", ["content-length: 1", "epochd-signature: %%%"], "x")],
+    [400, formatPutRequest("", ["content-length: one"], "x")],
+    [411, formatPutRequest("", ["content-length: 1", "transfer-encoding: chunked"], "x")],
+    [411, formatPutRequest("", ["transfer-encoding: gzip"], "x")],
+    [411, formatPutRequest("", [], "")],
+    [412, formatPutRequest("", ["content-length: 1", 'if-match: "other"'], "x")],
+    [404, formatPutRequest("", ["content-length: 1"], "x").replace("/envoy/", "/nobody/")],
     [411, `PUT /v1/config HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n`],
   ];
-  for (const [status, request] of cases) assert.equal(statusOf(await sendRaw(api.path, request)), status, request);
+  for (const [status, request] of cases) {
+    assert.equal(parseStatusCode(await sendRaw(api.path, request)), status, request);
+  }
   assert.deepEqual(api.binaries.pushed, []);
 });
 
 Deno.test("push: each refusal is returned with its name and the matching HTTP status", async () => {
-  await using api = await serve();
+  await using api = await startTestApi();
   const cases = [
     ["binary_too_large", 413],
     ["digest_differs", 422],
@@ -176,20 +186,29 @@ Deno.test("push: each refusal is returned with its name and the matching HTTP st
     ["hot_restart_version_differs", 409],
   ] as const;
   for (const [name, status] of cases) {
-    api.binaries.answer = { kind: "refused", refusal: { name, detail: "for a reason" } };
-    const answer = await sendRaw(api.path, put("", ["content-length: 1"], "x"));
-    assert.deepEqual([statusOf(answer), bodyOf(answer).refusal, bodyOf(answer).detail], [status, name, "for a reason"]);
+    api.binaries.result = { kind: "refused", refusal: { name, detail: "for a reason" } };
+    const response = await sendRaw(api.path, formatPutRequest("", ["content-length: 1"], "x"));
+    assert.deepEqual([parseStatusCode(response), parseJsonBody(response).refusal, parseJsonBody(response).detail], [
+      status,
+      name,
+      "for a reason",
+    ]);
   }
   assert.deepEqual(
-    api.told.filter(({ kind }) => kind === "api_audit").map((fact) => "outcome" in fact && fact.outcome),
+    api.logged.filter(({ kind }) => kind === "api_audit").map((fact) => "outcome" in fact && fact.outcome),
     cases.map(([name]) => name),
   );
 });
 
 Deno.test("a binary rollback accepts only `installed` or a digest prefix as its target", async () => {
-  await using api = await serve();
-  const ask = (query: string) => sendRaw(api.path, `POST ${path}/rollback${query} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
-  for (const query of ["", "?to=installed", "?to=abcd"]) assert.equal(statusOf(await ask(query)), 202);
-  for (const query of ["?to=../x", "?to=abc", "?to=ABCD"]) assert.equal(statusOf(await ask(query)), 400);
+  await using api = await startTestApi();
+  const requestRollback = (query: string) =>
+    sendRaw(api.path, `POST ${path}/rollback${query} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
+  for (const query of ["", "?to=installed", "?to=abcd"]) {
+    assert.equal(parseStatusCode(await requestRollback(query)), 202);
+  }
+  for (const query of ["?to=../x", "?to=abc", "?to=ABCD"]) {
+    assert.equal(parseStatusCode(await requestRollback(query)), 400);
+  }
   assert.deepEqual(api.binaries.rolledBack, [undefined, "installed", "abcd"]);
 });

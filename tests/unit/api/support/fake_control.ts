@@ -16,7 +16,7 @@ export const servingStatus: ServiceStatus = {
   watch: [],
 };
 
-export interface Asked {
+export interface RecordedTrigger {
   readonly service: string;
   readonly source: TriggerSource;
   readonly force: boolean;
@@ -26,7 +26,7 @@ export interface Asked {
 
 /** A fake supervisor for API tests. It records restart requests and emits only the facts that the test gives it. */
 export class FakeControl implements Control {
-  readonly asked: Asked[] = [];
+  readonly triggers: RecordedTrigger[] = [];
   readonly #observers = new Set<Observer>();
   readonly #ring: Ring;
   #seq = 0;
@@ -36,7 +36,7 @@ export class FakeControl implements Control {
    * Called synchronously from `trigger`, because the real supervisor may handle a trigger immediately if its event
    * queue is empty.
    */
-  onTrigger: (asked: Asked) => void = () => {};
+  onTrigger: (recorded: RecordedTrigger) => void = () => {};
 
   constructor(capacity = 100) {
     this.#ring = new Ring(capacity);
@@ -52,10 +52,10 @@ export class FakeControl implements Control {
 
   trigger(service: string, source: TriggerSource, options: RestartOptions) {
     if (!(service in this.services)) return undefined;
-    const asked = { service, source, ...options, request: `r${this.asked.length + 1}` };
-    this.asked.push(asked);
-    this.onTrigger(asked);
-    return { request: asked.request };
+    const recorded = { service, source, ...options, request: `r${this.triggers.length + 1}` };
+    this.triggers.push(recorded);
+    this.onTrigger(recorded);
+    return { request: recorded.request };
   }
 
   /** The number of the draining epoch, by service name. */
@@ -85,7 +85,7 @@ export class FakeControl implements Control {
     return this.#ring.all();
   }
 
-  happen(fact: Fact, service = "edge", wallMs = 0): void {
+  emit(fact: Fact, service = "edge", wallMs = 0): void {
     const record = { seq: ++this.#seq, service, wallMs, fact };
     this.#ring.push(record);
     for (const observer of [...this.#observers]) observer(record);
@@ -93,7 +93,7 @@ export class FakeControl implements Control {
 }
 
 /** Returns the facts that the core emits at each stage of one handoff, for the given request id. */
-export function handoffFacts(request: string): {
+export function makeHandoffFacts(request: string): {
   readonly accepted: Fact;
   readonly began: Fact;
   readonly passed: Fact;

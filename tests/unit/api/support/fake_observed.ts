@@ -14,7 +14,7 @@ import type {
  */
 export class FakeObserved implements Observed {
   readonly requests: ApiRequest[] = [];
-  readonly credits = new Map<string, string>();
+  readonly callers = new Map<string, string>();
   ledger: readonly LedgerEntry[] = [];
   connectionCount: Readonly<Record<string, ConnectionCount>> = {};
 
@@ -42,8 +42,8 @@ export class FakeObserved implements Observed {
   /** The `--reason` text of each request, by request id. */
   readonly reasons = new Map<string, string>();
 
-  credit(request: string, who: string, reason?: string): void {
-    this.credits.set(request, who);
+  credit(request: string, caller: string, reason?: string): void {
+    this.callers.set(request, caller);
     if (reason !== undefined) this.reasons.set(request, reason);
   }
 

@@ -7,40 +7,40 @@
 import { type ApiLimits, startApi } from "../../../../lib/api/server.ts";
 import type { SupervisorFact } from "../../../../lib/observe/log/supervisor_fact.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { type ConfigScene, configScene, type ConfigSceneOptions } from "../../runtime/config_scene.ts";
+import { type ConfigFixture, type ConfigFixtureOptions, createConfigFixture } from "../../runtime/config_scene.ts";
 import { FakeBinaries } from "./fake_binaries.ts";
 import { FakeObserved } from "./fake_observed.ts";
 import { FakeControl } from "./fake_control.ts";
 
-export interface Serving extends AsyncDisposable {
+export interface TestApiServer extends AsyncDisposable {
   readonly path: string;
   readonly directory: string;
   readonly control: FakeControl;
   /** The fixture that holds the server's epochd.yaml and running configuration. */
-  readonly scene: ConfigScene;
-  readonly told: readonly SupervisorFact[];
+  readonly configFixture: ConfigFixture;
+  readonly logged: readonly SupervisorFact[];
   readonly observed: FakeObserved;
   readonly binaries: FakeBinaries;
   close(): Promise<void>;
 }
 
-export async function serve(
+export async function startTestApi(
   limits: Partial<ApiLimits> = {},
   control = new FakeControl(),
-  more: ConfigSceneOptions = {},
-): Promise<Serving> {
-  const scene = await configScene(more);
-  const { configuration, runningServices } = scene;
+  more: ConfigFixtureOptions = {},
+): Promise<TestApiServer> {
+  const configFixture = await createConfigFixture(more);
+  const { configuration, runningServices } = configFixture;
   const dir = tempDir();
   runningServices.onTrigger = (name, source, force) => control.trigger(name, source, { force })?.request;
   const path = dir.at("api.sock");
-  const told: SupervisorFact[] = [];
+  const logged: SupervisorFact[] = [];
   const observed = new FakeObserved();
-  const log = { supervisor: (fact: SupervisorFact) => void told.push(fact) };
+  const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
   const binaries = new FakeBinaries();
   const api = await startApi({ path, control, configuration, observed, binaries, limits, log });
-  if (told.some(({ kind }) => kind === "api_failed")) {
-    throw new Error(`the API server did not start: ${JSON.stringify(told)}`);
+  if (logged.some(({ kind }) => kind === "api_failed")) {
+    throw new Error(`the API server did not start: ${JSON.stringify(logged)}`);
   }
   let closed: Promise<void> | undefined;
   const close = () => closed ??= api.close();
@@ -48,14 +48,14 @@ export async function serve(
     path,
     directory: dir.path,
     control,
-    scene,
-    told,
+    configFixture,
+    logged,
     observed,
     binaries,
     close,
     async [Symbol.asyncDispose]() {
       await close();
-      await scene[Symbol.asyncDispose]();
+      await configFixture[Symbol.asyncDispose]();
       await dir[Symbol.asyncDispose]();
     },
   };
@@ -81,20 +81,20 @@ export async function sendRaw(path: string, text: string): Promise<string> {
   }
 }
 
-export interface HttpAnswer {
+export interface RawHttpResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly body: string;
 }
 
-export async function request(
+export async function sendRequest(
   path: string,
   method: string,
   target: string,
   headers?: string,
-  sent?: unknown,
-): Promise<HttpAnswer> {
-  const content = sent === undefined ? "" : typeof sent === "string" ? sent : JSON.stringify(sent);
+  payload?: unknown,
+): Promise<RawHttpResponse> {
+  const content = payload === undefined ? "" : typeof payload === "string" ? payload : JSON.stringify(payload);
   const length = new TextEncoder().encode(content).length;
   const framed = content === "" ? "" : `content-type: application/json\r\ncontent-length: ${length}\r\n`;
   const text = await sendRaw(
