@@ -66,7 +66,10 @@ Deno.test("the API client returns problem responses unchanged", async () => {
 
 Deno.test("the API client distinguishes a missing socket from one that no supervisor listens on", async () => {
   await using dir = tempDir();
-  assert.equal(expectUnreachableReason(await createApiClient(dir.at("a.sock")).status()), `no supervisor: ${dir.at("a.sock")} does not exist`);
+  assert.equal(
+    expectUnreachableReason(await createApiClient(dir.at("a.sock")).status()),
+    `no supervisor: ${dir.at("a.sock")} does not exist`,
+  );
   Deno.symlinkSync("api-1.sock", dir.at("api.sock"));
   const noListenerMessage = (path: string) => `no supervisor: no process listens on ${path}; the supervisor has exited`;
   assert.equal(
@@ -105,6 +108,10 @@ Deno.test("the API client rejects a response that is not HTTP, not JSON or trunc
   ) {
     await using dir = tempDir();
     await using broken = startStubServer(dir, text);
-    assert.match(expectUnreachableReason(await createApiClient(broken.path).status()), /the supervisor at \S+ failed: /, JSON.stringify(text));
+    assert.match(
+      expectUnreachableReason(await createApiClient(broken.path).status()),
+      /the supervisor at \S+ failed: /,
+      JSON.stringify(text),
+    );
   }
 });

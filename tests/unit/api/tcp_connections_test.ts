@@ -36,7 +36,9 @@ Deno.test("at most 16 TCP connections linger after their response", async () => 
   const connections = new TcpConnections(computePortLimits(64));
   const closed: number[] = [];
   for (let at = 0; at < 100; at++) {
-    const connection = connections.wrapSocket(makeFakeSocket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)));
+    const connection = connections.wrapSocket(
+      makeFakeSocket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)),
+    );
     await connection.write(byte);
     connection.close();
   }

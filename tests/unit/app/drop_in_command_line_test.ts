@@ -57,7 +57,9 @@ Deno.test("drop-in mode derives drain time and parent shutdown time from each ot
 Deno.test("drop-in mode rejects unsupported arguments using Envoy's flag names", () => {
   const expectRejection = (...args: string[]) => {
     const translated = translateEnvoyArgs(args);
-    return translated.kind === "refused" ? formatProblem(translated.problem) : assert.fail("the arguments were accepted");
+    return translated.kind === "refused"
+      ? formatProblem(translated.problem)
+      : assert.fail("the arguments were accepted");
   };
   assert.match(expectRejection("--restart-epoch", "1"), /^--restart-epoch 1: expected 0/);
   assert.match(expectRejection("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
@@ -74,7 +76,8 @@ Deno.test("drop-in mode adds an admin address if the bootstrap has none, and pic
   assert.equal(addAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
   const added = JSON.parse(addAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!);
   assert.deepEqual(added, { node: { id: "no" }, admin: { address: { pipe: { path: "/admin.sock", mode: 0o600 } } } });
-  const { socket_address } = JSON.parse(addAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
+  const { socket_address } =
+    JSON.parse(addAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
   assert.equal(socket_address.address, "127.0.0.1");
   assert.ok(socket_address.port_value > 0);
 });

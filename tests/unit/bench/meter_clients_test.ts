@@ -80,7 +80,11 @@ const hasLoss = (tally: Tally) => tally.counts().losses.length > 0;
 const hasResponses = (count: number) => (tally: Tally) => tally.counts().answered >= count;
 
 Deno.test("HTTP/1.1 meter client: `connection: close` is a graceful close, not a loss", async () => {
-  const counts = await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, OK_WITH_CLOSE), hasResponses(5));
+  const counts = await runClientAgainstScript(
+    runKeepAliveClient,
+    (conn) => write(conn, OK_WITH_CLOSE),
+    hasResponses(5),
+  );
   assert.deepEqual(counts.losses, []);
   assert.ok(counts.toldToGo >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
 });
@@ -95,7 +99,9 @@ Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is c
 });
 
 Deno.test("HTTP/1.1 meter client: a connection closed before the response is a reset", async () => {
-  assert.deepEqual(listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => conn.close(), hasLoss)), ["reset"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => conn.close(), hasLoss)), [
+    "reset",
+  ]);
 });
 
 Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong response", async () => {
@@ -103,10 +109,12 @@ Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong respons
   const other = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nno\n";
   for (const text of [bad, other]) {
     assert.deepEqual(
-      listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss)),
+      listLossKinds(
+        await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss),
+      ),
       [
-      "wrong",
-    ],
+        "wrong",
+      ],
     );
   }
 });

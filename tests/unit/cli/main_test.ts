@@ -42,7 +42,7 @@ Deno.test("epochd --help and the help of every command show examples and exit 0"
 });
 
 Deno.test("epochd run --help shows only a dozen common flags and points to --help-all", async () => {
-  const { stdout } = await epochd("run", "--help");
+  const { stdout } = await runCli("run", "--help");
   const flags = [...stdout.matchAll(/^ {2}(--[a-z-]+)/gm)].map(([, flag]) => flag);
   assert.deepEqual(flags.slice(0, 3), ["--config", "--envoy-path", "--envoy-config"]);
   assert.deepEqual(flags.slice(12), ["--help-all"]);
@@ -50,7 +50,7 @@ Deno.test("epochd run --help shows only a dozen common flags and points to --hel
 });
 
 Deno.test("epochd run --help-all lists each flag under its subject", async () => {
-  const { code, stdout, stderr } = await epochd("run", "--help-all");
+  const { code, stdout, stderr } = await runCli("run", "--help-all");
   assert.deepEqual([code, stderr], [0, ""]);
   const sections = stdout.split("\n\n");
   for (const { field: { flag, group } } of runFlags) {
@@ -60,7 +60,7 @@ Deno.test("epochd run --help-all lists each flag under its subject", async () =>
 });
 
 Deno.test("epochd run suggests a misspelled flag that --help does not show", async () => {
-  assert.match((await epochd("run", "--gate-ulr", "x")).stderr, /Did you mean --gate-url\?/);
+  assert.match((await runCli("run", "--gate-ulr", "x")).stderr, /Did you mean --gate-url\?/);
 });
 
 Deno.test("epochd run --help-all shows every flag of the schema with its default", async () => {

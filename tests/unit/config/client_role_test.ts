@@ -14,7 +14,8 @@ Deno.test("a client role rule must consist of a role and a certificate name", ()
 });
 
 Deno.test("a certificate gets the highest role whose rule it matches completely", () => {
-  const findRole = (subject: string[], alternatives: string[] = []) => findCertificateRole({ subject, alternatives }, rules);
+  const findRole = (subject: string[], alternatives: string[] = []) =>
+    findCertificateRole({ subject, alternatives }, rules);
   assert.equal(findRole(["CN=alice", "O=ops"]), "admin");
   assert.equal(findRole(["CN=alice"]), undefined);
   assert.equal(findRole(["CN=alice", "O=dev"], ["DNS:metrics.example"]), "read");

@@ -16,7 +16,7 @@ function assertIncludes<T extends object>(actual: T, expected: Partial<T>): void
 }
 
 Deno.test("every setting with a default reaches the core under its camel-case name", () => {
-  const fields = serviceSchema.parse(least);
+  const fields = serviceSchema.parse(minimalService);
   const settings = toSettings(toServiceConfig(defaultServiceName, fields), false);
   for (const { field: { key, unit } } of runFlags.filter(({ section }) => section === "service")) {
     const name = key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase()) + (unit === "ms" ? "Ms" : "");
@@ -80,7 +80,10 @@ Deno.test("slot implies cross_pod, and the core's settings include the slot and 
 });
 
 Deno.test("on_supervisor_death: serve implies cross_pod", () => {
-  const config = toServiceConfig(defaultServiceName, serviceSchema.parse({ ...minimalService, on_supervisor_death: "serve" }));
+  const config = toServiceConfig(
+    defaultServiceName,
+    serviceSchema.parse({ ...minimalService, on_supervisor_death: "serve" }),
+  );
   assert.deepEqual([config.crossPod, toSettings(config, false).crossPod], [true, true]);
 });
 

@@ -23,8 +23,17 @@ const waiting = makeServingState({ epoch: makeEpoch(3, 1) }, { predecessor: make
 Deno.test("content counts as unchanged only if something is watched and all of it matches the running plan", () => {
   assert.equal(isContentUnchanged(makeServingState()), false);
   assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: usableContent("b0") } }), true);
-  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: usableContent("b0"), binary: usableContent("x1") } }), false);
-  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: { kind: "unusable", problem: "" } } }), false);
+  assert.equal(
+    isContentUnchanged({
+      ...makeServingState(),
+      seen: { bootstrap: usableContent("b0"), binary: usableContent("x1") },
+    }),
+    false,
+  );
+  assert.equal(
+    isContentUnchanged({ ...makeServingState(), seen: { bootstrap: { kind: "unusable", problem: "" } } }),
+    false,
+  );
 });
 
 Deno.test("the target plan is that of the starting child if there is one, otherwise that of the serving epoch", () => {

@@ -244,8 +244,15 @@ Deno.test("more failures never improve the verdict", () => {
 
 Deno.test("an epoch that was slow for only half of its window does not get a bad verdict", () => {
   const halves = [makeSlowTraffic(450, 450), makeSlowTraffic(0, 450)];
-  assert.equal(compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves }, TERMS).outcome, "good");
-  assert.equal(compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves: halves.toReversed() }, TERMS).outcome, "good");
+  assert.equal(
+    compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves }, TERMS).outcome,
+    "good",
+  );
+  assert.equal(
+    compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves: halves.toReversed() }, TERMS)
+      .outcome,
+    "good",
+  );
 });
 
 const makeSample = (flush: number, all: number, bad: number, isAlone: boolean): Sample => ({
@@ -284,8 +291,22 @@ Deno.test("slow request counts survive stats flushes and use only samples with t
 
 Deno.test("an upstream that started failing just before the handoff sets the baseline for the new epoch", () => {
   const wholeWindow = makeRequestTraffic(300, 900);
-  assert.equal(compareTraffic(chooseBaseline(wholeWindow, makeRequestTraffic(300, 300)), withEqualHalves(makeRequestTraffic(900, 900)), TERMS).outcome, "good");
-  assert.equal(compareTraffic(chooseBaseline(makeSlowTraffic(300, 900), makeSlowTraffic(300, 300)), withEqualHalves(makeSlowTraffic(900, 900)), TERMS).outcome, "good");
+  assert.equal(
+    compareTraffic(
+      chooseBaseline(wholeWindow, makeRequestTraffic(300, 300)),
+      withEqualHalves(makeRequestTraffic(900, 900)),
+      TERMS,
+    ).outcome,
+    "good",
+  );
+  assert.equal(
+    compareTraffic(
+      chooseBaseline(makeSlowTraffic(300, 900), makeSlowTraffic(300, 300)),
+      withEqualHalves(makeSlowTraffic(900, 900)),
+      TERMS,
+    ).outcome,
+    "good",
+  );
   // A single request is too little to change the baseline.
   assert.deepEqual(chooseBaseline(wholeWindow, makeRequestTraffic(1, 1)), wholeWindow);
 });

@@ -69,7 +69,10 @@ Deno.test("the status lists refusals with their age", () => {
   assert.deepEqual(refused, [
     { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500 },
   ]);
-  const later = statusAsJson({ ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 }, 2_000);
+  const later = statusAsJson(
+    { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 },
+    2_000,
+  );
   assert.equal(later.refused[0]?.stands, false);
 });
 
@@ -83,7 +86,7 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
     notBeforeMs: 0,
   } as const;
   const waiting = (state: State, reason: Pending["waitReason"], untilMs?: number) =>
-    statusAsJson({ ...state, pending: { ...pending, waitReason: told: reason, untilMs } }, 4_000).waiting;
+    statusAsJson({ ...state, pending: { ...pending, waitReason: reason, untilMs } }, 4_000).waiting;
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
   assert.deepEqual(waiting(makeServingState(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
@@ -115,7 +118,8 @@ Deno.test("the status shows a peer's draining epoch, with a note only while that
 Deno.test("a refusal stays current until a requested epoch is LIVE or the file changes", () => {
   const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
   const refused = [{ refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
-  const isRefusalCurrent = (more: Partial<State>) => statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.stands !== false;
+  const isRefusalCurrent = (more: Partial<State>) =>
+    statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.stands !== false;
   const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
   assert.deepEqual([isRefusalCurrent({}), isRefusalCurrent(seen("b1")), isRefusalCurrent(seen("b0"))], [
     true,
@@ -140,7 +144,10 @@ Deno.test("the status shows each watched file's digest or error, or that it has 
 });
 
 Deno.test("the status of an exited service shows its exit code and reason", () => {
-  const { phase, epochs, exitCode, note } = statusAsJson(makeState({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }), 2_000);
+  const { phase, epochs, exitCode, note } = statusAsJson(
+    makeState({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }),
+    2_000,
+  );
   assert.deepEqual({ phase, epochs, exitCode, note }, {
     phase: "ended",
     epochs: [],

@@ -44,9 +44,14 @@ Deno.test("doctor checks that /dev/shm is a writable tmpfs directory", async () 
 Deno.test("doctor fails if the serving epoch has rejected an xDS update", async () => {
   await using host = createFakeMachine();
   assertFinding(checkRejectedXdsUpdates(host.service()), "unknown", /no supervisor is running/);
-  const serviceWithRejected = (rejected: string[]) => host.running({ supervisor: { pid: EPOCHD_PID, epochs: [], loaded: { listeners: 1, clusters: 1, rejected } } });
+  const serviceWithRejected = (rejected: string[]) =>
+    host.running({ supervisor: { pid: EPOCHD_PID, epochs: [], loaded: { listeners: 1, clusters: 1, rejected } } });
   assertFinding(checkRejectedXdsUpdates(serviceWithRejected([])), "ok", /has no outstanding rejected xDS update/);
-  assertFinding(checkRejectedXdsUpdates(serviceWithRejected(["http.a.rds.b"])), "fail", /rejected the last update of http\.a\.rds\.b: /);
+  assertFinding(
+    checkRejectedXdsUpdates(serviceWithRejected(["http.a.rds.b"])),
+    "fail",
+    /rejected the last update of http\.a\.rds\.b: /,
+  );
 });
 
 Deno.test("doctor detects a shared memory segment that is missing, stuck in INITIALIZING, of another layout or corrupt", async () => {
@@ -61,7 +66,11 @@ Deno.test("doctor detects a shared memory segment that is missing, stuck in INIT
   assertFinding(await checkSegment(host.running()), "warn", /left set by a successor that died$/);
   const child = { pid: EPOCHD_PID, epochs: [makeEpochStatus(5, "child"), makeEpochStatus(4, "newest")] };
   assertFinding(await checkSegment(host.running({ supervisor: child })), "ok", /an epoch is initializing now/);
-  assertFinding(await checkSegment(host.service()), "ok", /left set by a successor that died, but epoch 0 will recreate it/);
+  assertFinding(
+    await checkSegment(host.service()),
+    "ok",
+    /left set by a successor that died, but epoch 0 will recreate it/,
+  );
   host.write("/proc/net/unix", makeProcNetUnixLine(7, 1));
   assertFinding(await checkSegment(host.service()), "fail", /every new epoch exits immediately/);
   host.write(path, makeSegmentBytes({ layout: 12 }));
@@ -96,7 +105,11 @@ Deno.test("doctor detects that epochd and Envoy see different /dev/shm mounts", 
 Deno.test("doctor reports whether the base id is free, held by this supervisor or held by another process", async () => {
   await using host = createFakeMachine();
   assertFinding(await checkBaseId(host.service()), "ok", /base id 7 is free/);
-  assertFinding(await checkBaseId(host.running()), "fail", /epoch 4 is serving, but its hot restart sockets are not visible/);
+  assertFinding(
+    await checkBaseId(host.running()),
+    "fail",
+    /epoch 4 is serving, but its hot restart sockets are not visible/,
+  );
   host.write("/proc/net/unix", makeProcNetUnixLine(7, 1));
   assertFinding(await checkBaseId(host.running()), "ok", /this supervisor's epoch 4/);
   assertFinding(await checkBaseId(host.service()), "fail", /not visible to epochd/);
@@ -111,7 +124,11 @@ Deno.test("doctor reports whether the base id is free, held by this supervisor o
 Deno.test("doctor detects that epochd and Envoy are in different network namespaces", async () => {
   await using host = createFakeMachine();
   assertFinding(checkNetworkNamespace(host.service()), "ok", /\[1\]/);
-  assertFinding(checkNetworkNamespace(host.service({}, { cross_pod: true })), "warn", /cannot be checked until that pod runs/);
+  assertFinding(
+    checkNetworkNamespace(host.service({}, { cross_pod: true })),
+    "warn",
+    /cannot be checked until that pod runs/,
+  );
   assertFinding(checkNetworkNamespace(host.running()), "unknown", /cannot determine/);
   host.link(`/proc/${EPOCHD_PID}/ns/net`, "net:[1]");
   host.link(`/proc/${ENVOY_PID}/ns/net`, "net:[2]");
@@ -252,7 +269,11 @@ Deno.test("doctor reports whether changes to the files that the bootstrap refere
 Deno.test("doctor checks that the state directory and ready marker are writable, and leaves no files behind", async () => {
   await using host = createFakeMachine();
   const pathsUnder = (path: string) => ({ state_dir: host.dir.at(path), ready_marker: host.dir.at(`${path}/ready`) });
-  assertFinding(checkStateDir(host.service({}, pathsUnder("new/state"))), "ok", /does not exist; epochd will create it/);
+  assertFinding(
+    checkStateDir(host.service({}, pathsUnder("new/state"))),
+    "ok",
+    /does not exist; epochd will create it/,
+  );
   assertFinding(checkReadyMarker(host.service({}, pathsUnder("new/state"))), "fail", /does not exist/);
   host.write("/file", "");
   assertFinding(checkStateDir(host.service({}, pathsUnder("file"))), "fail", /not a directory/);

@@ -265,7 +265,11 @@ Deno.test("after a resume the rollout skips an unresponsive node, which catches 
   world.apply(nextStep(world.fleet));
   const [gone] = world.nodes as [typeof world.nodes[number]];
   gone.unresponsive = true;
-  assert.ok(runUntilIdle(world).includes("pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd"));
+  assert.ok(
+    runUntilIdle(world).includes(
+      "pod-node1 failed: DeadlineExceeded: timed out waiting for a response from its epochd",
+    ),
+  );
   world.spec = { ...SPEC, resumedAtMs: world.nowMs };
   const lines = runUntilIdle(world);
   assert.equal(lines[0], "pod-node1 forget bootstrap");

@@ -57,7 +57,8 @@ Deno.test("the fleet status persists the operator's state and stays the same whi
 
 Deno.test("the operator classifies an epochd status as serving, standby or busy, and ignores a bad verdict after its rollback", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
-  const parseServiceStatus = (more: object) => parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
+  const parseServiceStatus = (more: object) =>
+    parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
   const verdict = (verdict: object) => {
     const reading = parseServiceStatus({ verdict });
     return reading.kind === "serves" ? reading.verdict : undefined;

@@ -125,7 +125,10 @@ Deno.test("install rejects a source whose SHA256SUMS is missing or invalid", asy
   const cases: [text: string | undefined, problem: string][] = [
     [undefined, `cannot read ${list}: no such file or directory`],
     ["", `cannot read ${list}: it does not list libgcc_s.so.1`],
-    [manifestText.split("\n").slice(0, programFiles.length - 1).join("\n"), `cannot read ${list}: it does not list epochd`],
+    [
+      manifestText.split("\n").slice(0, programFiles.length - 1).join("\n"),
+      `cannot read ${list}: it does not list epochd`,
+    ],
     ["what\n", `cannot read ${list}: expected lines of sha256sum, found "what"`],
   ];
   for (const [text, problem] of cases) {
@@ -139,11 +142,20 @@ Deno.test("install reports the path that it cannot write and leaves existing fil
   await using directory = tempDir();
   const source = writeSource(directory, "first");
   const file = directory.write("file", "");
-  assert.equal(summariseInstallation(await install(source, file)), `cannot install into ${file}: it is not a directory`);
-  assert.equal(summariseInstallation(await install(source, `${file}/below`)), `cannot create ${file}/below: not a directory`);
+  assert.equal(
+    summariseInstallation(await install(source, file)),
+    `cannot install into ${file}: it is not a directory`,
+  );
+  assert.equal(
+    summariseInstallation(await install(source, `${file}/below`)),
+    `cannot create ${file}/below: not a directory`,
+  );
   const target = directory.at("to");
   Deno.mkdirSync(`${target}/epochd-probe`, { recursive: true });
-  assert.equal(summariseInstallation(await install(source, target)), `cannot install ${target}/epochd-probe: a directory exists at that path`);
+  assert.equal(
+    summariseInstallation(await install(source, target)),
+    `cannot install ${target}/epochd-probe: a directory exists at that path`,
+  );
   assert.deepEqual(listFileNames(target), ["epochd-probe"]);
 });
 

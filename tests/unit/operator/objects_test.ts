@@ -66,7 +66,9 @@ Deno.test("a container that is about to be restarted with a new image does not c
   const { metadata } = buildPodPatch({ kind: "change", pod: "p", action }, before) as {
     metadata: { annotations: Record<string, string> };
   };
-  const getSlotState = (id: string) => toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, { spec }, { b: standby }).slotStatuses.b
+  const getSlotState = (id: string) =>
+    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, { spec }, { b: standby })
+      .slotStatuses.b
       ?.kind;
   assert.deepEqual([getSlotState("old"), getSlotState("new")], ["silent", "stands_by"]);
 });

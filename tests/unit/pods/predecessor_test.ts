@@ -69,7 +69,11 @@ const CASES: readonly (readonly [SocketCount, AdminState, HeartbeatState, JoinDe
 
 for (const [sockets, adminResponse, heartbeat, expected, epoch] of CASES) {
   Deno.test(`the join decision is ${expected} for sockets ${sockets}, admin ${adminResponse}, heartbeat ${heartbeat}`, () => {
-    const observation = makeObservation({ socketIndexes: SOCKETS[sockets], heartbeat: HEARTBEATS[heartbeat], ...ADMIN_RESPONSES[adminResponse] });
+    const observation = makeObservation({
+      socketIndexes: SOCKETS[sockets],
+      heartbeat: HEARTBEATS[heartbeat],
+      ...ADMIN_RESPONSES[adminResponse],
+    });
     // Without hot restart sockets, an admin response cannot come from an epoch of this base id.
     const expectedResponse = sockets === "none" && adminResponse === "fits" ? "odd" : adminResponse;
     assert.deepEqual(classifyObservation(observation), { sockets, answer: expectedResponse, beat: heartbeat });
@@ -104,8 +108,14 @@ Deno.test("a heartbeat is fresh only if it is neither too old nor too far in the
 });
 
 Deno.test("a DRAINING Envoy can be joined, but an INITIALIZING one cannot", () => {
-  assert.equal(classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "DRAINING") })).answer, "fits");
-  assert.equal(classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "INITIALIZING") })).answer, "odd");
+  assert.equal(
+    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "DRAINING") })).answer,
+    "fits",
+  );
+  assert.equal(
+    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "INITIALIZING") })).answer,
+    "odd",
+  );
 });
 
 Deno.test("the newest of two socket indexes is the one that follows the other modulo 3", () => {

@@ -196,7 +196,10 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
   const one = await fixture.pushAndGoLive("one");
   void fixture.keep();
   await fixture.links.close();
-  const later = new FileBinaryStore(fixture.slots.directory, () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }));
+  const later = new FileBinaryStore(
+    fixture.slots.directory,
+    () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
+  );
   deepStrictEqual([await later.prepare(), await later.links()], [{ repairs: [] }, { current: one }]);
 });
 

@@ -44,7 +44,10 @@ export function listStoreEntries(directory: TempDir): readonly string[] {
 }
 
 /** Creates an initialised binary store in `directory` and asserts that it needed no repair. */
-export async function prepareStore(directory: TempDir, more: Partial<BinaryStoreSettings> = {}): Promise<FileBinaryStore> {
+export async function prepareStore(
+  directory: TempDir,
+  more: Partial<BinaryStoreSettings> = {},
+): Promise<FileBinaryStore> {
   const slots = openStore(directory, more);
   deepStrictEqual(await slots.prepare(), { repairs: [] });
   return slots;

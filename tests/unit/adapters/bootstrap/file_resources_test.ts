@@ -47,7 +47,11 @@ Deno.test("inlined routes skip cluster validation, and nothing is inlined withou
   });
   deepStrictEqual(static_resources.listeners, [{ name: "a", route_config: { name: "r", validate_clusters: false } }]);
   strictEqual(inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: { ads: {} } } })).kind, "none");
-  strictEqual(inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: pathConfigSource(dir.at("gone.yaml")) } })).kind, "none");
+  strictEqual(
+    inlineFileResources(JSON.stringify({ dynamic_resources: { lds_config: pathConfigSource(dir.at("gone.yaml")) } }))
+      .kind,
+    "none",
+  );
   strictEqual(inlineFileResources("- path_config_source").kind, "none");
 });
 

@@ -39,7 +39,10 @@ Deno.test("--hot-restart-version runs once per binary, even for concurrent calls
   const checks = new EnvoyChecks(LONG_TIMEOUT);
   const printed = { kind: "printed", version: "11.104" };
   deepStrictEqual(
-    await Promise.all([checks.readHotRestartVersion(plan, neverAborted), checks.readHotRestartVersion(plan, neverAborted)]),
+    await Promise.all([
+      checks.readHotRestartVersion(plan, neverAborted),
+      checks.readHotRestartVersion(plan, neverAborted),
+    ]),
     [
       printed,
       printed,
@@ -67,7 +70,10 @@ Deno.test("the hot restart version check refuses a binary that is not Envoy, fai
     );
     return printed.kind === "refused" ? `${printed.refusal.name}: ${printed.refusal.detail}` : printed.version;
   };
-  match(await checkVersion("echo hello world", "1"), /^spawn_failed: .*exited with code 0 and printed hello world; is it Envoy/);
+  match(
+    await checkVersion("echo hello world", "1"),
+    /^spawn_failed: .*exited with code 0 and printed hello world; is it Envoy/,
+  );
   match(await checkVersion("echo broken >&2; exit 3", "2"), /^spawn_failed: .*exited with code 3 and printed broken/);
   match(await checkVersion("exit 0", "3"), /^spawn_failed: .*printed nothing/);
   match(

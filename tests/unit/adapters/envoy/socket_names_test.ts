@@ -91,7 +91,8 @@ Deno.test("hot restart socket files count only while bound, and take precedence 
   const readSockets = async () =>
     (await readHotRestartSockets(baseId, { path })).map(({ role, slot, inode }) => [role, slot, inode > 0]);
   {
-    await using _reservedName = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x").untilBound();
+    await using _reservedName = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x")
+      .untilBound();
     await using _child = await new DatagramSocket(`${path}_child_${baseId * 10 + 2}`, "/x").untilBound();
     await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10 + 2}`, "/x").untilBound();
     deepStrictEqual(await readSockets(), [["child", 2, true], ["parent", 2, true]]);

@@ -210,7 +210,10 @@ Deno.test("a file watch falls back to polling if inotify fails, and returns to i
 
 Deno.test("polling detects a change that inotify missed", async () => {
   await using dir = tempDir();
-  using watched = new WatchRecorder(dir.write("envoy.yaml", "one"), { pollMs: 20, watchDirectories: () => ({ close() {} }) });
+  using watched = new WatchRecorder(dir.write("envoy.yaml", "one"), {
+    pollMs: 20,
+    watchDirectories: () => ({ close() {} }),
+  });
   await watched.waitForContent("one");
   dir.write("envoy.yaml", "two!");
   await watched.waitForContent("two!");

@@ -50,7 +50,10 @@ static_resources:
 Deno.test("files referenced by the bootstrap or its resource files are classified by when Envoy reloads them", async () => {
   await using dir = tempDir();
   dir.write("sds.yaml", makeSdsYaml(dir));
-  const found = findReferencedFiles(dir.write("envoy.yaml", makeBootstrapYaml(dir)), `{x: {filename: ${dir.at("more")}}}`);
+  const found = findReferencedFiles(
+    dir.write("envoy.yaml", makeBootstrapYaml(dir)),
+    `{x: {filename: ${dir.at("more")}}}`,
+  );
   assert.deepEqual(found.map(({ path, readAgain }) => [path.slice(dir.path.length + 1), readAgain]), [
     ["map/lds.yaml", "moved_over"],
     ["map/cds.yaml", "moved_near"],

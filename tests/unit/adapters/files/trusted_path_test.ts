@@ -49,9 +49,9 @@ Deno.test(
     makeDirectory(dir.at("theirs"), 0o755, 65_534);
     makeDirectory(dir.at("theirs/own"), 0o700, 0);
     match(
-    findUntrustedComponent(dir.at("theirs/own"), otherUser) ?? "",
-    /\/theirs belongs to uid 65534: expected root or epochd's uid 12345/,
-  );
+      findUntrustedComponent(dir.at("theirs/own"), otherUser) ?? "",
+      /\/theirs belongs to uid 65534: expected root or epochd's uid 12345/,
+    );
   },
 );
 

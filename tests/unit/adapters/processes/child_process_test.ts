@@ -118,7 +118,10 @@ Deno.test("each reason why Envoy cannot be spawned has its own refusal", async (
   });
   strictEqual(expectSpawnRefusal(dir.path).name, "binary_not_executable");
   const text = writeProgram(dir.at("text"), "just some text, executable by its mode");
-  deepStrictEqual(expectSpawnRefusal(text), { name: "binary_not_elf", detail: `cannot run ${text}: not an ELF executable` });
+  deepStrictEqual(expectSpawnRefusal(text), {
+    name: "binary_not_elf",
+    detail: `cannot run ${text}: not an ELF executable`,
+  });
   const loaderless = writeProgram(dir.at("loaderless"), "#!/nowhere/sh\n");
   deepStrictEqual(expectSpawnRefusal(loaderless), {
     name: "spawn_failed",

@@ -34,6 +34,9 @@ Deno.test("the reason extracted from Envoy's error never includes bootstrap cont
   const stderr =
     "error initializing configuration 'x.yaml': Unable to parse JSON as proto (INVALID_ARGUMENT: could not find " +
     'type "nope")): {"static_resources":{"secrets":[{"generic_secret":{"secret":{"inline_string":"hunter2"}}}]}}\n';
-  strictEqual(extractEnvoyError(stderr), 'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))');
+  strictEqual(
+    extractEnvoyError(stderr),
+    'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))',
+  );
   strictEqual(extractEnvoyError('error: {"inline_string":"hunter2"}').includes("hunter2"), false);
 });

@@ -4,7 +4,10 @@ import { until } from "../../../support/until.ts";
 
 Deno.test("signal handlers are called until they are removed", async () => {
   const received: string[] = [];
-  const removeFirst = installSignalHandlers({ SIGHUP: () => received.push("HUP"), SIGUSR1: () => received.push("USR1") });
+  const removeFirst = installSignalHandlers({
+    SIGHUP: () => received.push("HUP"),
+    SIGUSR1: () => received.push("USR1"),
+  });
   // A second handler prevents the default action, which would kill the test, once the first is removed.
   const removeSecond = installSignalHandlers({ SIGHUP: () => received.push("kept") });
   try {

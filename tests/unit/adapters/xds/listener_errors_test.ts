@@ -6,7 +6,10 @@ const makeConfigDump = (error_state?: unknown) => JSON.stringify({ configs: [{ n
 Deno.test("a listener error from Envoy has the values of the rejected configuration redacted", () => {
   const failed_configuration = { listener_filters: [{ token: "s3cr3t-of-mine" }] };
   const details = "Unable to parse: s3cr3t-of-mine is no number";
-  assert.equal(findListenerError(makeConfigDump({ failed_configuration, details })), "edge: Unable to parse: *** is no number");
+  assert.equal(
+    findListenerError(makeConfigDump({ failed_configuration, details })),
+    "edge: Unable to parse: *** is no number",
+  );
 });
 
 Deno.test("without the rejected configuration, a listener error is shown only if it names nothing but types", () => {
