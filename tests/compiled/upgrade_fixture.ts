@@ -24,7 +24,7 @@ const LIBRARY = "libgcc_s.so.1";
 /** Writes a copy of the compiled epochd with its version string patched to `OTHER_VERSION`, and returns `to`. */
 export async function writeOtherVersion(to: string): Promise<string> {
   const bytes = await Deno.readFile(join(distDir, "epochd"));
-  const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`="${text}";`));
+  const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`version = "${text}";`));
   const at = new TextDecoder("latin1").decode(bytes).indexOf(new TextDecoder().decode(from));
   if (at < 0) throw new Error("the version string was not found in the executable");
   bytes.set(replacement!, at);
