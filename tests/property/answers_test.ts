@@ -1,4 +1,9 @@
-// Answers: every handoff has one outcome, every request one answer, every wait a bound, every stop an end.
+/**
+ * Liveness properties of the core: every handoff and restart request gets exactly one outcome, every wait has a
+ * timeout, and every stop finishes.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import type { Fact } from "../../lib/core/model/fact.ts";
@@ -20,13 +25,13 @@ function stoppedAfterwards(scenario: Scenario): World {
   return world;
 }
 
-property("a stop + ends within the bound, wherever it comes", anyScenario, { runs: 800 }, (scenario) => {
+property("a stop finishes within its deadline, whenever it is requested", anyScenario, { runs: 800 }, (scenario) => {
   const world = stoppedAfterwards(scenario);
   const { phase } = world.state;
   assert.equal(phase.kind, "ended", `${phase.kind} ${"step" in phase ? phase.step.kind : ""}`);
 });
 
-property("a stop while an epoch serves + exit code 0", unstopped, { runs: 300 }, (scenario) => {
+property("a stop while an epoch serves exits with code 0", unstopped, { runs: 300 }, (scenario) => {
   const world = play(scenario, 0);
   if (world.hasEnded) return;
   world.stop();
@@ -42,28 +47,33 @@ function isDeath(fact: Fact): boolean {
   return fact.kind === "newest_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
 }
 
-property("a second stop + no longer than the children take to die", anyScenario, { runs: 400 }, (scenario) => {
+property("a second stop waits only for the Envoys to be killed", anyScenario, { runs: 400 }, (scenario) => {
   const world = play(scenario, 0);
   world.stop();
   world.runFor(50);
   world.stop();
-  // Child, newest and predecessor one after the other: each by SIGTERM, SIGKILL, reaped.
+  // The child, the serving epoch and the predecessor may each need SIGTERM, SIGKILL and reaping, in sequence.
   world.runFor(3 * 7_000);
   assert.equal(world.state.phase.kind, "ended");
 });
 
-property("handoffs + numbered, and each concluded once", anyScenario, { runs: 500 }, (scenario) => {
-  const world = stoppedAfterwards(scenario);
-  const began = factsOf(world, "handoff_began").map(({ handoff }) => handoff);
-  const live = factsOf(world, "handoff_live").map(({ handoff }) => handoff);
-  const failed = factsOf(world, "handoff_failed").map(({ handoff }) => handoff);
-  const done = factsOf(world, "handoff_done").map(({ handoff }) => handoff);
-  assert.deepEqual(began, began.map((_, index) => index + 1));
-  assert.deepEqual([...live, ...failed].sort((a, b) => a - b), began);
-  assert.deepEqual(done.toSorted((a, b) => a - b), live);
-});
+property(
+  "handoffs are numbered consecutively and each has exactly one outcome",
+  anyScenario,
+  { runs: 500 },
+  (scenario) => {
+    const world = stoppedAfterwards(scenario);
+    const began = factsOf(world, "handoff_began").map(({ handoff }) => handoff);
+    const live = factsOf(world, "handoff_live").map(({ handoff }) => handoff);
+    const failed = factsOf(world, "handoff_failed").map(({ handoff }) => handoff);
+    const done = factsOf(world, "handoff_done").map(({ handoff }) => handoff);
+    assert.deepEqual(began, began.map((_, index) => index + 1));
+    assert.deepEqual([...live, ...failed].sort((a, b) => a - b), began);
+    assert.deepEqual(done.toSorted((a, b) => a - b), live);
+  },
+);
 
-property("a handoff + concluded within its bound", anyScenario, { runs: 400 }, (scenario) => {
+property("a handoff succeeds or fails within its deadline", anyScenario, { runs: 400 }, (scenario) => {
   const boundMs = handoffBoundMs(scenario.settings);
   const began = new Map<number, number>();
   for (const { event, facts } of play(scenario, REST_MS).trace) {
@@ -71,11 +81,13 @@ property("a handoff + concluded within its bound", anyScenario, { runs: 400 }, (
       if (fact.kind === "handoff_began") began.set(fact.handoff, event.atMs);
       if (fact.kind === "handoff_live" || fact.kind === "handoff_failed") began.delete(fact.handoff);
     }
-    for (const [id, atMs] of began) assert.ok(event.atMs - atMs <= boundMs, `handoff ${id} since ${atMs} ms`);
+    for (const [id, atMs] of began) {
+      assert.ok(event.atMs - atMs <= boundMs, `handoff ${id} has been in progress since ${atMs} ms`);
+    }
   }
 });
 
-property("requests + each accepted one is answered once", anyScenario, { runs: 600 }, (scenario) => {
+property("each accepted restart request gets exactly one outcome", anyScenario, { runs: 600 }, (scenario) => {
   const world = stoppedAfterwards(scenario);
   const asked = [...factsOf(world, "trigger_accepted"), ...factsOf(world, "trigger_coalesced")]
     .flatMap(({ requests }) => requests);
@@ -83,12 +95,12 @@ property("requests + each accepted one is answered once", anyScenario, { runs: 6
   const answered = [...factsOf(world, "handoff_live"), ...factsOf(world, "handoff_failed")]
     .flatMap(({ requests }) => requests);
   const answers = [...dropped, ...answered];
-  assert.equal(new Set(answers).size, answers.length, "answered twice");
-  for (const request of asked) assert.ok(answers.includes(request), `${request} was never answered`);
+  assert.equal(new Set(answers).size, answers.length, "a request got two outcomes");
+  for (const request of asked) assert.ok(answers.includes(request), `${request} never got an outcome`);
   for (const request of answered) assert.ok(asked.includes(request), `${request} was never accepted`);
 });
 
-property("requests + none is swallowed without a word", anyScenario, { runs: 300 }, (scenario) => {
+property("every trigger is reported as accepted, coalesced or dropped", anyScenario, { runs: 300 }, (scenario) => {
   for (const { event, facts } of play(scenario, REST_MS).trace) {
     if (event.kind !== "trigger") continue;
     const kinds = ["trigger_accepted", "trigger_coalesced", "trigger_dropped"];
@@ -97,32 +109,35 @@ property("requests + none is swallowed without a word", anyScenario, { runs: 300
   }
 });
 
-property("waits + each has a timer or a question that ends it", anyScenario, { runs: 600 }, (scenario) => {
+property("every waiting state has a running timer or a pending query", anyScenario, { runs: 600 }, (scenario) => {
   for (const { after, timers, questions, living, event } of play(scenario, REST_MS).trace) {
     const { kind } = after.phase;
     if (kind === "ended" || kind === "idle") continue;
     const rests = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
     const running = [...timers].filter((name) => !rests.includes(name));
-    // A child that was told to die is bounded by `kill`, which is a timer.
-    assert.ok(running.length > 0 || questions > 0, `${kind} waits for ever at ${event.atMs} ms, ${living.size} live`);
+    // Waiting for a signalled child is covered too, by the `kill` timer.
+    assert.ok(
+      running.length > 0 || questions > 0,
+      `${kind} has no timeout at ${event.atMs} ms, with ${living.size} Envoys running`,
+    );
   }
 });
 
-property("serving + the watchdog always runs", anyScenario, { runs: 400 }, (scenario) => {
+property("the watchdog timer always runs while an epoch serves", anyScenario, { runs: 400 }, (scenario) => {
   for (const { after, timers } of play(scenario, REST_MS).trace) {
     const { kind } = after.phase;
     if (kind === "serving" || kind === "replacing") assert.ok(timers.has("watchdog"));
   }
 });
 
-property("a predecessor + its bound always runs", anyScenario, { runs: 400 }, (scenario) => {
+property("a draining predecessor always has a deadline timer", anyScenario, { runs: 400 }, (scenario) => {
   for (const { after: { phase, envoys: { predecessor, thirdGenerations } }, timers } of play(scenario, REST_MS).trace) {
     if (predecessor !== undefined) assert.ok(timers.has("predecessor") || timers.has("kill"), phase.kind);
     if (thirdGenerations.length > 0) assert.ok(timers.has("third_generation") || timers.has("kill"), phase.kind);
   }
 });
 
-property("after the last disturbance + serving, or ended", anyScenario, { runs: 400 }, (scenario) => {
+property("after the last disturbance the service ends up serving or exited", anyScenario, { runs: 400 }, (scenario) => {
   const world = play({ ...scenario, actions: [...scenario.actions, { afterMs: 0, action: { kind: "thaw" } }] }, 0);
   world.answers.controlPlane = "none";
   world.runFor(restBoundMs(scenario.settings));

@@ -1,10 +1,16 @@
-// Owns: how a property is registered, repeated and replayed.
-// EPOCHD_PROPERTY_RUNS=100 runs a hundred times as many; EPOCHD_PROPERTY_SEED and _PATH replay what a failure printed.
+/**
+ * Registers property tests with fast-check.
+ *
+ * EPOCHD_PROPERTY_RUNS multiplies the number of runs. To replay a failure, set EPOCHD_PROPERTY_SEED and
+ * EPOCHD_PROPERTY_PATH to the values that it printed.
+ *
+ * @module
+ */
 
 import fc from "fast-check";
 
 const factor = Number(Deno.env.get("EPOCHD_PROPERTY_RUNS") ?? "1");
-/** The suite runs the same cases each time, so that red means the change at hand; longer runs draw new ones. */
+/** Normal runs use a fixed seed, so that a failure points to the current change. Longer runs use a random seed. */
 const seed = Deno.env.get("EPOCHD_PROPERTY_SEED") ?? (factor <= 1 ? "1" : undefined);
 const path = Deno.env.get("EPOCHD_PROPERTY_PATH");
 
@@ -12,16 +18,16 @@ export interface Options {
   readonly runs: number;
 }
 
-/** For fast-check, by what the environment asks. */
+/** Returns the fast-check parameters for `runs` cases, adjusted by the EPOCHD_PROPERTY_* environment variables. */
 export function parameters(runs: number) {
   return {
     numRuns: Math.max(1, Math.round(runs * factor)),
-    ...(seed === undefined ? {} : { seed: Number(seed) }),
-    ...(path === undefined ? {} : { path }),
+    seed: seed === undefined ? undefined : Number(seed),
+    path,
   };
 }
 
-/** `holds` throws or asserts where the property does not hold. */
+/** Registers a property test. `holds` must throw if the property is violated for the generated value. */
 export function property<T>(name: string, arbitrary: fc.Arbitrary<T>, { runs }: Options, holds: (value: T) => void) {
   Deno.test(name, () => {
     fc.assert(fc.property(arbitrary, holds), parameters(runs));

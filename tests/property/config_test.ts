@@ -1,4 +1,8 @@
-// Owns: what holds for a configuration whatever is asked of it, in whatever order: by API, by file, by rollback.
+/**
+ * Checks the invariants of epochd's configuration under random sequences of API patches, file reloads and rollbacks.
+ *
+ * @module
+ */
 import { parameters } from "./check.ts";
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -55,7 +59,7 @@ async function act({ configuration, path }: ConfigFixture, asked: Step) {
   }
 }
 
-Deno.test("a configuration that is asked for is taken whole or not at all, and the file says what it is told to say", async () => {
+Deno.test("a configuration change is applied atomically, and the persisted file matches it", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
       await using scene = await createConfigFixture();
@@ -72,22 +76,25 @@ Deno.test("a configuration that is asked for is taken whole or not at all, and t
         const { written } = configuration.running;
         const touched = runningServices.calls.filter((text) => !text.startsWith("preflight"));
         if (outcome.kind === "refused") {
-          assert.equal(configuration.digest, before.digest, "refused, and something changed");
-          assert.equal(scene.readYaml(), before.text, "refused, and the file changed");
-          assert.deepEqual(touched, [], "refused, and a service was touched");
+          assert.equal(configuration.digest, before.digest, "a refused change altered the configuration");
+          assert.equal(scene.readYaml(), before.text, "a refused change altered the file");
+          assert.deepEqual(touched, [], "a refused change affected a service");
           continue;
         }
         assert.equal(outcome.digest, configuration.digest);
         const diff = diffConfigs(before.written, written);
         assert.deepEqual(diff.changes.filter(({ lifecycle }) => lifecycle === "static"), []);
         const again = configSchema.parse(written);
-        assert.deepEqual(serializeConfig(again), written, "what runs must be a configuration");
-        // What another program wrote meanwhile is unknown until it is read.
+        assert.deepEqual(serializeConfig(again), written, "the running configuration must be valid");
+        // epochd does not know about another program's edits to the file until it reloads it.
         if (outcome.persisted && !isForeign) {
           const parsed = parseConfig(scene.readYaml(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
           const file = serializeConfig(configSchema.parse(parsed.sections));
-          assert.ok(isUnchanged(diffConfigs(file, written)), "persisted, and the file says something else");
+          assert.ok(
+            isUnchanged(diffConfigs(file, written)),
+            "the persisted file differs from the running configuration",
+          );
         }
         if (scene.readYaml() !== before.text) {
           for (const comment of ["# a header comment", "# the public proxy"]) {
@@ -101,7 +108,9 @@ Deno.test("a configuration that is asked for is taken whole or not at all, and t
           ...diff.removed,
         ]);
         if (asked.kind === "reload") continue;
-        for (const text of touched) assert.ok(concerned.has(text.split(" ")[1]!), `${text}: nothing of it was changed`);
+        for (const text of touched) {
+          assert.ok(concerned.has(text.split(" ")[1]!), `${text}: this service's configuration did not change`);
+        }
       }
     }),
     parameters(60),

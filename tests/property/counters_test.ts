@@ -1,4 +1,9 @@
-// Envoy's counters and histograms across epochs, as epochd carries them on, beside a model of what Envoy counts, hands over and shows.
+/**
+ * Checks that epochd continues Envoy's counters and histograms correctly across epochs, against a model of how Envoy
+ * counts, transfers and exposes them.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -15,13 +20,16 @@ const BOUNDS = ["0.5", "1", "+Inf"] as const;
 type Happening =
   | { readonly kind: "count"; readonly by: "newest" | "parent"; readonly counter: Counter; readonly times: number }
   | { readonly kind: "observe"; readonly bound: number }
-  /** Of the newest: it takes over what its parent has counted, and its own count is what a successor will not get. */
+  /**
+   * The serving epoch flushes stats: it merges its parent's increments, and its flushed counts will not pass to a
+   * successor.
+   */
   | { readonly kind: "flush" }
   | { readonly kind: "handoff" }
   | { readonly kind: "parent_ends" }
   | { readonly kind: "scrape" }
   | { readonly kind: "supervisor_restarts" }
-  /** Its cluster is removed, and added again when it counts next. */
+  /** The counter's cluster is removed. It is added again the next time the counter is incremented. */
   | { readonly kind: "remove"; readonly counter: Counter };
 
 const happening: fc.Arbitrary<Happening> = fc.oneof(
@@ -40,10 +48,10 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
 );
 const removal = fc.record({ kind: fc.constant("remove" as const), counter: fc.constantFrom(...COUNTERS) });
 
-/** What one process counts. */
+/** The stats of one simulated Envoy process. */
 class Process {
   readonly counters = new Map<Counter, number>();
-  /** As of its last flush, or as its child has taken them over. */
+  /** Counter values that have already been flushed, or transferred to the child. */
   readonly handedOver = new Map<Counter, number>();
   readonly buckets = BOUNDS.map(() => 0);
 
@@ -76,7 +84,7 @@ class Process {
   }
 }
 
-/** The text comes in pieces that are cut anywhere. */
+/** A chain of Envoy epochs scraped through epochd. Each scrape response is split into chunks at arbitrary offsets. */
 class Chain {
   newest = new Process();
   parent: Process | undefined;
@@ -95,7 +103,7 @@ class Chain {
 
   handOff(): void {
     const child = new Process();
-    // At LIVE, before it has any traffic.
+    // The child merges its parent's stats when it becomes LIVE, before it has served any traffic.
     child.takeOver(this.newest);
     const feed = (process: Process, exposition: Exposition) => this.#read(process, (piece) => exposition.take(piece));
     feed(this.newest, lastScrape(this.sums));
@@ -121,7 +129,7 @@ const story = fc.record({
 });
 
 property(
-  "Envoy's counters go on + each thing that happened is counted once, whoever counted it, and nothing falls",
+  "every increment in any epoch is counted exactly once",
   story,
   {
     runs: 1_000,
@@ -165,7 +173,7 @@ property(
           chain.parent = undefined;
           break;
         case "handoff":
-          // It ends the one before, whose last increments it has taken over.
+          // A handoff terminates the previous parent, whose last increments have been merged by then.
           chain.newest.takeOver(chain.parent);
           chain.handOff();
           break;
@@ -190,7 +198,7 @@ const withRemovals = fc.record({
 });
 
 property(
-  "Envoy's counters go on + one that falls falls to what is counted anew, so that rate() has no peak",
+  "a counter only decreases to the count since its reset, so rate() shows no spike",
   withRemovals,
   {
     runs: 1_000,

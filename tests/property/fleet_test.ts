@@ -1,4 +1,9 @@
-// A fleet: a bad change reaches no more nodes than may take it at once, a good one reaches all, whoever leads at each step.
+/**
+ * Properties of the operator's rollouts: a good change reaches every node, and a bad change reaches no more nodes than
+ * the canary size.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
@@ -38,7 +43,10 @@ const scenario = fc.record({
   disturbances: fc.array(disturbance, { maxLength: 6 }),
 });
 
-/** What holds at every step, and the world at its end. */
+/**
+ * Runs a rollout to its end, asserting at every step that no more nodes change at once than allowed. Returns the final
+ * state.
+ */
 function play({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
   const flaws = new Map(flaw === undefined ? [] : [["two", flaw], ["envoy:2", flaw]]);
   const world = new FleetWorld(nodes, OLD, flaws);
@@ -51,28 +59,29 @@ function play({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
   };
   const waveNodes = wave.kind === "nodes" ? wave.value : Math.max(1, Math.floor(nodes * wave.value / 100));
   run(world, disturbances, () => {
-    // What the others have proved, nodes that were away take at once.
+    // Once the change has succeeded on the other nodes, nodes that were unreachable all apply it immediately.
     if (isDeepStrictEqual(world.memory.proven, world.goal)) return;
     const hasFailed = (name: string) => world.memory.failures.some(({ node }) => node === name);
     const moving = world.nodes.filter(({ name, moves }) =>
       !hasFailed(name) && Object.values(moves).some(({ arrived }) => !arrived)
     );
-    assert.ok(moving.length <= Math.max(canary, waveNodes), `${moving.length} nodes at once`);
+    assert.ok(moving.length <= Math.max(canary, waveNodes), `${moving.length} nodes are changing at the same time`);
   });
   return world;
 }
 
 function run(world: FleetWorld, disturbances: readonly Disturbance[], check = () => {}): void {
   const { spec } = world;
-  // Idle for longer than any deadline, after the last disturbance: nothing comes any more.
+  // Stop once the operator has been idle for longer than any deadline after the last disturbance.
   let idle = 0;
   for (let step = 0; step < LAST_DISTURBANCE || idle < 70; step++) {
-    assert.ok(step < 5_000, "no end");
+    assert.ok(step < 5_000, "the rollout did not finish");
     for (const { kind, node } of disturbances.filter(({ atStep }) => atStep === step)) {
       const target = world.nodes[node % world.nodes.length]!;
       if (kind === "silent" || kind === "heard") target.unresponsive = kind === "silent";
       else if (kind === "crash") target.liveAtMs = world.nowMs;
-      // A new pod has the images of the template, whatever the operator says.
+      // A new pod gets its images from the pod template, bypassing the operator, so only recreate pods if those are
+      // unchanged.
       else if (kind === "renew") {
         if (world.goal.images === OLD.images) world.recreatePod(node % world.nodes.length);
       } else world.spec = { ...spec, paused: kind === "pause" };
@@ -90,14 +99,14 @@ function run(world: FleetWorld, disturbances: readonly Disturbance[], check = ()
   }
 }
 
-property("a good change + every node has it at the end", scenario, { runs: 60 }, (scenario) => {
+property("a good change eventually reaches every node", scenario, { runs: 60 }, (scenario) => {
   const world = play({ ...scenario, flaw: undefined });
   if (world.memory.failures.length > 0) return;
   assert.deepEqual(world.memory.proven, world.goal);
   for (const { bootstrap, images } of world.nodes) assert.deepEqual({ bootstrap, images }, world.goal);
 });
 
-property("a bad change + it serves at no more nodes than the canary has", scenario, { runs: 120 }, (scenario) => {
+property("a bad change never serves on more nodes than the canary size", scenario, { runs: 120 }, (scenario) => {
   const { what, canary, flaw = "bad_traffic" } = scenario;
   const isBad = {
     two: what !== "images" && (flaw === "refused" || flaw === "bad_traffic"),
@@ -107,9 +116,9 @@ property("a bad change + it serves at no more nodes than the canary has", scenar
   for (const [target, bad] of Object.entries(isBad)) {
     if (!bad) continue;
     assert.ok(world.memory.failures.length > 0);
-    // A canary that is deleted in the middle tells nothing: another one follows.
+    // A canary pod that is deleted before its result is known is replaced by another canary.
     const renewed = scenario.disturbances.filter(({ kind }) => kind === "renew").length;
-    assert.ok((world.exposed.get(target)?.size ?? 0) <= canary + renewed, `${target} served at too many nodes`);
+    assert.ok((world.exposed.get(target)?.size ?? 0) <= canary + renewed, `${target} served on too many nodes`);
   }
   if (!isBad.two && !isBad["envoy:2"]) return;
   for (const { images } of world.nodes) assert.deepEqual(images, OLD.images);

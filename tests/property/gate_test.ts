@@ -1,5 +1,10 @@
-// Three nodes at one gate: a changed bootstrap reaches as many at a time as there are places, the fleet stops at the first failure, and no
-// place is lost. The gate loses answers, goes away and comes back; supervisors are killed and start again.
+/**
+ * Simulates three nodes that share a fleet lock. No more nodes apply a changed bootstrap at once than there are locks,
+ * the rollout stops at the first failure, and no lock is leaked. The lock server may lose responses or be unreachable,
+ * and supervisors may be killed and restarted.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -13,10 +18,10 @@ import { World } from "./world/world.ts";
 
 const NODES = 3;
 const SETTINGS = { ...DEFAULTS, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, liveTimeoutMs: 6_000, retryLimit: 0 };
-/** Every node in its turn, with its waits at the gate. */
+/** Simulated time in which all nodes can hand off in sequence, including their waits for the lock. */
 const REST_MS = 600_000;
 
-/** A semaphore as FleetLock has it: a node that asks again has its place already. */
+/** A FleetLock semaphore. Acquiring is idempotent: it succeeds for a node that already holds a lock. */
 class Semaphore {
   readonly holders = new Set<number>();
   isThere = true;
@@ -34,7 +39,7 @@ class Fleet {
   readonly agenda = new Agenda();
   readonly semaphore: Semaphore;
   readonly random: Random;
-  /** What each state directory holds. */
+  /** The gate record persisted in each node's state directory. */
   readonly records: GateRecord[] = Array.from({ length: NODES }, () => ({}));
   readonly worlds: World[];
   readonly #lives: number[] = Array.from({ length: NODES }, () => 0);
@@ -51,7 +56,7 @@ class Fleet {
     while (this.agenda.next(untilMs)) this.#judge();
   }
 
-  /** As a ConfigMap does: each node sees it at another time. */
+  /** Changes the bootstrap. As with a ConfigMap, each node sees the change at a different time. */
   edit(digest: string, behaviour: Behaviour): void {
     this.bootstrap = { digest, behaviour };
     for (const node of this.worlds.keys()) {
@@ -61,7 +66,7 @@ class Fleet {
     }
   }
 
-  /** epochd and its Envoys end without a word; a new one starts with what the state directory holds. */
+  /** Kills a node's epochd and Envoys without cleanup, and starts a new epochd from the persisted state. */
   kill(node: number): void {
     this.worlds[node]!.end();
     this.worlds[node] = this.#start(node);
@@ -100,19 +105,19 @@ class Fleet {
 
   #ask(node: number): GateResponse {
     if (!this.semaphore.isThere) return { kind: "away", problem: "connection refused" };
-    // Whether or not this node holds the lock.
+    // A rate limiter may reject the request whether or not this node holds the lock.
     if (this.random.chance(0.1)) return { kind: "closed", why: "429 Too Many Requests" };
     const isTaken = this.semaphore.take(node);
-    // It has its place, and does not know.
+    // The response is lost, so the node may hold the lock without knowing it.
     if (this.random.chance(0.1)) return { kind: "away", problem: "no answer" };
     return isTaken ? { kind: "open" } : { kind: "closed", why: "all slots are locked" };
   }
 
-  /** What a changed file asked for begins only with a place. */
+  /** Asserts that every node in a gated handoff holds a lock. */
   #judge(): void {
     for (const [node, { state: { phase } }] of this.worlds.entries()) {
       if (phase.kind !== "replacing" || !phase.handoff.isGated) continue;
-      assert.ok(this.semaphore.holders.has(node), `node ${node} hands off without a place`);
+      assert.ok(this.semaphore.holders.has(node), `node ${node} is in a handoff without holding a lock`);
     }
   }
 }
@@ -152,7 +157,7 @@ function play(
 const runs = (fleet: Fleet) =>
   fleet.worlds.map(({ state: { phase } }) => phase.kind === "serving" ? phase.epoch.plan.bootstrapDigest : phase.kind);
 
-property("a gate + every node gets the last bootstrap, and every place goes back", scenario, { runs: 150 }, (drawn) => {
+property("every node eventually runs the last bootstrap and releases its lock", scenario, { runs: 150 }, (drawn) => {
   const fleet = play(drawn);
   fleet.runFor(REST_MS);
   assert.deepEqual(runs(fleet), Array(NODES).fill(fleet.bootstrap.digest));
@@ -162,7 +167,7 @@ property("a gate + every node gets the last bootstrap, and every place goes back
 const bad = fc.constantFrom<Behaviour>("refused", "dies_early", "dies_late", "stuck");
 
 property(
-  "a gate + a bootstrap that fails is tried by as many nodes as there are places, until it is put right",
+  "a failing bootstrap is tried by only as many nodes as there are locks, until it is fixed",
   fc.record({ drawn: scenario, bad }),
   { runs: 100 },
   ({ drawn, bad }) => {

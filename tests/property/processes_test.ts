@@ -1,4 +1,9 @@
-// Processes: who is signalled, how many live, which numbers they have, who is reaped.
+/**
+ * Safety properties of process management: which Envoys are signalled, how many run, how they are numbered and that all
+ * are reaped.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { property } from "./check.ts";
@@ -12,56 +17,81 @@ function neverBroken(world: World, ...rules: string[]): void {
   assert.deepEqual(world.broken.filter(({ rule }) => rules.includes(rule)), []);
 }
 
-property("an epoch with a living successor + never signalled", anyScenario, { runs: 600 }, (scenario) => {
+property("an epoch with a running successor is never signalled", anyScenario, { runs: 600 }, (scenario) => {
   neverBroken(play(scenario, REST_MS), "signalled_with_successor", "signal_to_no_envoy");
 });
 
-property("a timer that runs + has a reason in the state", anyScenario, { runs: 300 }, (scenario) => {
+property("every running timer is one that the current state allows", anyScenario, { runs: 300 }, (scenario) => {
   neverBroken(play(scenario, REST_MS), "stray_timer");
 });
 
-property("the segment + never repaired beside a child that starts", anyScenario, { runs: 600 }, (scenario) => {
-  neverBroken(play(scenario, REST_MS), "repair_beside_child");
-});
+property(
+  "the shared memory segment is never repaired while a child is starting",
+  anyScenario,
+  { runs: 600 },
+  (scenario) => {
+    neverBroken(play(scenario, REST_MS), "repair_beside_child");
+  },
+);
 
-property("children + one at a time, and epoch 0 only when no Envoy lives", anyScenario, { runs: 600 }, (scenario) => {
-  neverBroken(play(scenario, REST_MS), "two_children", "epoch_0_beside");
-});
+property(
+  "only one child starts at a time, and epoch 0 only when no Envoy is running",
+  anyScenario,
+  { runs: 600 },
+  (scenario) => {
+    neverBroken(play(scenario, REST_MS), "two_children", "epoch_0_beside");
+  },
+);
 
-property("snapshots + kept as long as they may be started", anyScenario, { runs: 300 }, (scenario) => {
-  neverBroken(play(scenario, REST_MS), "snapshot_gone");
-});
+property(
+  "a bootstrap snapshot is never pruned while it may still be started",
+  anyScenario,
+  { runs: 300 },
+  (scenario) => {
+    neverBroken(play(scenario, REST_MS), "snapshot_gone");
+  },
+);
 
-property("the segment + not left poisoned while an epoch serves", anyScenario, { runs: 400 }, (scenario) => {
-  const world = play(scenario, restBoundMs(scenario.settings));
-  const mayFail = scenario.actions.some(({ action }) => action.kind === "repair" && !action.works);
-  if (world.state.phase.kind !== "serving" || mayFail) return;
-  assert.equal(world.envoys.isPoisoned, false);
-});
+property(
+  "a dead child's INITIALIZING flag is not left set while an epoch serves",
+  anyScenario,
+  { runs: 400 },
+  (scenario) => {
+    const world = play(scenario, restBoundMs(scenario.settings));
+    const mayFail = scenario.actions.some(({ action }) => action.kind === "repair" && !action.works);
+    if (world.state.phase.kind !== "serving" || mayFail) return;
+    assert.equal(world.envoys.isPoisoned, false);
+  },
+);
 
-property("generations + at most two, three only where min_gap allows it", anyScenario, { runs: 400 }, (scenario) => {
+property("at most two Envoys run at once, or three if min_gap allows it", anyScenario, { runs: 400 }, (scenario) => {
   const world = play(scenario, REST_MS);
   const limit = scenario.settings.minGapMs === "parent_shutdown_time" ? 2 : 3;
   for (const { living, event } of world.trace) {
-    // Where the third can't be ended by protocol (it is frozen), nothing but its bound helps.
+    // A frozen Envoy cannot be terminated by the hot restart protocol, so it stays until its deadline.
     const isFrozen = world.envoys.all.some((envoy) => living.has(envoy.attempt) && envoy.frozeAtMs !== undefined);
-    if (!isFrozen) assert.ok(living.size <= limit, `${living.size} live at ${event.atMs} ms`);
+    if (!isFrozen) assert.ok(living.size <= limit, `${living.size} Envoys are running at ${event.atMs} ms`);
   }
 });
 
-property("epoch numbers + up by one, and a failed number is used again", anyScenario, { runs: 400 }, (scenario) => {
-  for (const { after, effects } of play(scenario, REST_MS).trace) {
-    for (const effect of effects) {
-      if (effect.kind !== "spawn") continue;
-      const { phase } = after;
-      if (phase.kind === "replacing") assert.equal(effect.epoch, phase.from.number + 1);
-      else if (phase.kind === "starting") assert.equal(effect.epoch, phase.goal.number);
-      else assert.fail(`spawn in ${phase.kind}`);
+property(
+  "a new epoch's number is the serving epoch's plus one, even after a failure",
+  anyScenario,
+  { runs: 400 },
+  (scenario) => {
+    for (const { after, effects } of play(scenario, REST_MS).trace) {
+      for (const effect of effects) {
+        if (effect.kind !== "spawn") continue;
+        const { phase } = after;
+        if (phase.kind === "replacing") assert.equal(effect.epoch, phase.from.number + 1);
+        else if (phase.kind === "starting") assert.equal(effect.epoch, phase.goal.number);
+        else assert.fail(`spawn in ${phase.kind}`);
+      }
     }
-  }
-});
+  },
+);
 
-property("epochs that became LIVE + numbered without a hole", anyScenario, { runs: 300 }, (scenario) => {
+property("the numbers of the epochs that became LIVE have no gaps", anyScenario, { runs: 300 }, (scenario) => {
   let last: number | undefined;
   for (const { facts } of play(scenario, REST_MS).trace) {
     for (const fact of facts) {
@@ -74,7 +104,7 @@ property("epochs that became LIVE + numbered without a hole", anyScenario, { run
   }
 });
 
-property("a failing successor + never ends the epoch that serves", onlySuccessorsFail, { runs: 600 }, (scenario) => {
+property("a failing successor never terminates the serving epoch", onlySuccessorsFail, { runs: 600 }, (scenario) => {
   const world = play(scenario, REST_MS);
   const stops = world.trace.filter(({ facts }) =>
     facts.some(({ kind }) => kind === "stop_asked" || kind === "newest_died")
@@ -86,7 +116,7 @@ property("a failing successor + never ends the epoch that serves", onlySuccessor
   const served = new Set(
     world.trace.flatMap(({ after: { phase } }) => phase.kind === "serving" ? phase.epoch.attempt : []),
   );
-  // They hold nothing any more (`drain: until_empty`), or were to end whatever they hold.
+  // Predecessors that epochd may terminate early: those without connections, and those whose drain the user finished.
   const emptied = new Set(
     world.trace.filter(({ facts }) =>
       facts.some(({ kind }) => kind === "predecessor_empty" || kind === "drain_finished")
@@ -97,12 +127,12 @@ property("a failing successor + never ends the epoch that serves", onlySuccessor
     if (!served.has(attempt) || endedAtMs >= untilMs || cause === undefined || emptied.has(attempt)) continue;
     assert.ok(
       cause === "protocol" || cause === "content" || (cause === "orphaned" && mayDie),
-      `epoch ${epoch} ended at ${endedAtMs} ms by ${cause}`,
+      `epoch ${epoch} exited at ${endedAtMs} ms, cause: ${cause}`,
     );
   }
 });
 
-property("exits + each is told once, with its attempt", anyScenario, { runs: 400 }, (scenario) => {
+property("each exit is reported exactly once, with its attempt number", anyScenario, { runs: 400 }, (scenario) => {
   const told = new Map<number, number>();
   for (const { event, facts } of play(scenario, REST_MS).trace) {
     for (const fact of facts) {
@@ -120,7 +150,7 @@ function stopped(scenario: Scenario): World {
   return world;
 }
 
-property("the end + no Envoy lives on", anyScenario, { runs: 600 }, (scenario) => {
+property("no Envoy is still running when the service has exited", anyScenario, { runs: 600 }, (scenario) => {
   const world = stopped(scenario);
   if (!world.hasEnded) return;
   const ended = world.trace.find(({ after }) => after.phase.kind === "ended");
@@ -128,7 +158,7 @@ property("the end + no Envoy lives on", anyScenario, { runs: 600 }, (scenario) =
 });
 
 property(
-  "an epoch + runs what was prepared, never a content that preflight refused",
+  "a bootstrap and binary that preflight refused are never spawned",
   anyScenario,
   { runs: 300 },
   (scenario) => {
@@ -145,18 +175,18 @@ property(
 );
 
 property(
-  "a first stop + the newest outlives its predecessor, which it ends by protocol",
+  "during a graceful stop, the serving epoch is not signalled before its predecessor has exited",
   anyScenario,
   { runs: 400 },
   (scenario) => {
-    // `end` cuts what still drains as well.
+    // With `on_stop: end`, draining epochs are terminated too.
     if (scenario.settings.onStop === "end") return;
     for (const { before, effects, event } of stopped(scenario).trace) {
       const { phase } = before;
       if (phase.kind !== "stopping" || phase.times !== 1 || event.kind === "stop") continue;
       const { newest } = phase;
       const { predecessor } = before.envoys;
-      // The step that reaps the predecessor is the one that ends the newest.
+      // The step that reaps the predecessor is allowed to signal the serving epoch.
       const isReaped = event.kind === "child_exited" && event.attempt === predecessor?.epoch.attempt;
       if (newest === undefined || predecessor === undefined || isReaped) continue;
       assert.ok(!effects.some((effect) => effect.kind === "signal" && effect.attempt === newest.attempt));

@@ -1,4 +1,8 @@
-// Purity and totality: the same step from the same input, nothing changed in place, and no event that throws anywhere.
+/**
+ * Checks that `transition` is pure and total: it is deterministic, does not mutate its input and never throws.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -19,7 +23,7 @@ function deepFreeze<T>(value: T): T {
   return value;
 }
 
-property("a step + same input, same output, input untouched", anyScenario, { runs: 150 }, (scenario) => {
+property("transition is deterministic and does not mutate its input", anyScenario, { runs: 150 }, (scenario) => {
   const { settings } = scenario;
   for (const { before, event, after, effects, facts } of play(scenario, 20_000).trace) {
     const again = transition(deepFreeze(before), deepFreeze(event), settings);
@@ -27,7 +31,7 @@ property("a step + same input, same output, input untouched", anyScenario, { run
   }
 });
 
-/** Whatever can be said of every state. */
+/** Asserts the invariants that hold in every state of the core. */
 function isSound(state: State): void {
   const { phase, envoys: { predecessor } } = state;
   deriveStatus(state, 1_000_000);
@@ -38,17 +42,17 @@ function isSound(state: State): void {
   isPlainData(state, "state");
 }
 
-/** No handle, promise, function or date hides in a state: it is data that can be written down and compared. */
+/** Asserts that a value is plain, comparable data, without handles, promises, functions, dates or NaN. */
 function isPlainData(value: unknown, path: string): void {
   if (typeof value === "number") return assert.ok(!Number.isNaN(value), `${path} is NaN`);
   if (value === undefined || value === null || typeof value === "string" || typeof value === "boolean") return;
   assert.equal(typeof value, "object", `${path} is a ${typeof value}`);
   const prototype = Object.getPrototypeOf(value);
-  assert.ok([Object.prototype, Array.prototype, null].includes(prototype), `${path} is no plain object`);
+  assert.ok([Object.prototype, Array.prototype, null].includes(prototype), `${path} is not a plain object`);
   for (const [key, of] of Object.entries(value as object)) isPlainData(of, `${path}.${key}`);
 }
 
-Deno.test("plain data + a state that holds a function, a date or NaN is none", () => {
+Deno.test("the plain data check rejects functions, dates, maps and NaN", () => {
   for (const value of [() => 1, new Date(0), NaN, new Map()]) {
     assert.throws(() => isPlainData({ ...initialState, held: [value] }, "state"), /state\.held\.0/);
   }
@@ -56,14 +60,14 @@ Deno.test("plain data + a state that holds a function, a date or NaN is none", (
 
 const anyHappening = fc.oneof(...Object.values(happenings));
 
-/** Attempts of the state's own, so that strays hit as well as miss. */
+/** Sets an event's attempt number to a recent one, so that random events often match a pending attempt. */
 function aimed(happening: EventData, state: State, aim: number): EventData {
   if (!("attempt" in happening) || aim < 0) return happening;
   return { ...happening, attempt: Math.max(0, state.attempts - aim) };
 }
 
 property(
-  "events out of the blue + no exception, from the first to the fortieth",
+  "any sequence of arbitrary events is handled without an exception",
   fc.record({
     settings: fc.record({
       base: anySettings,
@@ -90,7 +94,7 @@ property(
 );
 
 property(
-  "every kind of event in every state of a run + no exception",
+  "every kind of event is handled in every reachable state without an exception",
   fc.record({ scenario: anyScenario, happenings: fc.record(happenings), at: fc.nat() }),
   { runs: 60 },
   ({ scenario, happenings, at }) => {
@@ -115,14 +119,14 @@ function stepName({ phase }: State): string {
 }
 
 property(
-  "an answer that no phase waits for + counted, and nothing else",
+  "a response to an unknown attempt is counted and otherwise ignored",
   fc.record({ scenario: anyScenario, happening: anyHappening, at: fc.nat() }),
   { runs: 400 },
   ({ scenario, happening, at }) => {
     const { trace } = play(scenario, 5_000);
     const { after, event: { atMs } } = trace[at % trace.length]!;
     if (!("attempt" in happening) || after.phase.kind === "ended") return;
-    // A repair may outlive its attempt, and a lock that came too late is let go.
+    // These two are handled even when late: a segment repair may outlive its attempt, and a late lock must be released.
     if (happening.kind === "segment_repaired" || happening.kind === "handoff_lock") return;
     const step = transition(after, { ...happening, attempt: 9_999, atMs }, scenario.settings);
     assert.deepEqual(step.state, { ...after, staleEvents: after.staleEvents + 1 });

@@ -1,4 +1,8 @@
-// Ready: never without an epoch that serves, never lost for what is wrong with the next one, and the marker says the same.
+/**
+ * Properties of readiness: it requires a serving epoch, survives failed handoffs, and is mirrored by the ready marker.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { isReady, readyEpoch } from "../../lib/core/status/readiness.ts";
@@ -7,43 +11,58 @@ import { property } from "./check.ts";
 import { anyScenario, onlySuccessorsFail, play, unstopped } from "./world/scenario.ts";
 
 const REST_MS = 60_000;
-/** An exit is known this long after it. */
+/** The longest delay in the simulation between an Envoy's exit and the core learning of it. */
 const EXIT_NOTICE_MS = 25;
 
-property("Ready + only with an epoch that is LIVE and lives", anyScenario, { runs: 600 }, (scenario) => {
-  const world = play(scenario, REST_MS);
-  for (const { after, event } of world.trace) {
-    const ready = readyEpoch(after);
-    if (ready === undefined) continue;
-    const envoy = world.envoys.find(ready.attempt);
-    assert.ok(envoy?.wasLive, `epoch ${ready.number} is Ready before LIVE`);
-    const goneMs = event.atMs - (envoy.endedAtMs ?? Infinity);
-    assert.ok(goneMs <= EXIT_NOTICE_MS, `epoch ${ready.number} is Ready ${goneMs} ms after its end`);
-  }
-});
-
-property("the marker + written and removed with Ready, in the same step", anyScenario, { runs: 600 }, (scenario) => {
-  let marked: number | undefined;
-  for (const { after, effects } of play(scenario, REST_MS).trace) {
-    for (const effect of effects) {
-      if (effect.kind === "write_marker") marked = effect.epoch;
-      if (effect.kind === "remove_marker") marked = undefined;
+property(
+  "the service is only Ready with a running epoch that has become LIVE",
+  anyScenario,
+  { runs: 600 },
+  (scenario) => {
+    const world = play(scenario, REST_MS);
+    for (const { after, event } of world.trace) {
+      const ready = readyEpoch(after);
+      if (ready === undefined) continue;
+      const envoy = world.envoys.find(ready.attempt);
+      assert.ok(envoy?.wasLive, `epoch ${ready.number} is Ready before LIVE`);
+      const goneMs = event.atMs - (envoy.endedAtMs ?? Infinity);
+      assert.ok(goneMs <= EXIT_NOTICE_MS, `epoch ${ready.number} is still Ready ${goneMs} ms after it exited`);
     }
-    assert.equal(marked, readyEpoch(after)?.number);
-  }
-});
+  },
+);
 
-property("the marker + refreshed for as long as Ready lasts", anyScenario, { runs: 300 }, (scenario) => {
-  let writtenAtMs = 0;
-  for (const { event, after, effects, timers } of play(scenario, REST_MS).trace) {
-    if (effects.some(({ kind }) => kind === "write_marker")) writtenAtMs = event.atMs;
-    if (readyEpoch(after) === undefined) continue;
-    assert.ok(timers.has("marker"));
-    assert.ok(event.atMs - writtenAtMs <= scenario.settings.markerRefreshMs);
-  }
-});
+property(
+  "the ready marker is written or removed in the step that changes readiness",
+  anyScenario,
+  { runs: 600 },
+  (scenario) => {
+    let marked: number | undefined;
+    for (const { after, effects } of play(scenario, REST_MS).trace) {
+      for (const effect of effects) {
+        if (effect.kind === "write_marker") marked = effect.epoch;
+        if (effect.kind === "remove_marker") marked = undefined;
+      }
+      assert.equal(marked, readyEpoch(after)?.number);
+    }
+  },
+);
 
-property("Ready + told when and only when it changes", anyScenario, { runs: 300 }, (scenario) => {
+property(
+  "the ready marker is refreshed for as long as the service is Ready",
+  anyScenario,
+  { runs: 300 },
+  (scenario) => {
+    let writtenAtMs = 0;
+    for (const { event, after, effects, timers } of play(scenario, REST_MS).trace) {
+      if (effects.some(({ kind }) => kind === "write_marker")) writtenAtMs = event.atMs;
+      if (readyEpoch(after) === undefined) continue;
+      assert.ok(timers.has("marker"));
+      assert.ok(event.atMs - writtenAtMs <= scenario.settings.markerRefreshMs);
+    }
+  },
+);
+
+property("ready_changed is emitted exactly when readiness changes", anyScenario, { runs: 300 }, (scenario) => {
   for (const { before, after, facts } of play(scenario, REST_MS).trace) {
     const told = facts.filter((fact) => fact.kind === "ready_changed");
     const [was, is] = [isReady(before), isReady(after)];
@@ -52,7 +71,7 @@ property("Ready + told when and only when it changes", anyScenario, { runs: 300 
 });
 
 property(
-  "Ready + lost only by death, hang, stop, drained restart or a marker that can't be written",
+  "readiness is only lost through a crash, hang, stop, drained restart or marker write failure",
   anyScenario,
   { runs: 400 },
   (scenario) => {
@@ -62,26 +81,26 @@ property(
         kind === "newest_died" || kind === "epoch_hung" || kind === "stop_asked" || kind === "marker_failed" ||
         kind === "drained_restart"
       );
-      assert.ok(hasReason, `lost by ${event.kind} at ${event.atMs} ms`);
+      assert.ok(hasReason, `readiness was lost on ${event.kind} at ${event.atMs} ms`);
     }
   },
 );
 
 property(
-  "Ready + held through every failed handoff, while the epoch accepts",
+  "the service stays Ready through failed handoffs while its epoch accepts connections",
   onlySuccessorsFail,
   { runs: 500 },
   (scenario) => {
     for (const { after, accepting } of play(scenario, REST_MS).trace) {
       const { phase } = after;
       const serving = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
-      // One whose successor died unseen after LIVE drains, and is rightly not Ready any more.
+      // Exclude an epoch that is draining because its successor became LIVE and died before epochd noticed.
       if (serving !== undefined && accepting.has(serving.attempt)) assert.notEqual(readyEpoch(after), undefined);
     }
   },
 );
 
-property("an epoch called hung + was frozen", anyScenario, { runs: 600 }, (scenario) => {
+property("an epoch is only reported as hung if it was frozen", anyScenario, { runs: 600 }, (scenario) => {
   const world = play(scenario, REST_MS);
   for (const { before, event, facts } of world.trace) {
     for (const fact of facts) {
@@ -90,26 +109,31 @@ property("an epoch called hung + was frozen", anyScenario, { runs: 600 }, (scena
       const epoch = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
       const envoy = epoch && world.envoys.find(epoch.attempt);
       const frozeAtMs = envoy?.frozeAtMs ?? Infinity;
-      assert.ok(frozeAtMs < event.atMs, `epoch ${fact.epoch} was well at ${event.atMs} ms`);
+      assert.ok(frozeAtMs < event.atMs, `epoch ${fact.epoch} was healthy at ${event.atMs} ms`);
     }
   }
 });
 
-property("a frozen newest epoch + Ready withdrawn within the bound", unstopped, { runs: 400 }, (scenario) => {
-  const world = play(scenario, REST_MS);
-  world.answers.controlPlane = "none";
-  world.runFor(REST_MS);
-  if (world.state.phase.kind !== "serving") return;
-  const { attempt } = world.state.phase.epoch;
-  const envoy = world.envoys.find(attempt);
-  // One that lost its admin is judged by process and sockets, which a dead-lock does not change.
-  if (envoy === undefined || world.envoys.adminHolder !== envoy) return;
-  world.envoys.freeze(envoy, "dead_locked");
-  world.runFor(hangBoundMs(scenario.settings));
-  assert.notEqual(readyEpoch(world.state)?.attempt, attempt);
-});
+property(
+  "a frozen serving epoch stops being Ready within the watchdog timeout",
+  unstopped,
+  { runs: 400 },
+  (scenario) => {
+    const world = play(scenario, REST_MS);
+    world.answers.controlPlane = "none";
+    world.runFor(REST_MS);
+    if (world.state.phase.kind !== "serving") return;
+    const { attempt } = world.state.phase.epoch;
+    const envoy = world.envoys.find(attempt);
+    // An epoch without an admin is checked only by its process and sockets, so a deadlock goes unnoticed.
+    if (envoy === undefined || world.envoys.adminHolder !== envoy) return;
+    world.envoys.freeze(envoy, "dead_locked");
+    world.runFor(hangBoundMs(scenario.settings));
+    assert.notEqual(readyEpoch(world.state)?.attempt, attempt);
+  },
+);
 
-property("an epoch that thaws + Ready again", unstopped, { runs: 400 }, (scenario) => {
+property("a frozen epoch becomes Ready again after it resumes", unstopped, { runs: 400 }, (scenario) => {
   const world = play(scenario, REST_MS);
   if (scenario.settings.onHang === "kill" || world.state.phase.kind !== "serving") return;
   const { attempt } = world.state.phase.epoch;

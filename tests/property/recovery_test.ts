@@ -1,4 +1,9 @@
-// Recovery: a good change gets through after whatever happened, and what was refused is not tried in a loop.
+/**
+ * Properties of recovery: a valid change is applied after any earlier failures, and a refused one is not retried
+ * forever.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { restBoundMs } from "./world/bounds.ts";
@@ -6,7 +11,7 @@ import { property } from "./check.ts";
 import { onlySuccessorsFail, play, type Scenario, unstopped } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
 
-/** All that was wrong outside is put right. */
+/** Clears all injected faults and resumes frozen Envoys. */
 function heal(world: World): void {
   world.answers.controlPlane = "connected";
   world.markerWorks = true;
@@ -29,28 +34,28 @@ function goodChange(scenario: Scenario): World {
 }
 
 property(
-  "a good change + goes through after any failures of successors",
+  "a valid change is applied after any number of failed successors",
   onlySuccessorsFail,
   { runs: 600 },
   (scenario) => {
     const world = goodChange(scenario);
     const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "newest_died"));
     if (world.hasEnded && hasDied) return;
-    // A first start that finds its content replaced by a broken one has nothing to serve with.
+    // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
     const hasServed = world.trace.some(({ after }) => after.phase.kind === "serving");
     if (!hasServed) return;
     assert.equal(served(world), "b-good+x-good");
   },
 );
 
-property("a good change + goes through after kills and freezes as well", unstopped, { runs: 500 }, (scenario) => {
+property("a valid change is applied after Envoys were killed or frozen", unstopped, { runs: 500 }, (scenario) => {
   const world = goodChange(scenario);
-  // What an outsider killed right after the change is taken for the change's fault.
+  // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
   const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
   if (!world.hasEnded && !isRolledBack) assert.equal(served(world), "b-good+x-good");
 });
 
-property("what was seen last + runs in the end, or was refused", unstopped, { runs: 500 }, (scenario) => {
+property("the last observed bootstrap and binary end up running or refused", unstopped, { runs: 500 }, (scenario) => {
   const world = play(scenario, 0);
   heal(world);
   world.runFor(restBoundMs(scenario.settings));
@@ -63,10 +68,10 @@ property("what was seen last + runs in the end, or was refused", unstopped, { ru
     r.bootstrapDigest === undefined ||
     (r.bootstrapDigest === wanted.bootstrapDigest && r.binaryDigest === wanted.binaryDigest)
   );
-  assert.ok(runs || wasRefused, `runs ${plan.key}, seen ${JSON.stringify(wanted)}`);
+  assert.ok(runs || wasRefused, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
 });
 
-property("without a trigger + no fork, however long", unstopped, { runs: 300 }, (scenario) => {
+property("without a trigger, nothing is preflighted or spawned", unstopped, { runs: 300 }, (scenario) => {
   const world = play(scenario, 0);
   heal(world);
   world.runFor(restBoundMs(scenario.settings));
@@ -76,31 +81,36 @@ property("without a trigger + no fork, however long", unstopped, { runs: 300 }, 
   assert.equal(later.filter(({ kind }) => kind === "spawn" || kind === "preflight").length, 0);
 });
 
-property("one content + forked no more often than its tries", onlySuccessorsFail, { runs: 300 }, (scenario) => {
-  const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
-  const world = play({ ...scenario, actions }, restBoundMs(scenario.settings));
-  const forks = new Map<string, number>();
-  for (const { before, facts, effects } of world.trace) {
-    if (facts.some(({ kind }) => kind === "newest_died")) return;
-    for (const effect of effects) {
-      if (effect.kind !== "spawn" || before.phase.kind !== "replacing") continue;
-      if (before.phase.handoff.source === "recovery" || before.phase.from.plan.key === effect.plan.key) continue;
-      forks.set(effect.plan.key, (forks.get(effect.plan.key) ?? 0) + 1);
-    }
-    // Once it has been LIVE, it has not failed.
-    for (const fact of facts) if (fact.kind === "handoff_live") forks.clear();
-  }
-  for (const [key, times] of forks) {
-    assert.ok(times <= 1 + scenario.settings.retryLimit, `${key} was forked ${times} times`);
-  }
-});
-
 property(
-  "an epoch without an admin + replaced, where that is the policy",
+  "a failing plan is spawned no more often than the retry limit allows",
   onlySuccessorsFail,
   { runs: 300 },
   (scenario) => {
-    // A plan that only sometimes gets to LIVE in time may fail as often as it is tried.
+    const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
+    const world = play({ ...scenario, actions }, restBoundMs(scenario.settings));
+    const forks = new Map<string, number>();
+    for (const { before, facts, effects } of world.trace) {
+      if (facts.some(({ kind }) => kind === "newest_died")) return;
+      for (const effect of effects) {
+        if (effect.kind !== "spawn" || before.phase.kind !== "replacing") continue;
+        if (before.phase.handoff.source === "recovery" || before.phase.from.plan.key === effect.plan.key) continue;
+        forks.set(effect.plan.key, (forks.get(effect.plan.key) ?? 0) + 1);
+      }
+      // A successful handoff resets the retry count.
+      for (const fact of facts) if (fact.kind === "handoff_live") forks.clear();
+    }
+    for (const [key, times] of forks) {
+      assert.ok(times <= 1 + scenario.settings.retryLimit, `${key} was spawned ${times} times`);
+    }
+  },
+);
+
+property(
+  "with on_lost_admin: handoff, an epoch that lost its admin is replaced",
+  onlySuccessorsFail,
+  { runs: 300 },
+  (scenario) => {
+    // Exclude slow plans, which only sometimes become LIVE in time and may therefore fail on every retry.
     const actions = scenario.actions.filter(({ action }) =>
       action.kind !== "repair" && !(action.kind === "edit" && action.behaviour === "slow")
     );

@@ -1,4 +1,8 @@
-// Stand-ins: no epoch is lost to the death of its predecessor, and no stand-in blocks an Envoy.
+/**
+ * Properties of stand-ins: an epoch survives the early death of its predecessor, and a stand-in never blocks an Envoy.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { property } from "./check.ts";
@@ -35,12 +39,12 @@ function orphans({ envoys, settings }: World): readonly string[] {
     .map(({ epoch, endedAtMs }) => `epoch ${epoch} at ${endedAtMs} ms`);
 }
 
-property("an epoch whose predecessor died + lives on", anyScenario, { runs: 1_000 }, (scenario) => {
+property("an epoch whose predecessor died: lives on", anyScenario, { runs: 1_000 }, (scenario) => {
   assert.deepEqual(orphans(undisturbed(scenario)), []);
 });
 
 property(
-  "an epoch whose predecessor died + lives on where its stand-ins are killed",
+  "an epoch whose predecessor died: lives on where its stand-ins are killed",
   anyScenario,
   { runs: 400 },
   (s) => {
@@ -52,13 +56,13 @@ property(
   },
 );
 
-property("a stand-in + never beside a living epoch of its name", anyScenario, { runs: 600 }, (scenario) => {
+property("a stand-in: never beside a living epoch of its name", anyScenario, { runs: 600 }, (scenario) => {
   const broken = play(scenario, REST_MS).broken;
   assert.deepEqual(broken.filter(({ rule }) => rule === "stand_in_in_the_way" || rule === "stands_beside"), []);
 });
 
 property(
-  "stand-ins + one at a time, and none that no Envoy talks to any more",
+  "stand-ins: one at a time, and none that no Envoy talks to any more",
   anyScenario,
   { runs: 400 },
   (scenario) => {
@@ -68,7 +72,7 @@ property(
   },
 );
 
-property("the end + no stand-in lives on", anyScenario, { runs: 400 }, (scenario) => {
+property("the end: no stand-in lives on", anyScenario, { runs: 400 }, (scenario) => {
   const world = play(scenario, 0);
   world.stop();
   world.runFor(stopBoundMs(scenario.settings));

@@ -1,4 +1,9 @@
-// Verdicts: an epoch that serves badly does not stay where something better is known, no Envoy is signalled for it, and each is told once.
+/**
+ * Properties of traffic verdicts: an epoch that serves badly is rolled back if possible, and each verdict is reported
+ * once.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { handoffBoundMs, QUESTION_MS, restBoundMs } from "./world/bounds.ts";
@@ -17,12 +22,12 @@ function rested(scenario: Scenario): World {
   return world;
 }
 
-property("verdicts + whatever happens, no rule of Envoy's is broken", judged, { runs: 150 }, (scenario) => {
+property("verdicts: whatever happens, no rule of Envoy's is broken", judged, { runs: 150 }, (scenario) => {
   assert.deepEqual(rested(scenario).broken, []);
 });
 
 property(
-  "verdicts + an epoch with a bad one goes, where something else is known",
+  "verdicts: an epoch with a bad one goes, where something else is known",
   judged,
   { runs: 150 },
   (scenario) => {
@@ -33,7 +38,7 @@ property(
   },
 );
 
-property("verdicts + each handoff that is to have one has one, and one alone", judged, { runs: 60 }, (scenario) => {
+property("verdicts: each handoff that is to have one has one, and one alone", judged, { runs: 60 }, (scenario) => {
   const facts = rested(scenario).trace.flatMap(({ facts }) => facts);
   const due = facts.flatMap((fact) =>
     fact.kind === "handoff_live" && fact.verdictInMs !== undefined ? [fact.handoff] : []
@@ -58,14 +63,14 @@ function judgedBeside({ seed, settings }: Scenario, behaviour: Behaviour) {
   return { liveAtMs: find("handoff_live").atMs, doneAtMs: find("handoff_done").atMs, judgedAtMs: judged.atMs };
 }
 
-property("verdicts + a bad epoch has one, however often statistics are flushed", judged, { runs: 60 }, (scenario) => {
+property("verdicts: a bad epoch has one, however often statistics are flushed", judged, { runs: 60 }, (scenario) => {
   const { doneAtMs, judgedAtMs } = judgedBeside(scenario, "serves_badly");
   const boundMs = scenario.settings.verdict!.windowMs + QUESTION_MS;
   assert.ok(judgedAtMs <= doneAtMs + boundMs, `${judgedAtMs - doneAtMs} ms after its parent`);
 });
 
 property(
-  "verdicts + a slow epoch has one after a window, whatever its parent does",
+  "verdicts: a slow epoch has one after a window, whatever its parent does",
   judged,
   { runs: 60 },
   (scenario) => {

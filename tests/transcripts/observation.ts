@@ -1,4 +1,4 @@
-// Owns: the words of a transcript for what a supervisor sees of its peers. Must not: know other events.
+/** Parses the arguments of a transcript's `peers` line into an observation of the other supervisors on the node. */
 
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
 import { traffic } from "./traffic.ts";
@@ -31,7 +31,7 @@ export function observation(args: readonly string[]): PeerObservation {
   };
 }
 
-/** An Envoy of epoch N has pid 2000 + N. */
+/** Parses the `unfinished=` and `orphans=` arguments. The Envoy of epoch N gets pid 2000 + N. */
 function launches(unfinished: string | undefined, orphans: string | undefined): Pick<PeerObservation, "launches"> {
   if (unfinished === undefined && orphans === undefined) return {};
   const [epoch, ageMs, owned] = unfinished?.split(":") ?? [];

@@ -1,4 +1,8 @@
-// Owns: playing a transcript: its input lines through the core, its output lines anew. Must not: touch files.
+/**
+ * Replays a transcript: feeds its input lines to the core and regenerates its output lines.
+ *
+ * @module
+ */
 
 import type { EventData, TimerName } from "../../lib/core/model/event.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
@@ -7,7 +11,7 @@ import { happening } from "./script.ts";
 import { DEFAULTS, settings } from "./settings.ts";
 import { effectLine, factLine, stateLine } from "./shown.ts";
 
-/** To the first LIVE: attempt 1 is the preflight, attempt 2 is epoch 0. */
+/** Input lines from startup to the first LIVE. Attempt 1 is the preflight, and attempt 2 is epoch 0. */
 const SERVE = [
   "content bootstrap b0",
   "content binary x0",
@@ -18,7 +22,9 @@ const SERVE = [
   "marker ok",
 ];
 
-/** SIGHUP to LIVE: `FROM` is the attempt that serves, `NEXT` the one of the successor, `EPOCH` its number. */
+/**
+ * Input lines from SIGHUP to LIVE. `FROM` is the serving attempt, `NEXT` the successor's attempt and `EPOCH` its epoch.
+ */
 const HANDOFF = [
   "hup",
   "+5 passed NEXT b0 cached",
@@ -29,14 +35,15 @@ const HANDOFF = [
 ];
 
 /**
- * A line with `> ` is an input, `#` a comment, anything else an output of the line before it. Inputs:
+ * Replays a transcript and returns it with fresh output. Lines that start with `> ` are inputs, lines that start with
+ * `#` are comments, and all others are the output of the preceding input. The inputs are:
  *
- *     settings NAME=VALUE...     before everything else, or a change that a running epochd takes
- *     serve                      the first start, without a word
- *     handoff FROM NEXT EPOCH    a handoff up to LIVE, without a word
- *     [+MS] fire TIMER           the timer, when it is due
- *     [+MS] WORDS                an event, MS later (script.ts has the words)
- *     50 times WORDS             the same event again and again; only the last output is shown
+ *     settings NAME=VALUE...     initial settings, or a change to the settings of a running epochd
+ *     serve                      shorthand for the first start; prints only the resulting state
+ *     handoff FROM NEXT EPOCH    shorthand for a handoff up to LIVE; prints only the resulting state
+ *     [+MS] fire TIMER           advances the clock to the timer's due time and fires it
+ *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)
+ *     50 times EVENT             repeats an event; prints only the last output
  */
 export function play(text: string): string {
   const player = new Player();
@@ -84,7 +91,7 @@ class Player {
 
   #fire(name: TimerName): string[] {
     const dueAtMs = this.#timers.get(name);
-    if (dueAtMs === undefined) throw new Error(`timer ${name} does not run`);
+    if (dueAtMs === undefined) throw new Error(`timer ${name} is not running`);
     if (dueAtMs < this.#nowMs) throw new Error(`timer ${name} was due ${this.#nowMs - dueAtMs} ms ago`);
     this.#nowMs = dueAtMs;
     this.#timers.delete(name);

@@ -1,4 +1,8 @@
-// Owns: the input lines of a transcript as events and settings. Must not: read files, or show what follows (shown.ts does).
+/**
+ * Parses the input lines of a transcript into core events.
+ *
+ * @module
+ */
 
 import type { Exit, Plan } from "../../lib/core/model/epoch.ts";
 import type {
@@ -24,13 +28,15 @@ export function plan(name: string): Plan {
     bootstrapPath: `/state/${bootstrap}`,
     binaryPath: "/envoy",
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
-    // By its name, for the few that want one.
+    // The bootstrap names "xds" and "lds" select plans that use a control plane or dynamic listeners.
     ...(bootstrap === "xds" ? { controlPlaneClusters: ["xds"] } : {}),
     ...(bootstrap === "lds" ? { hasDynamicListeners: true } : {}),
   };
 }
 
 /**
+ * Parses one input line of a transcript into an event. The syntax is:
+ *
  *     passed ATTEMPT PLAN [cached]        refused ATTEMPT NAME [PLAN]
  *     spawned ATTEMPT                     spawn_failed ATTEMPT
  *     exit ATTEMPT CODE|SIGNAL|unknown            repaired ATTEMPT clean|cleared|failed
@@ -40,16 +46,16 @@ export function plan(name: string): Plan {
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
  *     vitals ATTEMPT alive|dead [admin|traffic|nowhere]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
- *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW]      counted since its start
+ *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW]      totals since the epoch started
  *     held ATTEMPT unseen | held ATTEMPT SOCKETS CONNECTIONS FLUSH [listens]      stand_in_ready ATTEMPT
  *     stands ATTEMPT                      stood ATTEMPT terminated|bound_over|name_taken|failed
- *     linked                              the links of the slots are written
+ *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [slots=SLOT,SLOT] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [stands_in=EPOCH[:now]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
- *     gate [held|kept] [SNAPSHOT]         what the state directory says of the gate, before the start
- *     taken_back DIGEST [SNAPSHOT]        what the state directory says is refused, and what is to start instead
+ *     gate [held|kept] [SNAPSHOT]         the persisted gate record, read before the start
+ *     taken_back DIGEST [SNAPSHOT]        a persisted rollback, and the bootstrap to start instead
  *     open [DIGEST] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
  *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
  */
@@ -81,7 +87,7 @@ export function happening(line: string, nowMs: number): EventData {
       return { kind: "gate_found", record: { ...held, admitted } };
     }
     case "open":
-      return { kind: "gate_answered", answer: { kind: "open", ...(args[0] === undefined ? {} : { digest: args[0] }) } };
+      return { kind: "gate_answered", answer: { kind: "open", digest: args[0] } };
     case "closed":
       return { kind: "gate_answered", answer: { kind: "closed", why: rest(0) } };
     case "away":
@@ -203,7 +209,7 @@ export function happening(line: string, nowMs: number): EventData {
       return { kind: "content", subject: args[0] as WatchedFile, content, jitter: 0.5 };
     }
     default:
-      throw new Error(`no such word in a transcript: ${line}`);
+      throw new Error(`unknown transcript input: ${line}`);
   }
 }
 
@@ -229,7 +235,7 @@ function exit(word: string): Exit {
   return /^\d+$/.test(word) ? { code: Number(word) } : { code: word === "SIGKILL" ? 137 : 134, signal: word };
 }
 
-/** Where it listens; `admin` stands for both. */
+/** Parses which addresses the Envoy listens on. `admin` means both the admin address and the traffic listeners. */
 function listens(word: string | undefined): Pick<Vitals, "listens"> {
   return word === undefined ? {} : { listens: { admin: word === "admin", traffic: word !== "nowhere" } };
 }

@@ -13,7 +13,10 @@ const defaultConfig = toServiceConfig(
 /** The schema's defaults in a pod, with a smaller crash budget and a longer retry backoff. */
 export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
-/** `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]`; `slot=b:kubelet` is without failover. */
+/**
+ * Applies assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]` to the settings.
+ * `slot=b:kubelet` disables failover.
+ */
 export function settings(words: readonly string[], before: Settings): Settings {
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");

@@ -1,4 +1,8 @@
-// Owns: the output lines of a transcript: state, effects and facts as text. Must not: read files or compare.
+/**
+ * Formats the core's state, effects and facts as the output lines of a transcript.
+ *
+ * @module
+ */
 
 import type { Effect } from "../../lib/core/model/effect.ts";
 import type { TimerName } from "../../lib/core/model/event.ts";
@@ -7,7 +11,7 @@ import type { State } from "../../lib/core/model/state.ts";
 import { isReady } from "../../lib/core/status/readiness.ts";
 import { deriveStatus } from "../../lib/core/status/view.ts";
 
-/** Where the service is, who lives, and which timers run. */
+/** Formats the service's phase, readiness, epochs, queued triggers and running timers as one line. */
 export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
   const { phase, step, epochs, waiting } = deriveStatus(state, nowMs);
   const who = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
@@ -21,7 +25,7 @@ export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<Timer
   ].join(" | ");
 }
 
-/** Cleared timers show in the state line only. */
+/** Formats an effect as one line. Returns undefined for `clear_timer`, which is visible in the state line instead. */
 export function effectLine(effect: Effect): string | undefined {
   switch (effect.kind) {
     case "clear_timer":

@@ -1,4 +1,9 @@
-// Recorded runs of the core. `UPDATE=1` records them anew: read the difference before you keep it.
+/**
+ * Golden tests that replay recorded runs of the core. `UPDATE=1` rewrites the recordings; review the diff before
+ * committing.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import { play } from "./player.ts";
@@ -8,7 +13,7 @@ const update = Deno.env.get("UPDATE") === "1";
 
 for (const { name } of [...Deno.readDirSync(folder)].sort((a, b) => a.name.localeCompare(b.name))) {
   if (!name.endsWith(".txt")) continue;
-  Deno.test(`transcript ${name.replace(".txt", "").replaceAll("_", " ")} + as recorded`, () => {
+  Deno.test(`transcript ${name.replace(".txt", "").replaceAll("_", " ")} matches its recording`, () => {
     const path = new URL(name, folder);
     const recorded = Deno.readTextFileSync(path);
     const played = play(recorded);

@@ -1,4 +1,9 @@
-// The parsers of what a stranger sends: any bytes come to an answer or a refusal, however they are cut, and never to an exception.
+/**
+ * Fuzzes the parsers of untrusted network input. Any bytes, split in any way, must produce a result or a clean
+ * rejection.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -48,34 +53,44 @@ const anyHead = fc.oneof(
   ),
 );
 
-property("the head of a request + any bytes, one answer, in bounds", anyHead, { runs: 3_000 }, (bytes) => {
-  const end = findEndOfHeaders(bytes);
-  assert.ok(end >= -1 && end <= bytes.length);
-  const asked: string[] = [];
-  const head = parseRequestHead(bytes.subarray(0, Math.max(end, 0)), 10, (_, target) => {
-    asked.push(target);
-    return target.startsWith("/v1/services/");
-  });
-  if ("status" in head) {
-    assert.ok(head.status >= 400 && head.detail !== "");
-    return;
-  }
-  assert.match(head.target, /^\/[\x21-\x7e]*$/);
-  assert.deepEqual(asked, [head.target], "the bounds are decided by the target that is routed");
-  assert.ok(Number.isSafeInteger(head.bodyBytes) && head.bodyBytes >= 0);
-  assert.ok(!(head.isChunked && head.headers.has("content-length")), "two lengths are a smuggled request");
-});
+property(
+  "any request head is parsed to a valid request or rejected with an error status",
+  anyHead,
+  { runs: 3_000 },
+  (bytes) => {
+    const end = findEndOfHeaders(bytes);
+    assert.ok(end >= -1 && end <= bytes.length);
+    const asked: string[] = [];
+    const head = parseRequestHead(bytes.subarray(0, Math.max(end, 0)), 10, (_, target) => {
+      asked.push(target);
+      return target.startsWith("/v1/services/");
+    });
+    if ("status" in head) {
+      assert.ok(head.status >= 400 && head.detail !== "");
+      return;
+    }
+    assert.match(head.target, /^\/[\x21-\x7e]*$/);
+    assert.deepEqual(asked, [head.target], "size limits are chosen by the same target that is routed");
+    assert.ok(Number.isSafeInteger(head.bodyBytes) && head.bodyBytes >= 0);
+    assert.ok(
+      !(head.isChunked && head.headers.has("content-length")),
+      "chunked encoding together with content-length allows request smuggling",
+    );
+  },
+);
 
-property("the target of a request + any text, normal forms stay as they are", anyText, { runs: 3_000 }, (text) => {
+property("normalising a request target is idempotent", anyText, { runs: 3_000 }, (text) => {
   const once = normalizeTarget(`/${text}`);
   if (once === undefined) return;
   assert.equal(normalizeTarget(once), once);
   const [path] = once.split("?");
   assert.ok(!/\/\.{1,2}(\/|$)/.test(path!) && !/%(2e|41|61|7e)/i.test(path!), once);
-  assert.equal(new URL(`http://epochd${once}`).pathname, path, "Request must not see another path");
+  assert.equal(new URL(`http://epochd${once}`).pathname, path, "the URL parser must see the same path");
 });
 
-/** The same bytes in pieces: where they are cut must not change what they say. */
+/**
+ * Reads a body from `bytes`, delivered in pieces of the sizes in `cuts`. Returns its text and whether it was truncated.
+ */
 async function chunksOf(bytes: Uint8Array, cuts: readonly number[], bodyBytes: number, isChunked: boolean) {
   const pieces: Uint8Array[] = [];
   let at = 0;
@@ -84,12 +99,12 @@ async function chunksOf(bytes: Uint8Array, cuts: readonly number[], bodyBytes: n
     at += cut;
   }
   pieces.push(bytes.subarray(at));
-  // A connection never reads nothing.
+  // A read from a connection never returns zero bytes.
   const [first = new Uint8Array(0), ...rest] = pieces.filter(({ length }) => length > 0).map((piece) => piece.slice());
   let text = "";
   try {
     for await (const piece of readBody({ bodyBytes, isChunked }, first, () => Promise.resolve(rest.shift()))) {
-      assert.ok(piece.length > 0, "an empty piece would be an end");
+      assert.ok(piece.length > 0, "an empty piece would be mistaken for the end of the body");
       text += String.fromCharCode(...piece);
     }
     return { text };
@@ -154,7 +169,7 @@ Deno.test("the HTTP client turns any bytes into a response or a deliberate error
 
 const anyCuts = fc.array(fc.nat({ max: 30 }), { maxLength: 10 });
 
-Deno.test("a body in chunks + any bytes, however they are cut", async () => {
+Deno.test("a request body is decoded the same however its bytes are split", async () => {
   await fc.assert(
     fc.asyncProperty(anyChunked, anyCuts, async (bytes, cuts) => {
       const whole = await chunksOf(bytes, [], 0, true);
@@ -167,7 +182,7 @@ Deno.test("a body in chunks + any bytes, however they are cut", async () => {
   );
 });
 
-property("a keys file and a certificate + any bytes, an answer", anyBytes, { runs: 2_000 }, (bytes) => {
+property("parsing arbitrary bytes as a keys file or certificate never throws", anyBytes, { runs: 2_000 }, (bytes) => {
   certificateNames(bytes);
   const parsed = parseKeys(new TextDecoder().decode(bytes));
   assert.ok(parsed.kind === "parsed" || parsed.problem !== "");

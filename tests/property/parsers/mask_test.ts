@@ -1,4 +1,9 @@
-// What a refusal says of a bootstrap: no value of it, whole or in part, and all that is not one.
+/**
+ * Checks that error messages about a bootstrap are masked: no value from it appears, even in part, and other text is
+ * kept.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -11,7 +16,7 @@ const secret = fc.string({
   maxLength: 60,
 })
   .filter((text) => text.trim().length >= 8);
-/** Words that no secret of these letters holds. */
+/** Text that cannot occur in a generated secret, because each word has a letter outside the secrets' alphabet. */
 const words = fc.array(fc.constantFrom("unknown", "invalid", "route", "milk"), { maxLength: 6 }).map((all) =>
   all.join(" ")
 );
@@ -25,7 +30,7 @@ const said = fc.record({
 });
 
 property(
-  "mask + no part of a value of six characters is left, between quotes as Envoy prints it",
+  "masking hides every six-character fragment of a quoted value",
   said,
   { runs: 400 },
   (given) => {
@@ -33,14 +38,14 @@ property(
     const part = line.slice(given.from % Math.max(1, line.length - 6)).slice(0, given.length);
     const shown = maskValues(`${given.before} '${part}' ${given.after}`, [given.secret]);
     for (let at = 0; at + 6 <= part.length; at++) {
-      assert.ok(!shown.includes(part.slice(at, at + 6)), `${JSON.stringify(part)} shows in ${shown}`);
+      assert.ok(!shown.includes(part.slice(at, at + 6)), `${JSON.stringify(part)} is visible in ${shown}`);
     }
     assert.ok(shown.startsWith(given.before) && shown.endsWith(given.after), shown);
   },
 );
 
 property(
-  "mask + without a value in it a text stays as it is",
+  "masking leaves text without secret values unchanged",
   fc.tuple(words, secret),
   { runs: 200 },
   ([text, value]) => {
@@ -54,7 +59,7 @@ const bootstrap = fc.record({
   name: fc.constant("edge"),
 });
 
-property("mask + of a bootstrap each value is hidden and each name stays", bootstrap, { runs: 100 }, (tree) => {
+property("masking hides a bootstrap's values but keeps its names", bootstrap, { runs: 100 }, (tree) => {
   const mask = createSecretMasker([JSON.stringify(tree)]);
   for (const value of [tree.key, ...tree.deep.map((one) => one.value)]) {
     const line = value.replace(/\s+/g, " ").trim();

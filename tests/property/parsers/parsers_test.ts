@@ -1,5 +1,9 @@
-// The parsers of what the kernel, a killed process or another program left: any text comes to a whole value or to none, never to an
-// exception, and what was written is what is read.
+/**
+ * Fuzzes the parsers of /proc files and state files. Corrupt input must yield a valid value or undefined, never an
+ * exception, and valid input must round-trip.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -22,10 +26,10 @@ import { property } from "../check.ts";
 
 const natural = (max = 4_294_967_295) => fc.integer({ min: 0, max });
 const digest = fc.string({ unit: fc.constantFrom(..."0123456789abcdef"), minLength: 64, maxLength: 64 });
-/** As a process may name itself, and a socket may be named: everything but what ends a line. */
+/** An arbitrary process or socket name, which may contain anything except a newline. */
 const anyName = fc.string({ unit: fc.constantFrom(..."ab ()0:@/.-_"), maxLength: 15 });
 
-/** A text with pieces of it cut out, doubled, swapped for others, or cut short. */
+/** Corrupts the generated text by deleting, inserting or replacing random ranges. */
 function damaged(text: fc.Arbitrary<string>): fc.Arbitrary<string> {
   const junk = fc.constantFrom(
     "",
@@ -65,12 +69,12 @@ const statText = stat.map((one) =>
   `${one.pid} (${one.name}) ${one.state} ${one.parentPid} ${"7 ".repeat(17)}${one.startTicks} 0 0\n`
 );
 
-property("/proc/PID/stat + whatever a process calls itself, its own numbers are read", stat, { runs: 300 }, (one) => {
+property("/proc/PID/stat is parsed correctly for any process name", stat, { runs: 300 }, (one) => {
   const text = `${one.pid} (${one.name}) ${one.state} ${one.parentPid} ${"7 ".repeat(17)}${one.startTicks} 0 0\n`;
   assert.deepEqual(parseProcStat(text), { ...one, cpuTicks: 14 });
 });
 
-property("/proc/PID/stat + damaged, whole numbers or none", damaged(statText), { runs: 500 }, (text) => {
+property("a corrupt /proc/PID/stat yields integers or undefined", damaged(statText), { runs: 500 }, (text) => {
   const read = parseProcStat(text);
   if (read !== undefined) assert.ok(Number.isInteger(read.pid) && Number.isInteger(read.startTicks));
 });
@@ -93,7 +97,7 @@ const inetText = fc.array(
 );
 
 property(
-  "/proc/net/tcp and udp + whole or damaged, no row is of another state",
+  "no socket in /proc/net/tcp or udp is reported in two states, even if the file is corrupt",
   fc.oneof(inetText, damaged(inetText)),
   {
     runs: 500,
@@ -115,7 +119,7 @@ const unixText = fc.array(fc.tuple(natural(), fc.oneof(socketName, anyName)), { 
 );
 
 property(
-  "/proc/net/unix + whole or damaged, only sockets of this base id",
+  "only sockets of the requested base id are returned from /proc/net/unix, even if it is corrupt",
   fc.tuple(fc.oneof(unixText, damaged(unixText)), natural(9_999)),
   {
     runs: 500,
@@ -130,7 +134,7 @@ property(
 );
 
 property(
-  "heartbeat, marker and launch record + what was written is read",
+  "heartbeat, ready marker and launch records round-trip",
   fc.tuple(natural(), natural(9_999_999_999), natural()),
   {
     runs: 200,
@@ -157,17 +161,22 @@ const records = fc.constantFrom(
   "unknown\n",
 );
 
-property("heartbeat, marker, launch record and a watcher's word + damaged, whole numbers or none", damaged(records), {
-  runs: 1_000,
-}, (text) => {
-  for (const read of [parseHeartbeat(text), parseMarker(text)]) {
-    for (const value of Object.values(read ?? {})) assert.ok(Number.isSafeInteger(value) && value >= 0, `${value}`);
-  }
-  const record = parseLaunchRecord(text);
-  if (record !== undefined) assert.ok(Number.isInteger(record.pid) && record.pid >= 0 && record.pidScope.length > 0);
-  const exit = parseWatcherOutput(text);
-  if (exit !== undefined && exit.code !== "unknown") assert.ok(exit.code >= 0 && exit.code <= 255);
-});
+property(
+  "corrupt heartbeat, ready marker, launch and exit records yield valid numbers or undefined",
+  damaged(records),
+  {
+    runs: 1_000,
+  },
+  (text) => {
+    for (const read of [parseHeartbeat(text), parseMarker(text)]) {
+      for (const value of Object.values(read ?? {})) assert.ok(Number.isSafeInteger(value) && value >= 0, `${value}`);
+    }
+    const record = parseLaunchRecord(text);
+    if (record !== undefined) assert.ok(Number.isInteger(record.pid) && record.pid >= 0 && record.pidScope.length > 0);
+    const exit = parseWatcherOutput(text);
+    if (exit !== undefined && exit.code !== "unknown") assert.ok(exit.code >= 0 && exit.code <= 255);
+  },
+);
 
 const owner = {
   epoch: 4,
@@ -187,7 +196,7 @@ const owner = {
 } as const;
 
 property(
-  "owner record + whole it is read; damaged it is none, or one whose numbers can be used",
+  "a corrupt owner record yields valid numbers or undefined",
   damaged(fc.constant(JSON.stringify(owner))),
   {
     runs: 500,
@@ -214,7 +223,7 @@ const trialText = fc.oneof(
 );
 
 property(
-  "trial record + damaged or foreign, it never names anything but digests",
+  "a corrupt trial record never yields anything but valid digests",
   fc.oneof(trialText, damaged(trialText)),
   {
     runs: 1_000,
@@ -235,7 +244,7 @@ const machine = fc.constantFrom(
 );
 
 property(
-  "CPUs, cgroups and mounts + damaged, a number that can be used or none",
+  "corrupt CPU, cgroup and mount files yield a number or undefined",
   damaged(machine),
   { runs: 500 },
   (text) => {
@@ -246,7 +255,7 @@ property(
   },
 );
 
-/** JSON that is none is the reader's to catch, as a file that is not there. */
+/** Returns undefined if `parse` throws on invalid JSON, which the production callers treat like a missing file. */
 function orNone<T>(parse: () => T): T | undefined {
   try {
     return parse();

@@ -1,4 +1,8 @@
-// Owns: what one supervisor of the model has of the node's handoff.lock. Must not: know why it wants it.
+/**
+ * Simulates one supervisor's use of the node's handoff.lock.
+ *
+ * @module
+ */
 
 import type { Node } from "./node.ts";
 
@@ -13,7 +17,7 @@ export class HandoffLock {
 
   constructor(private readonly holder: Holder) {}
 
-  /** Tries every 20 ms. A wish that is over is not granted later. */
+  /** Tries to acquire the lock every 20 ms for up to `waitMs`. Calling `release` cancels a pending attempt. */
   take(waitMs: number, answer: (taken: boolean) => void): void {
     const { node, index } = this.holder;
     const [untilMs, releases] = [node.agenda.nowMs + waitMs, this.#releases];

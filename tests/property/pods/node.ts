@@ -1,5 +1,9 @@
-// Owns: what several supervisors of one base id share, as a model: Envoys with their protocol, sockets, segment, lock, files.
-// Measured on 1.38.3 to 1.40.0 where it is Envoy's. Must not: know the core.
+/**
+ * Simulates the node that several supervisors with one base id share: their Envoys, the hot restart protocol, the
+ * sockets, the shared memory segment, the lock and the state files. Envoy's behaviour was measured on 1.38.3 to 1.40.0.
+ *
+ * @module
+ */
 
 import type { Exit, Identity } from "../../../lib/core/model/epoch.ts";
 import type { Published } from "../../../lib/core/model/peer_observation.ts";
@@ -13,15 +17,15 @@ export interface Envoy {
   readonly startedAtMs: number;
   readonly number: number;
   readonly parent: Envoy | undefined;
-  /** Its socket is not there yet. */
+  /** The Envoy has not bound its hot restart socket yet. */
   isUnbound: boolean;
   state: "starting" | "attached" | "live" | "dead";
-  /** Accepts connections. */
+  /** Whether the Envoy accepts new connections. */
   accepts: boolean;
   readonly exited: (exit: Exit) => void;
 }
 
-/** Of a pod's supervisor, for an Envoy that died while it drained. */
+/** A stand-in process, which a supervisor runs to respond in place of an Envoy that died while draining. */
 export interface StandIn {
   readonly pod: number;
   readonly attempt: number;
@@ -37,24 +41,24 @@ export class Node {
   readonly envoys: Envoy[] = [];
   readonly broken: string[] = [];
   standIns: readonly StandIn[] = [];
-  /** For the end of their epoch, whose name they take then. */
+  /** Stand-ins that are waiting for their epoch to exit, so that they can bind its socket name. */
   #waiting: readonly StandIn[] = [];
-  /** They have told what took their parent's place to terminate, and say nothing more. */
+  /** Envoys that have sent "terminate" to their parent's stand-in, and send it no further messages. */
   readonly #silent = new Set<Envoy>();
-  /** Who answers admin. */
+  /** The Envoy that holds the admin address. */
   #admin: Envoy | undefined;
-  /** INITIALIZING, and by whom it was set last. */
+  /** The Envoy that set the segment's INITIALIZING flag, or undefined if the flag is clear. */
   #flag: Envoy | undefined;
   lockedBy: number | undefined;
-  /** The slot that asks the other one to end its Envoy. */
+  /** Index of the slot's supervisor that is asking the other slot to stop its Envoy. */
   askedBy: number | undefined;
-  /** Epochs that a successor's pod has told others to end now. */
+  /** Epochs that the successor's pod has asked to be terminated immediately. */
   readonly toEnd = new Set<number>();
   readonly files: {
     beat?: { epoch: number; atMs: number };
     owner?: { pod: number } & Omit<Published, "admin" | "envoyVersion">;
   } = {};
-  /** How far the wall clock has been set from the one that never jumps. */
+  /** Offset of the wall clock from the monotonic clock. */
   skewMs = 0;
 
   constructor(readonly agenda: Agenda, readonly random: Random, readonly parentShutdownTimeMs: number) {}
@@ -82,14 +86,16 @@ export class Node {
     return [...new Set(bound.map(({ number }) => number % 3))].sort();
   }
 
-  /** Stand-ins have names too, and are told from Envoys. */
+  /** Returns whether an Envoy or a stand-in has bound the hot restart socket with this index. */
   #isTaken(slot: number): boolean {
     return this.slots.includes(slot) || this.standIns.some(({ epoch }) => epoch % 3 === slot);
   }
 
   spawn(pod: number, attempt: number, number: number, isStuck: boolean, exited: (exit: Exit) => void): void {
     const others = this.living;
-    if (number === 0 && others.length > 0) this.#broke(`epoch 0 beside epoch ${others.map((e) => e.number)}`);
+    if (number === 0 && others.length > 0) {
+      this.#broke(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
+    }
     const parent = number === 0 ? undefined : others.find((other) => other.number % 3 === (number + 2) % 3);
     const startedAtMs = this.agenda.nowMs;
     const envoy: Envoy = {
@@ -106,23 +112,26 @@ export class Node {
     const isTaken = this.#isTaken(number % 3);
     this.envoys.push(envoy);
     if (isTaken) {
-      this.#broke(`epoch ${number} of pod ${pod} in the slot of another one`);
+      this.#broke(`epoch ${number} of pod ${pod} uses a socket index that is already bound`);
       return this.#later(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     if (number > 0 && this.#flag !== undefined) {
-      // A child is initialising, or died at it.
+      // INITIALIZING is set because another child is starting or died while starting, so Envoy exits.
       return this.#later(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     const early = others.find(({ state }) => state === "starting" || state === "attached");
     if (this.outlives && early !== undefined) {
-      this.#broke(`epoch ${number} beside epoch ${early.number}, which initialises`);
+      this.#broke(`epoch ${number} was started while epoch ${early.number} is initialising`);
     }
     this.#later(this.outlives ? 1 : 0, this.outlives ? 120 : 0, () => this.#bind(envoy, isStuck));
   }
 
-  /** Which supervisors live; a test that lets Envoys outlive theirs says so. */
+  /** Returns whether a pod's supervisor is running. Set by the simulation that owns the pods. */
   isAlive: (pod: number) => boolean = () => true;
-  /** Envoys outlive their supervisors, and their sockets come a moment after their launch. */
+  /**
+   * Whether Envoys outlive their supervisors. If so, they bind their sockets shortly after launch rather than
+   * immediately.
+   */
   outlives = false;
 
   #bind(envoy: Envoy, isStuck: boolean): void {
@@ -135,14 +144,14 @@ export class Node {
       if (envoy.state !== "starting") return;
       envoy.state = "attached";
       this.#admin = envoy;
-      // The third generation ends the first.
+      // When epoch N+2 attaches, epoch N is terminated.
       if (parent?.parent !== undefined && parent.parent.state !== "dead") this.#die(parent.parent, { code: 0 });
       this.#terminateStandIns(number - 2);
       if (!isStuck) this.#later(20, 300, () => this.#live(envoy));
     });
   }
 
-  /** SIGTERM of an Envoy that has attached ends its parent as well. */
+  /** Delivers a signal to an Envoy. SIGTERM to an Envoy that has attached to its parent terminates the parent too. */
   signal(envoy: Envoy, signal: "SIGTERM" | "SIGKILL"): void {
     if (envoy.state === "dead") return;
     if (signal === "SIGKILL") return this.#later(0, 10, () => this.#die(envoy, { code: 137, signal: "SIGKILL" }));
@@ -160,7 +169,7 @@ export class Node {
     return { epoch: number, state: state === "live" ? "LIVE" : "PRE_INITIALIZING", ...VERSION };
   }
 
-  /** Takes the name, unless another process has it. */
+  /** Binds the socket name for a stand-in. Returns false if another process holds it. */
   standIn(one: StandIn): boolean {
     if (this.#isTaken(one.epoch % 3)) return false;
     this.standIns = [...this.standIns, one];
@@ -168,7 +177,7 @@ export class Node {
     return true;
   }
 
-  /** Takes it when it is free. */
+  /** Binds the socket name for a stand-in as soon as it becomes free. */
   awaitEnd(one: StandIn): void {
     this.#waiting = [...this.#waiting, one];
     const take = () => {
@@ -202,10 +211,12 @@ export class Node {
     this.agenda.at(drainTimeMs, () => envoy.accepts = false);
   }
 
-  /** True when there was something to clear. */
+  /** Clears the INITIALIZING flag, and returns whether it was set. */
   repair(): boolean {
     if (this.#flag === undefined) return false;
-    if (this.#flag.state !== "dead") this.#broke(`cleared the flag of epoch ${this.#flag.number}, which initialises`);
+    if (this.#flag.state !== "dead") {
+      this.#broke(`the INITIALIZING flag was cleared while epoch ${this.#flag.number} is initialising`);
+    }
     this.#flag = undefined;
     return true;
   }
@@ -214,7 +225,7 @@ export class Node {
     return this.#flag !== undefined && this.#flag.state === "dead";
   }
 
-  /** Set, by a child that lives or is dead. */
+  /** Whether the INITIALIZING flag is set, regardless of whether the child that set it is still running. */
   get isInitializing(): boolean {
     return this.#flag !== undefined;
   }
@@ -237,7 +248,7 @@ export class Node {
     });
   }
 
-  /** `isTold`: by its child, which then has no more to say to it. */
+  /** Makes an Envoy exit. `isExpected` means that its child requested the exit and will send it no more messages. */
   #die(envoy: Envoy, exit: Exit, isTold = exit.code === 0): void {
     if (envoy.state === "dead") return;
     const child = this.childOf(envoy);
@@ -247,7 +258,7 @@ export class Node {
     for (const one of this.standIns) {
       if (one.epoch === envoy.number - 1 && !this.isAlive(one.pod)) this.endStandIn(one, { kind: "bound_over" });
     }
-    // A child that has not told it to talks to it in vain, and aborts.
+    // A child that did not request the exit keeps sending to the dead parent, and aborts after ten failed tries.
     if (child === undefined || isTold) return;
     const tries = (left: number) => {
       if (this.#silent.has(child) || this.standIns.some(({ epoch }) => epoch === envoy.number)) return;

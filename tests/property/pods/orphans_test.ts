@@ -1,4 +1,9 @@
-// Supervisors whose Envoys outlive them, in the model of the node: killed at any time, the next one finds its way.
+/**
+ * Properties of `on_supervisor_death: serve`: whenever a supervisor is killed, its Envoys keep serving and the next
+ * supervisor takes over.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -7,20 +12,20 @@ import { type Action, atRest, Play, REST_MS, type Scenario, scenarioOf, SETTINGS
 
 const SERVE = { ...SETTINGS, onSupervisorDeath: "serve" as const, gracePeriodMs: 0 };
 
-/** One supervisor at a time, as systemd has it: killed, and started again. */
+/** Kills the supervisor and starts a new one, as systemd would. Only one runs at a time. */
 const kills = fc.constant<Action>({ kind: "replace" });
 const events = fc.oneof(
   { weight: 4, arbitrary: kills },
   { weight: 2, arbitrary: fc.constant<Action>({ kind: "hangup", which: -1 }) },
 );
 
-/** Told once a death: the Envoys of a killed supervisor go on, whatever they were at. */
+/** Runs a scenario in which the Envoys of a killed supervisor keep running. */
 function play(scenario: Scenario): Play {
   return new Play({ ...scenario, whenSuperseded: "exit", drain: "full_time" }, SERVE);
 }
 
 property(
-  "a supervisor that is killed at any time and started again + no gap in service, one serves and is Ready in the end",
+  "killing and restarting the supervisor at any time causes no outage",
   scenarioOf(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {
@@ -33,7 +38,7 @@ property(
 );
 
 property(
-  "a supervisor that is killed while its epochs never become LIVE + what serves is not harmed, the stuck ones are ended",
+  "killing a supervisor whose new epochs never become LIVE does not affect the serving Envoy",
   scenarioOf(events, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 300 },
   (scenario) => {
@@ -45,7 +50,7 @@ property(
 );
 
 property(
-  "supervisors and their Envoys, killed at any time + no supervisor harms another's, one serves in the end",
+  "after supervisors and Envoys are killed at random, exactly one Envoy serves",
   scenarioOf(
     fc.oneof(
       { weight: 3, arbitrary: events },
@@ -66,7 +71,7 @@ property(
 );
 
 property(
-  "a stop after any kills + it ends with 0, no Envoy, no lock is left",
+  "a stop after any number of kills leaves no Envoy running and no lock held",
   scenarioOf(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {

@@ -1,4 +1,8 @@
-// Owns: a story of several supervisors on one model node: what is done when, and what must hold whatever it was. Must not: be a test.
+/**
+ * Generates and runs scenarios with several cross-pod supervisors on one simulated node, and checks their invariants.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -14,9 +18,9 @@ export type Action =
   | { readonly kind: "finish_drain"; readonly which: number }
   | { readonly kind: "kill_pod"; readonly which: number }
   | { readonly kind: "kill_envoy"; readonly which: number }
-  /** The newest supervisor is killed, and the next one started. */
+  /** Kills the most recent supervisor and starts a new one. */
   | { readonly kind: "replace" }
-  /** The newest Envoy of all supervisors. */
+  /** Kills the most recently started Envoy, whichever supervisor owns it. */
   | { readonly kind: "kill_newest" };
 
 export interface Scenario {
@@ -35,9 +39,9 @@ export const SETTINGS: Settings = {
   liveTimeoutMs: 10_000,
   gracePeriodMs: 40_000,
 };
-/** Starts, waits, locks and drains of four pods, one after the other. */
+/** Simulated time in which four pods can start, acquire the lock and drain in sequence. */
 export const REST_MS = 240_000;
-/** The watchdog's bound and what is under way: as long a marker may be wrong. */
+/** How long a pod may stay Ready while nothing serves: the watchdog timeout plus a query in flight. */
 const NOTICE_MS = 3_500;
 
 export const which = fc.nat({ max: 3 });
@@ -85,7 +89,7 @@ export class Play extends Stage {
     const ready = this.pods.filter((pod) => pod.isReady);
     this.#hollowMs = ready.length > 0 && !this.node.serves ? this.#hollowMs + tookMs : 0;
     if (this.#hollowMs > NOTICE_MS) {
-      this.hollow.push(`at ${this.agenda.nowMs}: pod ${ready[0]?.index} is Ready, no epoch serves`);
+      this.hollow.push(`at ${this.agenda.nowMs}: pod ${ready[0]?.index} is Ready, but no epoch serves`);
     }
   }
 
@@ -138,15 +142,18 @@ export function unharmed(play: Play): void {
   assert.deepEqual(play.hollow, [], play.story());
 }
 
-/** Pods that are not on their way out. */
+/** Returns the pods whose supervisor is still running. */
 export function standing(play: Play): readonly Pod[] {
   return play.pods.filter((pod) => !pod.isOver);
 }
 
-/** After all has settled: where a pod is left, exactly one Envoy serves, exactly its pod is Ready, and the next one could come. */
+/**
+ * Asserts the steady state: if any pod is left, exactly one Envoy runs and serves, only its pod is Ready, and the lock
+ * is free.
+ */
 export function atRest(play: Play): void {
   const left = standing(play);
-  // All were stopped, or ended with 1 for kubelet to start them again.
+  // Every supervisor was stopped, or exited with code 1 for kubelet to restart it.
   if (left.length === 0) return;
   const serving = play.node.living.filter(({ accepts }) => accepts);
   assert.equal(serving.length, 1, play.story());

@@ -1,4 +1,9 @@
-// Owns: one supervisor of the model: the core, its mailbox, its timers, and effects carried out on the node. Must not: judge.
+/**
+ * Simulates one supervisor: runs the real core with an event queue and virtual timers, and performs its effects on the
+ * simulated node.
+ *
+ * @module
+ */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
@@ -30,18 +35,18 @@ export class Pod {
   state: State = initialState;
   isKilled = false;
   marker = false;
-  /** Its children wait for ever. */
+  /** If true, this supervisor's Envoys never become LIVE. */
   isStuck = false;
   readonly told: string[] = [];
   readonly #drains = new Drains();
-  /** Stand-ins that were ended before they had begun. */
+  /** Attempts whose stand-in was cancelled before it had started. */
   readonly #unwanted = new Set<number>();
   readonly #timers: VirtualTimers;
   readonly #mailbox: EventData[] = [];
   readonly #lock = new HandoffLock(this);
   #isStepping = false;
 
-  /** `named`: which slot of the pod is to serve, as it is known before the start. */
+  /** @param named The slot that the pod's annotation selects to serve when the supervisor starts. */
   constructor(readonly node: Node, readonly index: number, public settings: Settings, named?: PodSlot) {
     this.#timers = new VirtualTimers(node.agenda, (name) => this.submit({ kind: "timer", name }));
     if (named !== undefined) this.submit({ kind: "slot_named", slot: named });
@@ -80,13 +85,13 @@ export class Pod {
     });
   }
 
-  /** SIGKILL for its Envoy of the highest epoch. */
+  /** Sends SIGKILL to this supervisor's Envoy with the highest epoch. */
   killNewest(): void {
     const newest = this.envoys.toSorted((a, b) => b.number - a.number)[0];
     if (newest !== undefined) this.node.signal(newest, "SIGKILL");
   }
 
-  /** As the end of a container, or of a supervisor alone where its Envoys outlive it. */
+  /** Kills the supervisor. Its Envoys are killed too, as in a container, unless they are configured to outlive it. */
   kill(): void {
     this.isKilled = true;
     const outlives = this.settings.onSupervisorDeath === "serve";
@@ -108,7 +113,9 @@ export class Pod {
     this.state = state;
     for (const { kind, ...rest } of facts) this.told.push(`${this.node.agenda.nowMs} ${kind} ${JSON.stringify(rest)}`);
     for (const effect of effects) this.#perform(effect);
-    for (const name of this.#timers.strays(state)) this.#broke(`timer ${name} runs on in ${state.phase.kind}`);
+    for (const name of this.#timers.strays(state)) {
+      this.#broke(`timer ${name} is still running in phase ${state.phase.kind}`);
+    }
     if (state.phase.kind === "ended") this.#lock.release();
   }
 
@@ -121,7 +128,7 @@ export class Pod {
         });
       case "spawn": {
         const { attempt, epoch } = effect;
-        if (node.lockedBy !== this.index) this.#broke(`epoch ${epoch} is started without the lock`);
+        if (node.lockedBy !== this.index) this.#broke(`epoch ${epoch} was started without the handoff lock`);
         node.spawn(this.index, attempt, epoch, this.isStuck, (exit) => {
           this.#later(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
         });
@@ -131,7 +138,7 @@ export class Pod {
         const envoy = this.#own(effect.attempt);
         if (envoy === undefined || (effect.signal !== "SIGTERM" && effect.signal !== "SIGKILL")) return;
         const child = node.childOf(envoy);
-        // The successor may be killed at the same moment, and its stand-in with it.
+        // Also allow the signal if the successor's supervisor has just been killed, which takes its stand-in with it.
         const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(effect.attempt);
         const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.toEnd.has(envoy.number)) &&
           (node.awaitsEnd(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
@@ -264,7 +271,7 @@ export class Pod {
     const { node } = this;
     const asks = admin !== undefined || askOwner === true;
     const askedAtMs = node.agenda.nowMs;
-    // Read one after the other, as it is in truth.
+    // Read the files and query the admin at different times, because the real observation is not atomic either.
     this.#later(0, 5, () => {
       const { beat, owner } = node.files;
       const slots = node.slots;
@@ -281,7 +288,7 @@ export class Pod {
           ...(owner === undefined
             ? {}
             : { owner: { ...this.#owner(owner.pod), ...owner, pod: `pod-${owner.pod}` }, sameBoot: true }),
-          ...(identity === undefined ? {} : { identity }),
+          identity,
           ...(probeLock ? { handoffUnderWay: isLocked } : {}),
           ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
           ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#launches() } : {}),
@@ -291,7 +298,7 @@ export class Pod {
     });
   }
 
-  /** By the records that no launch is without. */
+  /** Returns the orphaned and still-starting Envoys, as epochd would derive them from its launch records. */
   #launches(): Launches {
     const { node } = this;
     const living = node.living.toReversed();

@@ -1,4 +1,9 @@
-// Several supervisors of one base id, in a model of the node: whatever happens when, one serves, and no supervisor harms another's Envoy.
+/**
+ * Properties of cross-pod handoffs on a simulated node: one Envoy keeps serving, and no supervisor harms another's
+ * Envoy.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -6,7 +11,7 @@ import { property } from "../check.ts";
 import { atRest, peaceful, Play, REST_MS, scenarioOf, SETTINGS, standing, unharmed, violent } from "./play.ts";
 
 property(
-  "pods that come in any number at any time + no pod harms another, no gap in service, one serves and is Ready in the end",
+  "pods that start at any time cause no outage, and one ends up serving and Ready",
   scenarioOf(peaceful, fc.constant([])),
   { runs: 300 },
   (scenario) => {
@@ -19,7 +24,7 @@ property(
 );
 
 property(
-  "pods of which some never become LIVE + the one that serves is not harmed, no gap in service",
+  "pods that never become LIVE do not disturb the serving pod",
   scenarioOf(peaceful, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 200 },
   (scenario) => {
@@ -31,7 +36,7 @@ property(
 );
 
 property(
-  "pods that are stopped and killed at any time + no pod harms another, and one serves and is Ready in the end",
+  "after pods are stopped and killed at random, one ends up serving and Ready",
   scenarioOf(violent, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 1 })),
   { runs: 500 },
   (scenario) => {
@@ -43,7 +48,7 @@ property(
 );
 
 property(
-  "every pod is told to go + all end with 0 or 1, no Envoy, no lock is left",
+  "stopping all pods leaves no Envoy running and no lock held",
   scenarioOf(violent, fc.constant([])),
   {
     runs: 300,
@@ -60,7 +65,7 @@ property(
 );
 
 property(
-  "drain: until_empty, three pods one after the other + each Envoy ends long before its time, no gap in service",
+  "with drain: until_empty, each replaced pod's Envoy exits early without an outage",
   fc.nat(),
   { runs: 200 },
   (seed) => {
@@ -77,7 +82,7 @@ property(
 );
 
 property(
-  "`drain` changes again and again while pods follow each other + none ends an Envoy by the setting of before, no gap in service",
+  "toggling the drain setting during cross-pod handoffs causes no outage",
   fc.nat(),
   { runs: 200 },
   (seed) => {
@@ -90,7 +95,7 @@ property(
         pod.settings = { ...pod.settings, drain };
         pod.submit({ kind: "settings" });
       }
-      // As long as an answer takes, and longer.
+      // Vary the interval, so that some changes happen while a query is in flight.
       play.runFor(play.random.between(10, 100));
     }
     play.runFor(REST_MS);

@@ -1,4 +1,9 @@
-// Owns: a story of a pod with two slots on the model node: kubelet starts a container again when it has ended. Must not: be a test.
+/**
+ * Generates and runs scenarios for a pod with two slots (containers) on the simulated node, where kubelet restarts any
+ * container that exits.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -9,7 +14,7 @@ import { Pod } from "./pod.ts";
 import { Stage, type Timed, timed } from "./stage.ts";
 
 export type SlotAction =
-  /** The pod's annotation. */
+  /** Sets or removes the pod annotation that selects the serving slot. */
   | { readonly kind: "name"; readonly slot: PodSlot | undefined }
   | {
     readonly kind: "takeover" | "kill" | "stop" | "kill_envoy" | "hangup" | "drained" | "takeover_drained";
@@ -22,7 +27,7 @@ export interface SlotScenario {
   readonly seed: number;
   readonly failover: boolean;
   readonly drain: Settings["drain"];
-  /** Their Envoys never become LIVE. */
+  /** Slots whose Envoys never become LIVE. */
   readonly stuck: readonly PodSlot[];
   readonly actions: readonly Timed<SlotAction>[];
 }
@@ -87,7 +92,7 @@ export class SlotPlay extends Stage {
     return `${settings.slot?.name}${index}`;
   }
 
-  /** As kubelet does, without its backoff. */
+  /** Restarts the slot's container if it has exited, as kubelet would but without backoff. */
   #keep(name: PodSlot): void {
     const container = this.running.get(name);
     if (container === undefined || !container.isOver) return;
@@ -108,7 +113,7 @@ export class SlotPlay extends Stage {
     switch (action.kind) {
       case "name":
         this.named = action.slot;
-        // kubelet writes one volume, each container sees it in its own time.
+        // kubelet updates one shared volume, but each container notices the change at a different time.
         for (const pod of this.running.values()) {
           this.agenda.at(this.random.between(0, 300), () => pod.submit({ kind: "slot_named", slot: this.named }));
         }
@@ -140,7 +145,7 @@ export class SlotPlay extends Stage {
     }
   }
 
-  /** The slot of the one Envoy that serves. */
+  /** The slot whose Envoy accepts connections. */
   get serving(): PodSlot | undefined {
     const envoy = this.node.living.find(({ accepts }) => accepts);
     return envoy && this.pods[envoy.pod]?.settings.slot?.name;
@@ -151,7 +156,7 @@ export function unharmed(play: SlotPlay): void {
   assert.deepEqual(play.node.broken, [], play.story());
 }
 
-/** After all has settled: exactly one Envoy lives and serves, its slot is Ready, and the other one stands by. */
+/** Asserts the steady state: exactly one Envoy runs and serves, its slot is Ready, and the other slot is on standby. */
 export function atRest(play: SlotPlay): void {
   assert.equal(play.node.living.length, 1, play.story());
   const { serving } = play;

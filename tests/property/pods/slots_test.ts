@@ -1,4 +1,8 @@
-// Two slots of one pod, in a model of the node: whatever happens when, one serves, and neither harms the other's Envoy.
+/**
+ * Properties of a pod with two slots on a simulated node: one slot keeps serving, and neither harms the other's Envoy.
+ *
+ * @module
+ */
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
@@ -7,7 +11,7 @@ import { REST_MS } from "./play.ts";
 import { atRest, peaceful, slot, SlotPlay, slotScenario, unharmed, violent } from "./slot_play.ts";
 
 property(
-  "slots that are named and asked at any time + no gap in service, the last one that was named serves in the end",
+  "switching slots at any time causes no outage, and the last selected slot ends up serving",
   fc.tuple(slotScenario(peaceful), slot),
   { runs: 100 },
   ([scenario, last]) => {
@@ -25,7 +29,7 @@ property(
 );
 
 property(
-  "slots whose containers and Envoys die at any time + neither harms the other, one serves in the end and the other stands by",
+  "after containers and Envoys die at random, one slot serves and the other is on standby",
   slotScenario(violent),
   { runs: 250 },
   (scenario) => {
@@ -37,7 +41,7 @@ property(
 );
 
 property(
-  "a slot whose Envoy never is LIVE + the other one serves on without a gap",
+  "a slot whose Envoy never becomes LIVE does not disturb the serving slot",
   slotScenario(peaceful, fc.constant(["b"])),
   { runs: 80 },
   (scenario) => {
@@ -51,7 +55,7 @@ property(
 );
 
 property(
-  "the container of the serving slot is told to stop + the other slot takes over without a gap",
+  "when the serving slot's container is stopped, the other slot takes over without an outage",
   fc.tuple(slotScenario(peaceful), slot),
   { runs: 80 },
   ([scenario, which]) => {
@@ -66,7 +70,7 @@ property(
 );
 
 property(
-  "a takeover without a handoff + the other slot's Envoy has ended before this one's starts; one that never is LIVE gives the place back",
+  "a drained takeover switches slots, and switches back if the new Envoy never becomes LIVE",
   fc.tuple(slotScenario(peaceful), fc.boolean(), fc.boolean()),
   { runs: 120 },
   ([scenario, failover, isStuck]) => {
@@ -87,7 +91,7 @@ property(
 );
 
 property(
-  "a drained restart of the serving slot + it serves again, the other slot does not take its place",
+  "a drained restart of the serving slot does not cause a failover",
   fc.tuple(slotScenario(peaceful), fc.boolean()),
   { runs: 80 },
   ([scenario, failover]) => {

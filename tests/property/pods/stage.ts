@@ -1,5 +1,9 @@
-// Owns: what every story of several supervisors has: the model node, the supervisors in the order of their starts, time in small steps, and how
-// long no Envoy served. Must not: know what is done when, or judge.
+/**
+ * Base class for simulations of several supervisors on one node. It advances virtual time in small steps and measures
+ * outages.
+ *
+ * @module
+ */
 
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
@@ -15,7 +19,7 @@ export interface Timed<A> {
   readonly action: A;
 }
 
-/** Some actions, close together and far apart. */
+/** Generates one to eight actions, separated by a mix of short and long delays. */
 export function timed<A>(action: fc.Arbitrary<A>): fc.Arbitrary<Timed<A>[]> {
   const afterMs = fc.oneof(fc.nat({ max: 50 }), fc.nat({ max: 1_500 }), fc.nat({ max: 12_000 }));
   return fc.array(fc.record({ afterMs, action }), { minLength: 1, maxLength: 8 });
@@ -26,7 +30,7 @@ export abstract class Stage {
   readonly random: Random;
   readonly node: Node;
   readonly pods: Pod[] = [];
-  /** How long no Envoy served, since one did, and when. */
+  /** Total time in which no Envoy served, after one had become LIVE. `gaps` lists when. */
   gapMs = 0;
   readonly gaps: string[] = [];
 
@@ -41,7 +45,7 @@ export abstract class Stage {
     for (let left = ms; left > 0; left -= STEP_MS) {
       const tookMs = Math.min(STEP_MS, left);
       const untilMs = this.agenda.nowMs + tookMs;
-      while (this.agenda.next(untilMs)) { /* one at a time */ }
+      while (this.agenda.next(untilMs)) { /* run all tasks that are due */ }
       const hasServed = this.node.envoys.some(({ state, accepts }) => accepts || state === "live");
       if (hasServed && !this.node.serves) {
         this.gapMs += tookMs;

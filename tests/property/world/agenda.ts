@@ -1,4 +1,4 @@
-// Owns: virtual time: what happens when, in order. Must not: know what happens.
+/** A virtual clock with a queue of scheduled tasks. */
 
 interface Entry {
   readonly atMs: number;
@@ -7,7 +7,7 @@ interface Entry {
 
 export class Agenda {
   nowMs = 1_000;
-  /** Sorted by time, then by when it was planned. */
+  /** Scheduled tasks, sorted by due time and then by the order in which they were added. */
   readonly #entries: Entry[] = [];
 
   get isEmpty(): boolean {
@@ -26,7 +26,7 @@ export class Agenda {
     this.#entries.splice(low, 0, entry);
   }
 
-  /** False when nothing is left before `untilMs`. */
+  /** Runs the next task. If none is due by `untilMs`, advances the clock to that time and returns false. */
   next(untilMs: number): boolean {
     const first = this.#entries[0];
     if (first === undefined || first.atMs > untilMs) {

@@ -1,4 +1,8 @@
-// Owns: what simulated Envoys and /proc answer to the core's questions, and when. Must not: change an Envoy, or judge.
+/**
+ * Simulates the responses of Envoy's admin interface and of /proc to the core's queries, with random latency.
+ *
+ * @module
+ */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
@@ -16,7 +20,7 @@ type Question = Extract<
 export class Answers {
   controlPlane: "none" | "connected" | "away" = "none";
   connections = 0;
-  /** Of Envoy's statistics. */
+  /** Envoy's stats flush interval. */
   flushMs = 5_000;
   #due = 0;
 
@@ -28,7 +32,7 @@ export class Answers {
     private readonly submit: (answer: EventData) => void,
   ) {}
 
-  /** How many are still to come. */
+  /** Number of responses that have not been delivered yet. */
   get due(): number {
     return this.#due;
   }
@@ -112,7 +116,7 @@ export class Answers {
     });
   }
 
-  /** An answer that is due at some moment between the two. */
+  /** Schedules a response after a random delay in the given range, and counts it as pending until then. */
   after(fromMs: number, toMs: number, answer: () => void): void {
     this.#due++;
     this.later(fromMs, toMs, () => {
@@ -125,7 +129,7 @@ export class Answers {
     this.envoys.agenda.at(this.random.between(fromMs, toMs), act);
   }
 
-  /** Ten requests a second, which histograms have as of the last flush. */
+  /** Returns counters for ten requests per second. As in Envoy, histograms only reflect the last flush. */
   #traffic({ behaviour }: Envoy, boundMs?: number): TrafficCounters {
     const all = Math.floor(this.#nowMs / 100);
     const none = { all: 0, bad: 0 };
@@ -134,7 +138,7 @@ export class Answers {
     const slowRequests = { all: flushed, bad: behaviour === "serves_slowly" ? flushed : 0 };
     return {
       flush,
-      ...(boundMs === undefined ? {} : { slowRequests: { boundMs, ...slowRequests } }),
+      slowRequests: boundMs === undefined ? undefined : { boundMs, ...slowRequests },
       requests: { all, bad: behaviour === "serves_badly" ? all : 0 },
       upstreamRequests: none,
       handshakes: none,

@@ -1,4 +1,8 @@
-// Owns: how long things may take at most, computed from the settings. Must not: be looser than it has to.
+/**
+ * Worst-case durations that the properties assert, computed from the settings. Keep them as tight as possible.
+ *
+ * @module
+ */
 
 import {
   ADMIN_CHECK_MS,
@@ -8,37 +12,45 @@ import {
 } from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
-/** An answer, an exit or a repair, with all its latencies. */
+/** Worst-case latency of a query response, an exit notification or a segment repair. */
 const ANSWER_MS = 2_000;
 
-/** Question timeout of the admin client. */
+/** Timeout of one request to Envoy's admin interface. */
 export const QUESTION_MS = 1_000;
 
-/** SIGTERM, SIGKILL, reaped. */
+/** Worst-case time to terminate an Envoy: SIGTERM, then SIGKILL, then reaping it. */
 const ENDED_MS = KILL_AFTER_MS + ANSWER_MS;
 
-/** From the stop to the end: the child, the drain, the predecessor by protocol, the newest. */
+/**
+ * Returns the longest time from a stop request to exit: terminating the child, draining, and waiting for both epochs.
+ */
 export function stopBoundMs(settings: Settings): number {
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = settings;
   const predecessorMs = parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
   return ENDED_MS + preDrainDelayMs + drainTimeMs + predecessorMs + 2 * ENDED_MS + ANSWER_MS;
 }
 
-/** One handoff, from the turn of its trigger to the reaped predecessor or to serving on. */
+/** Returns the longest time from the start of a handoff until the predecessor is reaped or the handoff has failed. */
 export function handoffBoundMs(settings: Settings): number {
   const { liveTimeoutMs, controlPlaneWaitMs, parentShutdownTimeMs } = settings;
   const madeMs = controlPlaneWaitMs + liveTimeoutMs + ENDED_MS + ADMIN_CHECK_MS + 3 * ANSWER_MS;
   return madeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
 }
 
-/** After this long without disturbance nothing is left to be done: waits, retries, recoveries, restarts are through. */
+/**
+ * Returns the longest time after the last disturbance until all debounces, retries, recoveries and restarts have
+ * finished.
+ */
 export function restBoundMs(settings: Settings): number {
   const waitsMs = settings.debounceMaxMs + settings.jitterMs + settings.watchdogMs;
   const retriesMs = settings.retryBackoffMs * 2 ** settings.retryLimit;
   return waitsMs + retriesMs + BACKOFF_MAX_MS + (settings.retryLimit + 6) * handoffBoundMs(settings);
 }
 
-/** A frozen newest epoch is noticed within the watchdog's time, or as soon as a question that it does not answer is over. */
+/**
+ * Returns the longest time to detect a frozen serving epoch: the watchdog timeout, or a poll interval plus a request
+ * timeout.
+ */
 export function hangBoundMs(settings: Settings): number {
   return Math.max(settings.watchdogMs, settings.watchdogMs / 3 + QUESTION_MS) + 100;
 }

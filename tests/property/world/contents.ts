@@ -1,5 +1,9 @@
-// Owns: what the bootstrap's path and the link of the executables hold, as edits, pushes and the core's effects change it, and what a
-// preflight makes of it. Must not: know an epoch.
+/**
+ * Simulates the bootstrap file and the binary store's link as edits, pushes and effects change them, and the result of
+ * preflight for their contents.
+ *
+ * @module
+ */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
@@ -28,7 +32,7 @@ export class Contents {
     bootstrap: { digest: "b0", behaviour: "good", usable: true },
     binary: { digest: "x0", behaviour: "good", usable: true },
   };
-  /** Pushed, and taken back. */
+  /** Digests of pushed binaries that were rolled back. */
   readonly undone = new Set<string>();
   readonly #known = new Map<string, Content>([["b0", this.now.bootstrap], ["x0", this.now.binary]]);
   readonly #writes: (() => void)[] = [];
@@ -44,7 +48,10 @@ export class Contents {
     this.put("binary", binary);
   }
 
-  /** As lib/runtime/binaries/switched_links.ts does it, one write after the other; the answer carries out the next one, a little later. */
+  /**
+   * Queues a write of the binary store's links, mirroring the runtime. Returns a function that performs the oldest
+   * queued write.
+   */
   settle(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
     const trial = this.#trial;
     this.#writes.push(() => {

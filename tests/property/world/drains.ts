@@ -1,10 +1,13 @@
-// Owns: a model of the connections that draining Envoys hold: they only become fewer, and their successor learns of it late.
-// Must not: know supervisor or Envoy.
+/**
+ * Simulates the connections of draining Envoys. Their number only decreases, and the successor's stats lag behind it.
+ *
+ * @module
+ */
 
 import type { RemainingConnections } from "../../../lib/core/model/event.ts";
 
 const FLUSH_MS = 1_000;
-/** Listeners are closed a moment after LIVE. */
+/** Delay between the successor becoming LIVE and the predecessor closing its listeners. */
 const CLOSING_MS = 100;
 
 interface Drain {
@@ -16,7 +19,7 @@ interface Drain {
 export class Drains {
   readonly #all = new Map<number, Drain>();
 
-  /** `connections`: those that clients want to have. */
+  /** Returns a draining Envoy's remaining connections, given that clients currently want `connections` open. */
   look(attempt: number, connections: number, nowMs: number): RemainingConnections {
     const flush = Math.floor(nowMs / FLUSH_MS);
     const drain = this.#all.get(attempt) ??

@@ -1,5 +1,9 @@
-// Owns: a model of hot-restarting Envoys as ENVOY-FACTS measured them: segment, sockets, admin, drain, termination.
-// Must not: know the supervisor.
+/**
+ * Simulates hot-restarting Envoys as measured on the real one: shared memory, sockets, admin address, drain and
+ * termination.
+ *
+ * @module
+ */
 
 import type { Exit, Identity, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildSignal } from "../../../lib/core/model/effect.ts";
@@ -7,11 +11,11 @@ import type { Agenda } from "./agenda.ts";
 import type { Random } from "./random.ts";
 import type { StandIns } from "./stand_ins.ts";
 
-/** A message that no process takes is tried ten times, once a second; then Envoy aborts. */
+/** Envoy retries an undeliverable message to its parent ten times, once per second, and then aborts. */
 const VAIN_TRIES = 10;
 const FLUSH_MS = 5_000;
 
-/** How an Envoy with a content behaves once it was started. */
+/** How a simulated Envoy behaves when it is started with a particular bootstrap or binary. */
 export type Behaviour =
   | "good"
   | "slow"
@@ -22,7 +26,7 @@ export type Behaviour =
   | "dies_late"
   | "stuck"
   | "dies_after_live"
-  /** It lives, and every request fails. */
+  /** Envoy keeps running, but every request fails. */
   | "serves_badly"
   | "serves_slowly";
 
@@ -36,17 +40,17 @@ export interface Envoy {
   readonly behaviour: Behaviour;
   state: "booting" | "initialising" | "live" | "dead";
   parent: Envoy | undefined;
-  /** Its parent is dead and was not told to end by it: it goes on talking to its parent's socket. */
+  /** The epoch of a parent that died unexpectedly. This Envoy keeps sending messages to that parent's socket. */
   orphanOf: number | undefined;
-  /** Its successor was LIVE: the listeners are closed. */
+  /** Whether this Envoy has closed its listeners because its successor became LIVE. */
   draining: boolean;
   drainsSinceMs: number | undefined;
   wasLive: boolean;
   frozen: "no" | "stopped" | "dead_locked";
-  /** The first time. */
+  /** When this Envoy was first frozen. */
   frozeAtMs: number | undefined;
   thawedAtMs: number | undefined;
-  /** What it would do were it not frozen. */
+  /** Actions deferred while this Envoy is frozen, which run when it resumes. */
   readonly postponed: (() => void)[];
   cause: EndCause | undefined;
   endedAtMs: number | undefined;
@@ -54,7 +58,7 @@ export interface Envoy {
 
 export class Envoys {
   readonly all: Envoy[] = [];
-  /** Who set INITIALIZING; `undefined` where the flag is clear. */
+  /** The Envoy that set the segment's INITIALIZING flag, or undefined if the flag is clear. */
   initialising: Envoy | undefined;
   segmentExists = false;
   adminHolder: Envoy | undefined;
@@ -80,7 +84,7 @@ export class Envoys {
     return this.all.find((envoy) => envoy.attempt === attempt);
   }
 
-  /** A living one with the next number: attached, or about to attach. */
+  /** Returns the running Envoy with the next epoch number, whether or not it has attached yet. */
   successorOf(envoy: Envoy): Envoy | undefined {
     return this.living.find((other) => other.attempt > envoy.attempt && other.epoch === envoy.epoch + 1);
   }
@@ -133,7 +137,7 @@ export class Envoys {
         });
       }
       this.end(envoy, { code: 0 }, cause);
-      // An orderly end of a child tells its parent to end, also before it is LIVE (1.38.3 to 1.40.0).
+      // A child that exits gracefully tells its parent to terminate, even before it is LIVE (Envoy 1.38.3 to 1.40.0).
       if (parent !== undefined && parent.state !== "dead") {
         this.#later(parent, 0, () => this.end(parent, { code: 0 }, cause));
       }
@@ -170,7 +174,7 @@ export class Envoys {
     this.onExit(envoy, exit);
   }
 
-  /** Clears INITIALIZING, as the supervisor's repair does. */
+  /** Clears the INITIALIZING flag as epochd's segment repair does, and returns whether it was set. */
   repair(): boolean {
     const child = this.living.find(({ state }) => state !== "live");
     if (child !== undefined) this.broke("repair_beside_child", `epoch ${child.epoch} (${child.attempt}) is starting`);
@@ -179,14 +183,17 @@ export class Envoys {
     return wasSet;
   }
 
-  /** Statistics at every flush, until the orphan has told its parent's place to terminate. */
+  /** Makes an orphan request stats from its dead parent at every flush, until it has sent "terminate". */
   #talk(orphan: Envoy): void {
     this.#later(orphan, this.random.between(0, FLUSH_MS), () => {
       if (orphan.orphanOf !== undefined) this.#reach(orphan, () => this.#talk(orphan));
     });
   }
 
-  /** What answers in its dead parent's place; undefined where nothing does (errno 111). */
+  /**
+   * Sends a message to the dead parent's socket. Continues with `go` if a stand-in responds, and otherwise retries and
+   * aborts.
+   */
   #reach(orphan: Envoy, go: () => void, tries = 0): void {
     if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return go();
     if (tries >= VAIN_TRIES) return this.end(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
@@ -205,7 +212,7 @@ export class Envoys {
     const { random } = this;
     const others = this.living.filter((other) => other !== envoy);
     if (envoy.epoch === 0) {
-      if (others.length > 0) this.broke("epoch_0_beside", `epoch ${others[0]?.epoch} lives`);
+      if (others.length > 0) this.broke("epoch_0_beside", `epoch ${others[0]?.epoch} is still running`);
       this.segmentExists = true;
     } else {
       if (!this.segmentExists) return this.end(envoy, { code: 134 }, "refused_to_start");
@@ -228,12 +235,13 @@ export class Envoys {
   #attach(envoy: Envoy, parent: Envoy): void {
     envoy.parent = parent;
     const grandparent = parent.parent;
-    // Two generations at most: the parent ends its own at once, whatever connections it holds.
+    // Envoy allows only two generations, so the parent immediately terminates its own parent, even if it has
+    // connections.
     if (grandparent !== undefined) this.#terminate(parent, grandparent, this.random.between(0, 400));
     else this.#terminatePlace(parent);
   }
 
-  /** A frozen parent answers when it is awake again. */
+  /** Sends a request to the parent and then calls `go`. A frozen parent responds once it resumes. */
   #askParent(envoy: Envoy, go: () => void): void {
     const { parent } = envoy;
     if (envoy.orphanOf !== undefined) return this.#reach(envoy, go);
@@ -244,7 +252,7 @@ export class Envoys {
   #takeAdmin(envoy: Envoy): void {
     const { random } = this;
     if (this.adminHolder === envoy.parent) this.adminHolder = undefined;
-    // For a moment no admin answers.
+    // The admin address is briefly unbound while it passes from the parent to the child.
     this.#later(envoy, random.between(1, 40), () => {
       this.adminHolder = envoy;
       if (envoy.behaviour === "dies_late") {
@@ -279,7 +287,7 @@ export class Envoys {
     }
   }
 
-  /** Says so to what has the place of its dead parent, and talks to it no more. */
+  /** Sends "terminate" to the stand-in of an orphan's dead parent. The orphan sends no more messages after that. */
   #terminatePlace(orphan: Envoy): void {
     const { orphanOf } = orphan;
     if (orphanOf === undefined) return;

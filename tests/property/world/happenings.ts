@@ -1,4 +1,8 @@
-// Owns: every kind of event with every shape of content, drawn by fast-check. Must not: know a run, or judge.
+/**
+ * fast-check generators for every kind of core event, with arbitrary payloads.
+ *
+ * @module
+ */
 
 import fc from "fast-check";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
@@ -45,7 +49,7 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
 
 const share = fc.nat(1_000).map((all) => ({ all, bad: all / 2 }));
 
-/** Each kind of event, as it could come at any time. */
+/** One generator for each kind of event, independent of the core's state. */
 export const happenings: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
   start: fc.record({ kind: kind("start") }),
   trigger: fc.record({

@@ -1,4 +1,4 @@
-// Owns: a seeded source of numbers, so that one seed is one world. Must not: touch Math.random.
+/** A seeded random number generator, which makes each simulation reproducible from its seed. */
 
 export class Random {
   #state: number;
@@ -7,7 +7,7 @@ export class Random {
     this.#state = seed >>> 0;
   }
 
-  /** 0 to 1, mulberry32. */
+  /** Returns the next number in [0, 1), using the mulberry32 algorithm. */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let t = this.#state;

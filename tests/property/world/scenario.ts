@@ -1,4 +1,8 @@
-// Owns: what may happen to a supervisor, drawn by fast-check, and how it is played. Must not: judge.
+/**
+ * Generates random scenarios (settings and timed actions) for one supervisor, and runs them in the simulation.
+ *
+ * @module
+ */
 
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
@@ -12,7 +16,7 @@ export type Action =
   | { readonly kind: "request"; readonly force: boolean; readonly drained?: boolean }
   | { readonly kind: "push"; readonly behaviour: Behaviour }
   | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
-  /** Back to what was there before, or to the first. */
+  /** Reverts the bootstrap or binary to an earlier version. */
   | { readonly kind: "revert"; readonly subject: WatchedFile; readonly steps: number }
   | { readonly kind: "spoil"; readonly subject: WatchedFile }
   | { readonly kind: "kill"; readonly which: number; readonly signal: "SIGKILL" | "SIGTERM" }
@@ -124,7 +128,7 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
 }).map((varied) => ({ ...DEFAULTS, ...varied }));
 
 function actions(of: fc.WeightedArbitrary<Action>[]) {
-  // Pauses that fall into a start, into a handoff, into a drain, and far behind them.
+  // Mix the delays, so that actions land during a start, a handoff or a drain, or long afterwards.
   const afterMs = fc.oneof(
     { weight: 3, arbitrary: fc.nat({ max: 100 }) },
     { weight: 4, arbitrary: fc.nat({ max: 1_200 }) },
@@ -133,21 +137,21 @@ function actions(of: fc.WeightedArbitrary<Action>[]) {
   return fc.array(fc.record({ afterMs, action: fc.oneof(...of) }), { maxLength: 14 });
 }
 
-/** Whatever may happen. */
+/** Scenarios with any action, including stops and drained restarts. */
 export const anyScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
   actions: actions(withStops),
 });
 
-/** No stop is asked for. */
+/** Scenarios without stops or drained restarts. */
 export const unstopped: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
   actions: actions(disturbances),
 });
 
-/** Mostly pushes, and what may come in between; nothing else moves the links. */
+/** Scenarios that mostly push binaries, mixed with other actions. The binary is never changed by any other means. */
 export const pushing: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
@@ -169,7 +173,7 @@ const lively = fc.constantFrom<Behaviour>(
   "dies_late",
 );
 
-/** Verdicts are spoken: edits that live and serve badly, and whatever may come in between. */
+/** Scenarios with traffic verdicts enabled and frequent edits, including ones that become LIVE but serve badly. */
 export const judged: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: fc.record({
@@ -184,7 +188,7 @@ export const judged: fc.Arbitrary<Scenario> = fc.record({
   ]),
 });
 
-/** Not the serving epoch and not what it lives by (its stand-ins): whatever is wrong is wrong with the next one. */
+/** Scenarios in which only new epochs fail. No Envoy is killed or frozen, and stand-ins can always start. */
 export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
@@ -194,7 +198,7 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   })),
 });
 
-/** Plays the actions, and goes on for `restMs`. */
+/** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
 export function play(scenario: Scenario, restMs: number, keepsTrace = true): World {
   const world = new World(scenario.settings, scenario.seed, keepsTrace);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };

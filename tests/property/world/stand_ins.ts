@@ -1,4 +1,8 @@
-// Owns: a model of the stand-ins of one base id: who is up, and how each ends. Must not: know supervisor or Envoy.
+/**
+ * Simulates the stand-in processes of one base id: which are running, and how each exits.
+ *
+ * @module
+ */
 
 import type { StandInEnd } from "../../../lib/core/model/event.ts";
 import type { Agenda } from "./agenda.ts";

@@ -1,4 +1,10 @@
-// Tells a counterexample as a story: `deno run tests/property/world/story.ts '<scenario as fast-check printed it>' [restMs]`.
+/**
+ * Prints a counterexample as a readable timeline of events, facts and effects.
+ *
+ *     deno run tests/property/world/timeline.ts '<scenario as printed by fast-check>' [settleMs]
+ *
+ * @module
+ */
 
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import { play, type Scenario } from "./scenario.ts";

@@ -1,27 +1,26 @@
-// Owns: what a run leaves for the tests to judge: its steps, and the rules that the world saw broken. Must not: judge.
-
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Event, TimerName } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 
-/** One step, as it was taken. */
+/** One call of `transition` in a simulation, with its input, its output and the state of the simulated world. */
 export interface Taken {
   readonly event: Event;
   readonly before: State;
   readonly after: State;
   readonly effects: readonly Effect[];
   readonly facts: readonly Fact[];
-  /** Names of timers that run after it. */
+  /** Timers that are running after the step. */
   readonly timers: ReadonlySet<TimerName>;
-  /** Questions that are still open after it. */
+  /** Number of queries that are still pending after the step. */
   readonly questions: number;
-  /** Living Envoys when it was taken, by attempt. */
+  /** Attempt numbers of the Envoys that were running during the step. */
   readonly living: ReadonlySet<number>;
-  /** Of those, the ones that accept connections. */
+  /** Attempt numbers of the running Envoys that accept connections. */
   readonly accepting: ReadonlySet<number>;
 }
 
+/** A violation of an invariant that only the simulation can observe, such as signalling the wrong Envoy. */
 export interface Broken {
   readonly rule: string;
   readonly detail: string;

@@ -1,4 +1,8 @@
-// Owns: the timers of one core in virtual time. Must not: know what they are for.
+/**
+ * Implements the core's named timers on the virtual clock.
+ *
+ * @module
+ */
 
 import { allowedTimers } from "../../../lib/core/model/timers.ts";
 import type { TimerName } from "../../../lib/core/model/event.ts";
@@ -29,7 +33,10 @@ export class VirtualTimers {
     this.#running.delete(name);
   }
 
-  /** Those that would fire into a state that has no use for them. `marker` and `heartbeat` follow what is derived. */
+  /**
+   * Returns the running timers that the state does not allow. `marker` and `heartbeat` are exempt: they follow derived
+   * values.
+   */
   strays(state: State): readonly TimerName[] {
     if (state.phase.kind === "ended") return [];
     const expected: readonly TimerName[] = [...allowedTimers(state), "marker", "heartbeat"];

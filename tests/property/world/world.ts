@@ -1,5 +1,9 @@
-// Owns: one run of the core in a simulated world: performs effects, feeds outcomes back, keeps the trace.
-// Must not: judge; the tests have the predicates. `broken` holds what only the world can see.
+/**
+ * Runs the core in a simulated environment: performs its effects, feeds the results back as events, and records a
+ * trace. The tests assert on the trace and on the recorded `violations`.
+ *
+ * @module
+ */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
@@ -24,11 +28,11 @@ function accepts({ state, frozen, draining }: Envoy): boolean {
   return state === "live" && frozen === "no" && !draining;
 }
 
-/** What stands at the gate of this world's fleet. */
+/** The simulated gate (fleet lock) that several simulations share, together with their common clock. */
 export interface FleetView {
   readonly agenda: Agenda;
   readonly record: GateRecord;
-  /** Of the gate, some time later. */
+  /** Requests the lock from the gate, and delivers the response after a delay. */
   ask(serving: string | undefined, answer: (answer: GateResponse) => void): void;
   leave(answer: (problem: string | undefined) => void): void;
   keepPlace(why: string): void;
@@ -51,7 +55,7 @@ export class World {
   readonly contents = new Contents();
   readonly #snapshots = new Set<string>();
   readonly #cancelled = new Set<number>();
-  /** Whose drain was to end, by attempt. */
+  /** Attempt numbers of the predecessors whose drain the user asked to finish. */
   readonly #finished = new Set<number>();
   readonly #mailbox: EventData[] = [];
   #isStepping = false;
@@ -66,7 +70,7 @@ export class World {
     this.agenda = fleet?.agenda ?? new Agenda();
     this.#random = new Random(seed);
     this.#timers = new VirtualTimers(this.agenda, (name) => this.submit({ kind: "timer", name }));
-    // Where /proc can't be read, it is unknown which process listens.
+    // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
     const seesSockets = this.#random.chance(0.8);
     this.standIns = new StandIns(
       this.agenda,
@@ -101,10 +105,10 @@ export class World {
 
   runFor(ms: number): void {
     const untilMs = this.agenda.nowMs + ms;
-    while (this.agenda.next(untilMs)) { /* one at a time */ }
+    while (this.agenda.next(untilMs)) { /* run all tasks that are due */ }
   }
 
-  /** Its supervisor is killed, and its Envoys with it. */
+  /** Simulates killing the supervisor together with its Envoys. No further events are processed. */
   end(): void {
     this.#isOver = true;
   }
@@ -137,7 +141,7 @@ export class World {
     this.#put(subject, { ...this.contents.now[subject], usable: false });
   }
 
-  /** Refused where the one before is not settled, or no epoch serves, as lib/runtime/binaries/binary_switch.ts does. */
+  /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
   push(digest: string, behaviour: Behaviour, request: string): void {
     const { phase, switched } = this.state;
     const mayAsk = switched === undefined || switched.kind === "on_trial";
@@ -214,7 +218,7 @@ export class World {
       }
       case "stand_in":
         if (effect.awaits !== true && this.envoys.living.some(({ epoch }) => epoch === effect.epoch)) {
-          this.#broke("stands_beside", `epoch ${effect.epoch} lives`);
+          this.#broke("stands_beside", `epoch ${effect.epoch} is still running`);
         }
         return this.standIns.begin(effect.attempt, effect.epoch, effect.boundMs, effect.awaits === true);
       case "end_stand_in":
@@ -254,16 +258,16 @@ export class World {
     }
   }
 
-  /** `snapshot`: of a bootstrap that has been LIVE. */
+  /** Simulates a preflight. If `snapshot` is set, it checks that earlier bootstrap instead of the current file. */
   #preflight(attempt: number, depth: "first" | "full", snapshot?: string): void {
     const random = this.#random;
-    // Read at some moment on the way; what is edited after that comes as an event of its own.
+    // Read the files partway through the preflight. A later edit arrives as a separate event.
     this.answers.after(1, 150, () => {
       const { now: there } = this.contents;
       const kept = snapshot && { bootstrap: { digest: snapshot, behaviour: "good", usable: true } as const };
       const now = { ...there, ...kept };
       this.answers.after(1, 250, () => {
-        // Now and then the answer was on its way already.
+        // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
         const judged = judge(now, depth);
         if (judged.kind === "refused") return this.submit({ ...judged, kind: "preflight_refused", attempt });
@@ -281,8 +285,10 @@ export class World {
       return this.submit({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
     const other = this.envoys.living.find(({ state }) => state !== "live");
-    if (other !== undefined) this.#broke("two_children", `epoch ${other.epoch} is starting, ${epoch} is spawned`);
-    // What preflight would have refused, the first start finds out the hard way.
+    if (other !== undefined) {
+      this.#broke("two_children", `epoch ${epoch} was spawned while epoch ${other.epoch} is starting`);
+    }
+    // The first start skips validation, so an invalid bootstrap makes Envoy exit instead.
     const runs = behaviour === "refused" || behaviour === "unreadable" ? "dies_early" : behaviour;
     const envoy = this.envoys.start(attempt, epoch, plan, runs);
     this.submit({ kind: "spawned", attempt, pid: envoy.pid });
@@ -294,11 +300,14 @@ export class World {
     const boundMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
     const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= boundMs;
     if (signal === "SIGKILL" && isOverdue) return;
-    // The one named exception: it is empty, or was to end whatever it holds, and what takes its place is ready.
+    // A predecessor may be signalled if its stand-in is ready and it is empty or the user finished its drain.
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
     const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(envoy.attempt);
     if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;
-    this.#broke("signalled_with_successor", `${signal} to epoch ${envoy.epoch}, ${successor.epoch} lives`);
+    this.#broke(
+      "signalled_with_successor",
+      `${signal} to epoch ${envoy.epoch} while its successor ${successor.epoch} is running`,
+    );
   }
 
   #report(subject: WatchedFile): void {
