@@ -39,22 +39,22 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-async function act({ configuration, path }: ConfigFixture, asked: Step) {
+async function applyStep({ configuration, path }: ConfigFixture, action: Step) {
   const options = { who: "unix socket" } as const;
-  switch (asked.kind) {
+  switch (action.kind) {
     case "patch":
       return await configuration.edit(
-        (document) => ({ kind: "asked", sections: mergePatch(document, asked.patch) as Sections }),
-        { ...options, source: "patch", persist: asked.persist },
+        (document) => ({ kind: "asked", sections: mergePatch(document, action.patch) as Sections }),
+        { ...options, source: "patch", persist: action.persist },
       );
     case "reload":
       return await configuration.reload({ ...options, source: "reload" });
     case "rollback": {
-      const id = (await configuration.history())[asked.back]?.id;
+      const id = (await configuration.history())[action.back]?.id;
       return await configuration.rollback(id === undefined ? "999" : String(id), { ...options, source: "rollback" });
     }
     case "foreign edit":
-      Deno.writeTextFileSync(path, asked.text + Deno.readTextFileSync(path));
+      Deno.writeTextFileSync(path, action.text + Deno.readTextFileSync(path));
       return undefined;
   }
 }
@@ -64,14 +64,14 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
       await using scene = await createConfigFixture();
       const { configuration, runningServices } = scene;
-      let isForeign = false;
-      for (const asked of steps) {
+      let hasExternalEdit = false;
+      for (const action of steps) {
         const before = { digest: configuration.digest, text: scene.readYaml(), written: configuration.running.written };
         const entries = (await configuration.history()).length;
         runningServices.calls.length = 0;
-        const outcome = await act(scene, asked);
-        isForeign = asked.kind === "foreign edit" ||
-          (isForeign && !(asked.kind === "reload" && outcome?.kind === "done"));
+        const outcome = await applyStep(scene, action);
+        hasExternalEdit = action.kind === "foreign edit" ||
+          (hasExternalEdit && !(action.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;
         const { written } = configuration.running;
         const touched = runningServices.calls.filter((text) => !text.startsWith("preflight"));
@@ -87,7 +87,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         const again = configSchema.parse(written);
         assert.deepEqual(serializeConfig(again), written, "the running configuration must be valid");
         // epochd does not know about another program's edits to the file until it reloads it.
-        if (outcome.persisted && !isForeign) {
+        if (outcome.persisted && !hasExternalEdit) {
           const parsed = parseConfig(scene.readYaml(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
           const file = serializeConfig(configSchema.parse(parsed.sections));
@@ -107,7 +107,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
           ...diff.added,
           ...diff.removed,
         ]);
-        if (asked.kind === "reload") continue;
+        if (action.kind === "reload") continue;
         for (const text of touched) {
           assert.ok(concerned.has(text.split(" ")[1]!), `${text}: this service's configuration did not change`);
         }

@@ -17,7 +17,7 @@ const COUNTERS = ["a", "b", "c"] as const;
 type Counter = typeof COUNTERS[number];
 const BOUNDS = ["0.5", "1", "+Inf"] as const;
 
-type Happening =
+type Action =
   | { readonly kind: "count"; readonly by: "newest" | "parent"; readonly counter: Counter; readonly times: number }
   | { readonly kind: "observe"; readonly bound: number }
   /**
@@ -32,7 +32,7 @@ type Happening =
   /** The counter's cluster is removed. It is added again the next time the counter is incremented. */
   | { readonly kind: "remove"; readonly counter: Counter };
 
-const happening: fc.Arbitrary<Happening> = fc.oneof(
+const anyAction: fc.Arbitrary<Action> = fc.oneof(
   {
     weight: 6,
     arbitrary: fc.record({
@@ -43,8 +43,8 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
     }),
   },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant("observe" as const), bound: fc.nat(2) }) },
-  { weight: 8, arbitrary: fc.constantFrom<Happening[]>({ kind: "flush" }, { kind: "handoff" }, { kind: "scrape" }) },
-  { weight: 2, arbitrary: fc.constantFrom<Happening[]>({ kind: "parent_ends" }, { kind: "supervisor_restarts" }) },
+  { weight: 8, arbitrary: fc.constantFrom<Action[]>({ kind: "flush" }, { kind: "handoff" }, { kind: "scrape" }) },
+  { weight: 2, arbitrary: fc.constantFrom<Action[]>({ kind: "parent_ends" }, { kind: "supervisor_restarts" }) },
 );
 const removal = fc.record({ kind: fc.constant("remove" as const), counter: fc.constantFrom(...COUNTERS) });
 
@@ -52,23 +52,23 @@ const removal = fc.record({ kind: fc.constant("remove" as const), counter: fc.co
 class Process {
   readonly counters = new Map<Counter, number>();
   /** Counter values that have already been flushed, or transferred to the child. */
-  readonly handedOver = new Map<Counter, number>();
+  readonly transferred = new Map<Counter, number>();
   readonly buckets = BOUNDS.map(() => 0);
 
   count(counter: Counter, times: number): void {
     this.counters.set(counter, (this.counters.get(counter) ?? 0) + times);
   }
 
-  takeOver(parent: Process | undefined): void {
+  mergeFrom(parent: Process | undefined): void {
     for (const [counter, value] of parent?.counters ?? []) {
-      const increment = value - (parent!.handedOver.get(counter) ?? 0);
+      const increment = value - (parent!.transferred.get(counter) ?? 0);
       if (increment > 0) this.count(counter, increment);
-      parent!.handedOver.set(counter, value);
+      parent!.transferred.set(counter, value);
     }
   }
 
   flush(): void {
-    for (const [counter, value] of this.counters) this.handedOver.set(counter, value);
+    for (const [counter, value] of this.counters) this.transferred.set(counter, value);
   }
 
   text(): string {
@@ -104,7 +104,7 @@ class Chain {
   handOff(): void {
     const child = new Process();
     // The child merges its parent's stats when it becomes LIVE, before it has served any traffic.
-    child.takeOver(this.newest);
+    child.mergeFrom(this.newest);
     const feed = (process: Process, exposition: Exposition) => this.#read(process, (piece) => exposition.take(piece));
     feed(this.newest, lastScrape(this.sums));
     this.sums.beginNext();
@@ -123,27 +123,27 @@ class Chain {
   }
 }
 
-const story = fc.record({
-  happenings: fc.array(happening, { minLength: 5, maxLength: 60 }),
+const scenario = fc.record({
+  actions: fc.array(anyAction, { minLength: 5, maxLength: 60 }),
   cuts: fc.array(fc.nat(2_000), { maxLength: 6 }),
 });
 
 property(
   "every increment in any epoch is counted exactly once",
-  story,
+  scenario,
   {
     runs: 1_000,
   },
-  ({ happenings, cuts }) => {
+  ({ actions, cuts }) => {
     const chain = new Chain(cuts);
     const counted = new Map<Counter, number>();
     let observed = 0;
     const check = () => {
       const shown = chain.scrape();
       for (const counter of COUNTERS) {
-        const { counters, handedOver } = chain.parent ?? new Process();
-        const isOnItsWay = (counters.get(counter) ?? 0) - (handedOver.get(counter) ?? 0);
-        const expected = (counted.get(counter) ?? 0) - isOnItsWay;
+        const { counters, transferred: handedOver } = chain.parent ?? new Process();
+        const notYetMerged = (counters.get(counter) ?? 0) - (handedOver.get(counter) ?? 0);
+        const expected = (counted.get(counter) ?? 0) - notYetMerged;
         assert.equal(shown.get(`envoy_${counter}{x="1"}`) ?? 0, chain.newest.counters.has(counter) ? expected : 0);
       }
       assert.equal(shown.get("envoy_active{}"), 7);
@@ -151,30 +151,30 @@ property(
       assert.equal(shown.get('envoy_ms_bucket{x="a b",le="+Inf"}'), observed);
       assert.equal(shown.get('envoy_ms_sum{x="a b"}'), observed / 4);
     };
-    for (const happened of happenings) {
-      switch (happened.kind) {
+    for (const action of actions) {
+      switch (action.kind) {
         case "count": {
-          const process = happened.by === "parent" ? chain.parent : chain.newest;
+          const process = action.by === "parent" ? chain.parent : chain.newest;
           if (process === undefined) break;
-          process.count(happened.counter, happened.times);
-          counted.set(happened.counter, (counted.get(happened.counter) ?? 0) + happened.times);
+          process.count(action.counter, action.times);
+          counted.set(action.counter, (counted.get(action.counter) ?? 0) + action.times);
           break;
         }
         case "observe":
-          chain.newest.buckets.forEach((_, at, all) => at >= happened.bound && all[at]!++);
+          chain.newest.buckets.forEach((_, at, all) => at >= action.bound && all[at]!++);
           observed++;
           break;
         case "flush":
-          chain.newest.takeOver(chain.parent);
+          chain.newest.mergeFrom(chain.parent);
           chain.newest.flush();
           break;
         case "parent_ends":
-          chain.newest.takeOver(chain.parent);
+          chain.newest.mergeFrom(chain.parent);
           chain.parent = undefined;
           break;
         case "handoff":
           // A handoff terminates the previous parent, whose last increments have been merged by then.
-          chain.newest.takeOver(chain.parent);
+          chain.newest.mergeFrom(chain.parent);
           chain.handOff();
           break;
         case "supervisor_restarts":
@@ -190,7 +190,7 @@ property(
 );
 
 const withRemovals = fc.record({
-  happenings: fc.array(fc.oneof({ weight: 5, arbitrary: happening }, { weight: 1, arbitrary: removal }), {
+  actions: fc.array(fc.oneof({ weight: 5, arbitrary: anyAction }, { weight: 1, arbitrary: removal }), {
     minLength: 5,
     maxLength: 60,
   }),
@@ -203,24 +203,24 @@ property(
   {
     runs: 1_000,
   },
-  ({ happenings, cuts }) => {
+  ({ actions, cuts }) => {
     const chain = new Chain(cuts);
     const last = new Map<string, number>();
-    const anew = new Map<string, number>();
-    for (const happened of [...happenings, { kind: "scrape" as const }]) {
-      if (happened.kind === "count") {
-        chain.newest.count(happened.counter, happened.times);
-        anew.set(happened.counter, (anew.get(happened.counter) ?? 0) + happened.times);
-      } else if (happened.kind === "flush") chain.newest.flush();
-      else if (happened.kind === "handoff") chain.handOff();
-      else if (happened.kind === "remove") {
-        chain.newest.counters.delete(happened.counter);
-        chain.newest.handedOver.delete(happened.counter);
-        anew.delete(happened.counter);
-      } else if (happened.kind === "scrape") {
+    const sinceReset = new Map<string, number>();
+    for (const action of [...actions, { kind: "scrape" as const }]) {
+      if (action.kind === "count") {
+        chain.newest.count(action.counter, action.times);
+        sinceReset.set(action.counter, (sinceReset.get(action.counter) ?? 0) + action.times);
+      } else if (action.kind === "flush") chain.newest.flush();
+      else if (action.kind === "handoff") chain.handOff();
+      else if (action.kind === "remove") {
+        chain.newest.counters.delete(action.counter);
+        chain.newest.transferred.delete(action.counter);
+        sinceReset.delete(action.counter);
+      } else if (action.kind === "scrape") {
         for (const [series, value] of chain.scrape()) {
           const before = last.get(series) ?? 0;
-          if (value < before) assert.equal(value, anew.get(series[6]!), `${series} fell from ${before}`);
+          if (value < before) assert.equal(value, sinceReset.get(series[6]!), `${series} fell from ${before}`);
           last.set(series, value);
         }
       }

@@ -47,18 +47,18 @@ const scenario = fc.record({
  * Runs a rollout to its end, asserting at every step that no more nodes change at once than allowed. Returns the final
  * state.
  */
-function play({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
+function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
   const flaws = new Map(flaw === undefined ? [] : [["two", flaw], ["envoy:2", flaw]]);
   const world = new FleetWorld(nodes, OLD, flaws);
   const spec: FleetSpec = { ...SPEC, canary: { kind: "nodes", value: canary }, wave };
   world.spec = spec;
-  run(world, []);
+  runUntilIdle(world, []);
   world.goal = {
     bootstrap: what === "images" ? "one" : "two",
     images: what === "bootstrap" ? OLD.images : { a: "envoy:2", b: "envoy:2" },
   };
   const waveNodes = wave.kind === "nodes" ? wave.value : Math.max(1, Math.floor(nodes * wave.value / 100));
-  run(world, disturbances, () => {
+  runUntilIdle(world, disturbances, () => {
     // Once the change has succeeded on the other nodes, nodes that were unreachable all apply it immediately.
     if (isDeepStrictEqual(world.memory.proven, world.goal)) return;
     const hasFailed = (name: string) => world.memory.failures.some(({ node }) => node === name);
@@ -70,7 +70,7 @@ function play({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
   return world;
 }
 
-function run(world: FleetWorld, disturbances: readonly Disturbance[], check = () => {}): void {
+function runUntilIdle(world: FleetWorld, disturbances: readonly Disturbance[], check = () => {}): void {
   const { spec } = world;
   // Stop once the operator has been idle for longer than any deadline after the last disturbance.
   let idle = 0;
@@ -100,7 +100,7 @@ function run(world: FleetWorld, disturbances: readonly Disturbance[], check = ()
 }
 
 property("a good change eventually reaches every node", scenario, { runs: 60 }, (scenario) => {
-  const world = play({ ...scenario, flaw: undefined });
+  const world = runRollout({ ...scenario, flaw: undefined });
   if (world.memory.failures.length > 0) return;
   assert.deepEqual(world.memory.proven, world.goal);
   for (const { bootstrap, images } of world.nodes) assert.deepEqual({ bootstrap, images }, world.goal);
@@ -112,7 +112,7 @@ property("a bad change never serves on more nodes than the canary size", scenari
     two: what !== "images" && (flaw === "refused" || flaw === "bad_traffic"),
     "envoy:2": what !== "bootstrap" && flaw !== "refused",
   };
-  const world = play({ ...scenario, flaw });
+  const world = runRollout({ ...scenario, flaw });
   for (const [target, bad] of Object.entries(isBad)) {
     if (!bad) continue;
     assert.ok(world.memory.failures.length > 0);

@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { GateRecord, GateResponse } from "../../lib/core/model/gate.ts";
 import { DEFAULTS } from "../transcripts/settings.ts";
-import { Agenda } from "./world/agenda.ts";
+import { Scheduler } from "./world/scheduler.ts";
 import { property } from "./check.ts";
 import type { Behaviour } from "./world/envoys.ts";
 import { Random } from "./world/random.ts";
@@ -19,30 +19,30 @@ import { World } from "./world/world.ts";
 const NODES = 3;
 const SETTINGS = { ...DEFAULTS, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, liveTimeoutMs: 6_000, retryLimit: 0 };
 /** Simulated time in which all nodes can hand off in sequence, including their waits for the lock. */
-const REST_MS = 600_000;
+const SETTLE_MS = 600_000;
 
 /** A FleetLock semaphore. Acquiring is idempotent: it succeeds for a node that already holds a lock. */
 class Semaphore {
   readonly holders = new Set<number>();
-  isThere = true;
+  isReachable = true;
 
-  constructor(readonly places: number) {}
+  constructor(readonly capacity: number) {}
 
-  take(node: number): boolean {
-    if (!this.holders.has(node) && this.holders.size >= this.places) return false;
+  acquire(node: number): boolean {
+    if (!this.holders.has(node) && this.holders.size >= this.capacity) return false;
     this.holders.add(node);
     return true;
   }
 }
 
 class Fleet {
-  readonly agenda = new Agenda();
+  readonly scheduler = new Scheduler();
   readonly semaphore: Semaphore;
   readonly random: Random;
   /** The gate record persisted in each node's state directory. */
   readonly records: GateRecord[] = Array.from({ length: NODES }, () => ({}));
   readonly worlds: World[];
-  readonly #lives: number[] = Array.from({ length: NODES }, () => 0);
+  readonly #generations: number[] = Array.from({ length: NODES }, () => 0);
   bootstrap: { readonly digest: string; readonly behaviour: Behaviour } = { digest: "b0", behaviour: "good" };
 
   constructor(seed: number, places: number) {
@@ -52,15 +52,15 @@ class Fleet {
   }
 
   runFor(ms: number): void {
-    const untilMs = this.agenda.nowMs + ms;
-    while (this.agenda.next(untilMs)) this.#judge();
+    const untilMs = this.scheduler.nowMs + ms;
+    while (this.scheduler.runNext(untilMs)) this.#assertLocksHeld();
   }
 
   /** Changes the bootstrap. As with a ConfigMap, each node sees the change at a different time. */
   edit(digest: string, behaviour: Behaviour): void {
     this.bootstrap = { digest, behaviour };
     for (const node of this.worlds.keys()) {
-      this.agenda.at(this.random.between(0, 3_000), () => {
+      this.scheduler.schedule(this.random.between(0, 3_000), () => {
         if (this.bootstrap.digest === digest) this.worlds[node]!.edit("bootstrap", digest, behaviour);
       });
     }
@@ -68,53 +68,53 @@ class Fleet {
 
   /** Kills a node's epochd and Envoys without cleanup, and starts a new epochd from the persisted state. */
   kill(node: number): void {
-    this.worlds[node]!.end();
+    this.worlds[node]!.kill();
     this.worlds[node] = this.#start(node);
     this.worlds[node]!.edit("bootstrap", this.bootstrap.digest, this.bootstrap.behaviour);
   }
 
   #start(node: number): World {
-    const life = ++this.#lives[node]!;
+    const generation = ++this.#generations[node]!;
     const seed = this.random.between(0, 1_000_000);
     const later = (act: () => void) =>
-      this.agenda.at(this.random.between(1, 60), () => this.#lives[node] === life && act());
+      this.scheduler.schedule(this.random.between(1, 60), () => this.#generations[node] === generation && act());
     const keep = (record: GateRecord) => this.records[node] = { ...this.records[node], ...record };
     return new World(SETTINGS, seed, false, {
-      agenda: this.agenda,
+      scheduler: this.scheduler,
       record: this.records[node]!,
-      ask: (_serving, answer) => {
+      acquire: (_serving, answer) => {
         const before = this.records[node]!.place;
         keep({ place: before ?? {} });
         later(() => {
-          const said = this.#ask(node);
-          if (said.kind === "closed" && before === undefined) keep({ place: undefined });
-          later(() => answer(said));
+          const response = this.#requestLock(node);
+          if (response.kind === "closed" && before === undefined) keep({ place: undefined });
+          later(() => answer(response));
         });
       },
-      leave: (answer) =>
+      release: (answer) =>
         later(() => {
-          if (!this.semaphore.isThere) return later(() => answer("connection refused"));
+          if (!this.semaphore.isReachable) return later(() => answer("connection refused"));
           this.semaphore.holders.delete(node);
           keep({ place: undefined });
           later(() => answer(undefined));
         }),
-      keepPlace: (keptFor) => void keep({ place: { keptFor } }),
-      keepAdmitted: (admitted) => void keep({ admitted }),
+      persistLock: (keptFor) => void keep({ place: { keptFor } }),
+      persistApproved: (admitted) => void keep({ admitted }),
     });
   }
 
-  #ask(node: number): GateResponse {
-    if (!this.semaphore.isThere) return { kind: "away", problem: "connection refused" };
+  #requestLock(node: number): GateResponse {
+    if (!this.semaphore.isReachable) return { kind: "away", problem: "connection refused" };
     // A rate limiter may reject the request whether or not this node holds the lock.
     if (this.random.chance(0.1)) return { kind: "closed", why: "429 Too Many Requests" };
-    const isTaken = this.semaphore.take(node);
+    const isTaken = this.semaphore.acquire(node);
     // The response is lost, so the node may hold the lock without knowing it.
     if (this.random.chance(0.1)) return { kind: "away", problem: "no answer" };
     return isTaken ? { kind: "open" } : { kind: "closed", why: "all slots are locked" };
   }
 
   /** Asserts that every node in a gated handoff holds a lock. */
-  #judge(): void {
+  #assertLocksHeld(): void {
     for (const [node, { state: { phase } }] of this.worlds.entries()) {
       if (phase.kind !== "replacing" || !phase.handoff.isGated) continue;
       assert.ok(this.semaphore.holders.has(node), `node ${node} is in a handoff without holding a lock`);
@@ -137,7 +137,7 @@ const action: fc.Arbitrary<Action> = fc.oneof(
 const steps = fc.array(fc.record({ afterMs: fc.nat({ max: 9_000 }), action }), { maxLength: 8 });
 const scenario = fc.record({ seed: fc.nat(), places: fc.constantFrom(1, 1, 2), steps });
 
-function play(
+function runFleetScenario(
   { seed, places, steps }: { seed: number; places: number; steps: readonly { afterMs: number; action: Action }[] },
 ) {
   const fleet = new Fleet(seed, places);
@@ -146,23 +146,28 @@ function play(
   for (const { afterMs, action } of steps) {
     fleet.runFor(afterMs);
     if (action.kind === "edit") fleet.edit(`good${++edits}`, "good");
-    else if (action.kind === "gate") fleet.semaphore.isThere = action.isThere;
+    else if (action.kind === "gate") fleet.semaphore.isReachable = action.isThere;
     else if (action.kind === "kill") fleet.kill(action.node);
     else fleet.worlds[action.node]!.trigger("signal");
   }
-  fleet.semaphore.isThere = true;
+  fleet.semaphore.isReachable = true;
   return fleet;
 }
 
-const runs = (fleet: Fleet) =>
+const runningBootstraps = (fleet: Fleet) =>
   fleet.worlds.map(({ state: { phase } }) => phase.kind === "serving" ? phase.epoch.plan.bootstrapDigest : phase.kind);
 
-property("every node eventually runs the last bootstrap and releases its lock", scenario, { runs: 150 }, (drawn) => {
-  const fleet = play(drawn);
-  fleet.runFor(REST_MS);
-  assert.deepEqual(runs(fleet), Array(NODES).fill(fleet.bootstrap.digest));
-  assert.deepEqual([...fleet.semaphore.holders], []);
-});
+property(
+  "every node eventually runs the last bootstrap and releases its lock",
+  scenario,
+  { runs: 150 },
+  (generated) => {
+    const fleet = runFleetScenario(generated);
+    fleet.runFor(SETTLE_MS);
+    assert.deepEqual(runningBootstraps(fleet), Array(NODES).fill(fleet.bootstrap.digest));
+    assert.deepEqual([...fleet.semaphore.holders], []);
+  },
+);
 
 const bad = fc.constantFrom<Behaviour>("refused", "dies_early", "dies_late", "stuck");
 
@@ -171,16 +176,16 @@ property(
   fc.record({ drawn: scenario, bad }),
   { runs: 100 },
   ({ drawn, bad }) => {
-    const fleet = play(drawn);
-    fleet.runFor(REST_MS);
+    const fleet = runFleetScenario(drawn);
+    fleet.runFor(SETTLE_MS);
     fleet.edit("bad", bad);
-    fleet.runFor(REST_MS);
+    fleet.runFor(SETTLE_MS);
     const tried = fleet.worlds.filter(({ state }) => state.refused.some((one) => one.bootstrapDigest === "bad"));
     assert.equal(tried.length, drawn.places);
     assert.equal(fleet.semaphore.holders.size, drawn.places);
     fleet.edit("mended", "good");
-    fleet.runFor(REST_MS);
-    assert.deepEqual(runs(fleet), Array(NODES).fill("mended"));
+    fleet.runFor(SETTLE_MS);
+    assert.deepEqual(runningBootstraps(fleet), Array(NODES).fill("mended"));
     assert.deepEqual([...fleet.semaphore.holders], []);
   },
 );

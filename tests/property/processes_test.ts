@@ -7,22 +7,22 @@
 
 import assert from "node:assert/strict";
 import { property } from "./check.ts";
-import { restBoundMs, stopBoundMs } from "./world/bounds.ts";
-import { anyScenario, onlySuccessorsFail, play, type Scenario } from "./world/scenario.ts";
+import { maxSettleMs, maxStopMs } from "./world/time_limits.ts";
+import { anyScenario, onlySuccessorsFail, runScenario, type Scenario } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
 
-const REST_MS = 60_000;
+const SETTLE_MS = 60_000;
 
-function neverBroken(world: World, ...rules: string[]): void {
-  assert.deepEqual(world.broken.filter(({ rule }) => rules.includes(rule)), []);
+function assertNoViolations(world: World, ...rules: string[]): void {
+  assert.deepEqual(world.violations.filter(({ rule }) => rules.includes(rule)), []);
 }
 
 property("an epoch with a running successor is never signalled", anyScenario, { runs: 600 }, (scenario) => {
-  neverBroken(play(scenario, REST_MS), "signalled_with_successor", "signal_to_no_envoy");
+  assertNoViolations(runScenario(scenario, SETTLE_MS), "signalled_with_successor", "signal_to_no_envoy");
 });
 
 property("every running timer is one that the current state allows", anyScenario, { runs: 300 }, (scenario) => {
-  neverBroken(play(scenario, REST_MS), "stray_timer");
+  assertNoViolations(runScenario(scenario, SETTLE_MS), "stray_timer");
 });
 
 property(
@@ -30,7 +30,7 @@ property(
   anyScenario,
   { runs: 600 },
   (scenario) => {
-    neverBroken(play(scenario, REST_MS), "repair_beside_child");
+    assertNoViolations(runScenario(scenario, SETTLE_MS), "repair_beside_child");
   },
 );
 
@@ -39,7 +39,7 @@ property(
   anyScenario,
   { runs: 600 },
   (scenario) => {
-    neverBroken(play(scenario, REST_MS), "two_children", "epoch_0_beside");
+    assertNoViolations(runScenario(scenario, SETTLE_MS), "two_children", "epoch_0_beside");
   },
 );
 
@@ -48,7 +48,7 @@ property(
   anyScenario,
   { runs: 300 },
   (scenario) => {
-    neverBroken(play(scenario, REST_MS), "snapshot_gone");
+    assertNoViolations(runScenario(scenario, SETTLE_MS), "snapshot_gone");
   },
 );
 
@@ -57,15 +57,15 @@ property(
   anyScenario,
   { runs: 400 },
   (scenario) => {
-    const world = play(scenario, restBoundMs(scenario.settings));
+    const world = runScenario(scenario, maxSettleMs(scenario.settings));
     const mayFail = scenario.actions.some(({ action }) => action.kind === "repair" && !action.works);
     if (world.state.phase.kind !== "serving" || mayFail) return;
-    assert.equal(world.envoys.isPoisoned, false);
+    assert.equal(world.envoys.hasStaleInitializingFlag, false);
   },
 );
 
 property("at most two Envoys run at once, or three if min_gap allows it", anyScenario, { runs: 400 }, (scenario) => {
-  const world = play(scenario, REST_MS);
+  const world = runScenario(scenario, SETTLE_MS);
   const limit = scenario.settings.minGapMs === "parent_shutdown_time" ? 2 : 3;
   for (const { living, event } of world.trace) {
     // A frozen Envoy cannot be terminated by the hot restart protocol, so it stays until its deadline.
@@ -79,7 +79,7 @@ property(
   anyScenario,
   { runs: 400 },
   (scenario) => {
-    for (const { after, effects } of play(scenario, REST_MS).trace) {
+    for (const { after, effects } of runScenario(scenario, SETTLE_MS).trace) {
       for (const effect of effects) {
         if (effect.kind !== "spawn") continue;
         const { phase } = after;
@@ -93,7 +93,7 @@ property(
 
 property("the numbers of the epochs that became LIVE have no gaps", anyScenario, { runs: 300 }, (scenario) => {
   let last: number | undefined;
-  for (const { facts } of play(scenario, REST_MS).trace) {
+  for (const { facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
       if (fact.kind !== "epoch_live") continue;
       const isNext = last === undefined ? fact.epoch === 0 : fact.epoch === last + 1;
@@ -105,7 +105,7 @@ property("the numbers of the epochs that became LIVE have no gaps", anyScenario,
 });
 
 property("a failing successor never terminates the serving epoch", onlySuccessorsFail, { runs: 600 }, (scenario) => {
-  const world = play(scenario, REST_MS);
+  const world = runScenario(scenario, SETTLE_MS);
   const stops = world.trace.filter(({ facts }) =>
     facts.some(({ kind }) => kind === "stop_asked" || kind === "newest_died")
   );
@@ -133,25 +133,25 @@ property("a failing successor never terminates the serving epoch", onlySuccessor
 });
 
 property("each exit is reported exactly once, with its attempt number", anyScenario, { runs: 400 }, (scenario) => {
-  const told = new Map<number, number>();
-  for (const { event, facts } of play(scenario, REST_MS).trace) {
+  const reportCounts = new Map<number, number>();
+  for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
-      if (fact.kind === "epoch_exited") told.set(fact.attempt, (told.get(fact.attempt) ?? 0) + 1);
+      if (fact.kind === "epoch_exited") reportCounts.set(fact.attempt, (reportCounts.get(fact.attempt) ?? 0) + 1);
     }
-    if (event.kind === "child_exited") assert.equal(told.get(event.attempt), 1, `attempt ${event.attempt}`);
+    if (event.kind === "child_exited") assert.equal(reportCounts.get(event.attempt), 1, `attempt ${event.attempt}`);
   }
-  for (const [attempt, times] of told) assert.equal(times, 1, `attempt ${attempt}`);
+  for (const [attempt, times] of reportCounts) assert.equal(times, 1, `attempt ${attempt}`);
 });
 
-function stopped(scenario: Scenario): World {
-  const world = play(scenario, 0);
+function runThenStop(scenario: Scenario): World {
+  const world = runScenario(scenario, 0);
   world.stop();
-  world.runFor(stopBoundMs(scenario.settings));
+  world.runFor(maxStopMs(scenario.settings));
   return world;
 }
 
 property("no Envoy is still running when the service has exited", anyScenario, { runs: 600 }, (scenario) => {
-  const world = stopped(scenario);
+  const world = runThenStop(scenario);
   if (!world.hasEnded) return;
   const ended = world.trace.find(({ after }) => after.phase.kind === "ended");
   assert.deepEqual([...ended?.living ?? []], []);
@@ -163,7 +163,7 @@ property(
   { runs: 300 },
   (scenario) => {
     const refused = new Set<string>();
-    for (const { event, effects } of play(scenario, REST_MS).trace) {
+    for (const { event, effects } of runScenario(scenario, SETTLE_MS).trace) {
       if (event.kind === "preflight_refused" && event.looked) {
         refused.add(`${event.looked.bootstrapDigest}+${event.looked.binaryDigest}`);
       }
@@ -181,7 +181,7 @@ property(
   (scenario) => {
     // With `on_stop: end`, draining epochs are terminated too.
     if (scenario.settings.onStop === "end") return;
-    for (const { before, effects, event } of stopped(scenario).trace) {
+    for (const { before, effects, event } of runThenStop(scenario).trace) {
       const { phase } = before;
       if (phase.kind !== "stopping" || phase.times !== 1 || event.kind === "stop") continue;
       const { newest } = phase;

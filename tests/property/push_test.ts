@@ -5,25 +5,25 @@
  */
 
 import assert from "node:assert/strict";
-import { restBoundMs } from "./world/bounds.ts";
+import { maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { play, pushing } from "./world/scenario.ts";
+import { pushScenario, runScenario } from "./world/scenario.ts";
 
 property(
   "the binary store's link ends up at the running binary, and a rolled-back binary is never restarted",
-  pushing,
+  pushScenario,
   {
     runs: 400,
   },
   (scenario) => {
-    const world = play(scenario, 0, false);
-    world.answers.controlPlane = "connected";
+    const world = runScenario(scenario, 0, false);
+    world.responder.controlPlane = "connected";
     for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
-    world.runFor(restBoundMs(scenario.settings) + scenario.settings.binaryTrialMs);
-    assert.deepEqual(world.broken.filter(({ rule }) => rule === "undone_started"), []);
+    world.runFor(maxSettleMs(scenario.settings) + scenario.settings.binaryTrialMs);
+    assert.deepEqual(world.violations.filter(({ rule }) => rule === "undone_started"), []);
     const { contents, state: { phase, switched } } = world;
     if (phase.kind !== "serving") return;
     assert.equal(switched, undefined);
-    assert.equal(contents.now.binary.digest, phase.epoch.plan.binaryDigest);
+    assert.equal(contents.current.binary.digest, phase.epoch.plan.binaryDigest);
   },
 );

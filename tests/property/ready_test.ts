@@ -6,11 +6,11 @@
 
 import assert from "node:assert/strict";
 import { isReady, readyEpoch } from "../../lib/core/status/readiness.ts";
-import { hangBoundMs } from "./world/bounds.ts";
+import { maxHangDetectionMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { anyScenario, onlySuccessorsFail, play, unstopped } from "./world/scenario.ts";
+import { anyScenario, onlySuccessorsFail, runScenario, scenarioWithoutStops } from "./world/scenario.ts";
 
-const REST_MS = 60_000;
+const SETTLE_MS = 60_000;
 /** The longest delay in the simulation between an Envoy's exit and the core learning of it. */
 const EXIT_NOTICE_MS = 25;
 
@@ -19,7 +19,7 @@ property(
   anyScenario,
   { runs: 600 },
   (scenario) => {
-    const world = play(scenario, REST_MS);
+    const world = runScenario(scenario, SETTLE_MS);
     for (const { after, event } of world.trace) {
       const ready = readyEpoch(after);
       if (ready === undefined) continue;
@@ -37,7 +37,7 @@ property(
   { runs: 600 },
   (scenario) => {
     let marked: number | undefined;
-    for (const { after, effects } of play(scenario, REST_MS).trace) {
+    for (const { after, effects } of runScenario(scenario, SETTLE_MS).trace) {
       for (const effect of effects) {
         if (effect.kind === "write_marker") marked = effect.epoch;
         if (effect.kind === "remove_marker") marked = undefined;
@@ -53,7 +53,7 @@ property(
   { runs: 300 },
   (scenario) => {
     let writtenAtMs = 0;
-    for (const { event, after, effects, timers } of play(scenario, REST_MS).trace) {
+    for (const { event, after, effects, timers } of runScenario(scenario, SETTLE_MS).trace) {
       if (effects.some(({ kind }) => kind === "write_marker")) writtenAtMs = event.atMs;
       if (readyEpoch(after) === undefined) continue;
       assert.ok(timers.has("marker"));
@@ -63,10 +63,10 @@ property(
 );
 
 property("ready_changed is emitted exactly when readiness changes", anyScenario, { runs: 300 }, (scenario) => {
-  for (const { before, after, facts } of play(scenario, REST_MS).trace) {
-    const told = facts.filter((fact) => fact.kind === "ready_changed");
+  for (const { before, after, facts } of runScenario(scenario, SETTLE_MS).trace) {
+    const changes = facts.filter((fact) => fact.kind === "ready_changed");
     const [was, is] = [isReady(before), isReady(after)];
-    assert.deepEqual(told.map(({ ready }) => ready), was === is ? [] : [is]);
+    assert.deepEqual(changes.map(({ ready }) => ready), was === is ? [] : [is]);
   }
 });
 
@@ -75,7 +75,7 @@ property(
   anyScenario,
   { runs: 400 },
   (scenario) => {
-    for (const { event, facts } of play(scenario, REST_MS).trace) {
+    for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
       if (!facts.some((fact) => fact.kind === "ready_changed" && !fact.ready)) continue;
       const hasReason = facts.some(({ kind }) =>
         kind === "newest_died" || kind === "epoch_hung" || kind === "stop_asked" || kind === "marker_failed" ||
@@ -91,7 +91,7 @@ property(
   onlySuccessorsFail,
   { runs: 500 },
   (scenario) => {
-    for (const { after, accepting } of play(scenario, REST_MS).trace) {
+    for (const { after, accepting } of runScenario(scenario, SETTLE_MS).trace) {
       const { phase } = after;
       const serving = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
       // Exclude an epoch that is draining because its successor became LIVE and died before epochd noticed.
@@ -101,7 +101,7 @@ property(
 );
 
 property("an epoch is only reported as hung if it was frozen", anyScenario, { runs: 600 }, (scenario) => {
-  const world = play(scenario, REST_MS);
+  const world = runScenario(scenario, SETTLE_MS);
   for (const { before, event, facts } of world.trace) {
     for (const fact of facts) {
       if (fact.kind !== "epoch_hung") continue;
@@ -116,32 +116,32 @@ property("an epoch is only reported as hung if it was frozen", anyScenario, { ru
 
 property(
   "a frozen serving epoch stops being Ready within the watchdog timeout",
-  unstopped,
+  scenarioWithoutStops,
   { runs: 400 },
   (scenario) => {
-    const world = play(scenario, REST_MS);
-    world.answers.controlPlane = "none";
-    world.runFor(REST_MS);
+    const world = runScenario(scenario, SETTLE_MS);
+    world.responder.controlPlane = "none";
+    world.runFor(SETTLE_MS);
     if (world.state.phase.kind !== "serving") return;
     const { attempt } = world.state.phase.epoch;
     const envoy = world.envoys.find(attempt);
     // An epoch without an admin is checked only by its process and sockets, so a deadlock goes unnoticed.
     if (envoy === undefined || world.envoys.adminHolder !== envoy) return;
     world.envoys.freeze(envoy, "dead_locked");
-    world.runFor(hangBoundMs(scenario.settings));
+    world.runFor(maxHangDetectionMs(scenario.settings));
     assert.notEqual(readyEpoch(world.state)?.attempt, attempt);
   },
 );
 
-property("a frozen epoch becomes Ready again after it resumes", unstopped, { runs: 400 }, (scenario) => {
-  const world = play(scenario, REST_MS);
+property("a frozen epoch becomes Ready again after it resumes", scenarioWithoutStops, { runs: 400 }, (scenario) => {
+  const world = runScenario(scenario, SETTLE_MS);
   if (scenario.settings.onHang === "kill" || world.state.phase.kind !== "serving") return;
   const { attempt } = world.state.phase.epoch;
   const envoy = world.envoys.find(attempt);
   if (envoy === undefined) return;
   world.envoys.freeze(envoy, "stopped");
-  world.runFor(REST_MS);
+  world.runFor(SETTLE_MS);
   world.envoys.thaw(envoy);
-  world.runFor(REST_MS);
+  world.runFor(SETTLE_MS);
   if (world.state.phase.kind === "serving") assert.notEqual(readyEpoch(world.state), undefined);
 });

@@ -6,30 +6,30 @@
  */
 
 import assert from "node:assert/strict";
-import { restBoundMs } from "./world/bounds.ts";
+import { maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { onlySuccessorsFail, play, type Scenario, unstopped } from "./world/scenario.ts";
+import { onlySuccessorsFail, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
 
 /** Clears all injected faults and resumes frozen Envoys. */
-function heal(world: World): void {
-  world.answers.controlPlane = "connected";
+function clearFaults(world: World): void {
+  world.responder.controlPlane = "connected";
   world.markerWorks = true;
   world.repairWorks = true;
   for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
 }
 
-function served(world: World): string | undefined {
+function servingPlanKey(world: World): string | undefined {
   const { phase } = world.state;
   return phase.kind === "serving" ? phase.epoch.plan.key : undefined;
 }
 
-function goodChange(scenario: Scenario): World {
-  const world = play(scenario, 0);
-  heal(world);
+function runThenApplyValidChange(scenario: Scenario): World {
+  const world = runScenario(scenario, 0);
+  clearFaults(world);
   world.edit("binary", "x-good", "good");
   world.edit("bootstrap", "b-good", "good");
-  world.runFor(restBoundMs(scenario.settings));
+  world.runFor(maxSettleMs(scenario.settings));
   return world;
 }
 
@@ -38,43 +38,53 @@ property(
   onlySuccessorsFail,
   { runs: 600 },
   (scenario) => {
-    const world = goodChange(scenario);
+    const world = runThenApplyValidChange(scenario);
     const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "newest_died"));
     if (world.hasEnded && hasDied) return;
     // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
     const hasServed = world.trace.some(({ after }) => after.phase.kind === "serving");
     if (!hasServed) return;
-    assert.equal(served(world), "b-good+x-good");
+    assert.equal(servingPlanKey(world), "b-good+x-good");
   },
 );
 
-property("a valid change is applied after Envoys were killed or frozen", unstopped, { runs: 500 }, (scenario) => {
-  const world = goodChange(scenario);
-  // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
-  const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
-  if (!world.hasEnded && !isRolledBack) assert.equal(served(world), "b-good+x-good");
-});
+property(
+  "a valid change is applied after Envoys were killed or frozen",
+  scenarioWithoutStops,
+  { runs: 500 },
+  (scenario) => {
+    const world = runThenApplyValidChange(scenario);
+    // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
+    const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
+    if (!world.hasEnded && !isRolledBack) assert.equal(servingPlanKey(world), "b-good+x-good");
+  },
+);
 
-property("the last observed bootstrap and binary end up running or refused", unstopped, { runs: 500 }, (scenario) => {
-  const world = play(scenario, 0);
-  heal(world);
-  world.runFor(restBoundMs(scenario.settings));
-  const { phase, seen, refused } = world.state;
-  if (phase.kind !== "serving" || seen.bootstrap?.kind !== "usable" || seen.binary?.kind !== "usable") return;
-  const wanted = { bootstrapDigest: seen.bootstrap.digest, binaryDigest: seen.binary.digest };
-  const { plan } = phase.epoch;
-  const runs = plan.bootstrapDigest === wanted.bootstrapDigest && plan.binaryDigest === wanted.binaryDigest;
-  const wasRefused = refused.some((r) =>
-    r.bootstrapDigest === undefined ||
-    (r.bootstrapDigest === wanted.bootstrapDigest && r.binaryDigest === wanted.binaryDigest)
-  );
-  assert.ok(runs || wasRefused, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
-});
+property(
+  "the last observed bootstrap and binary end up running or refused",
+  scenarioWithoutStops,
+  { runs: 500 },
+  (scenario) => {
+    const world = runScenario(scenario, 0);
+    clearFaults(world);
+    world.runFor(maxSettleMs(scenario.settings));
+    const { phase, seen, refused } = world.state;
+    if (phase.kind !== "serving" || seen.bootstrap?.kind !== "usable" || seen.binary?.kind !== "usable") return;
+    const wanted = { bootstrapDigest: seen.bootstrap.digest, binaryDigest: seen.binary.digest };
+    const { plan } = phase.epoch;
+    const runs = plan.bootstrapDigest === wanted.bootstrapDigest && plan.binaryDigest === wanted.binaryDigest;
+    const wasRefused = refused.some((r) =>
+      r.bootstrapDigest === undefined ||
+      (r.bootstrapDigest === wanted.bootstrapDigest && r.binaryDigest === wanted.binaryDigest)
+    );
+    assert.ok(runs || wasRefused, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
+  },
+);
 
-property("without a trigger, nothing is preflighted or spawned", unstopped, { runs: 300 }, (scenario) => {
-  const world = play(scenario, 0);
-  heal(world);
-  world.runFor(restBoundMs(scenario.settings));
+property("without a trigger, nothing is preflighted or spawned", scenarioWithoutStops, { runs: 300 }, (scenario) => {
+  const world = runScenario(scenario, 0);
+  clearFaults(world);
+  world.runFor(maxSettleMs(scenario.settings));
   const steps = world.trace.length;
   world.runFor(300_000);
   const later = world.trace.slice(steps).flatMap(({ effects }) => effects);
@@ -87,7 +97,7 @@ property(
   { runs: 300 },
   (scenario) => {
     const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
-    const world = play({ ...scenario, actions }, restBoundMs(scenario.settings));
+    const world = runScenario({ ...scenario, actions }, maxSettleMs(scenario.settings));
     const forks = new Map<string, number>();
     for (const { before, facts, effects } of world.trace) {
       if (facts.some(({ kind }) => kind === "newest_died")) return;
@@ -114,9 +124,9 @@ property(
     const actions = scenario.actions.filter(({ action }) =>
       action.kind !== "repair" && !(action.kind === "edit" && action.behaviour === "slow")
     );
-    const world = play({ ...scenario, actions, settings: { ...scenario.settings, onLostAdmin: "handoff" } }, 0);
-    heal(world);
-    world.runFor(restBoundMs(scenario.settings));
+    const world = runScenario({ ...scenario, actions, settings: { ...scenario.settings, onLostAdmin: "handoff" } }, 0);
+    clearFaults(world);
+    world.runFor(maxSettleMs(scenario.settings));
     if (world.state.phase.kind === "serving") assert.equal(world.state.phase.health.kind, "answering");
   },
 );

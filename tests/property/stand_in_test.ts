@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { property } from "./check.ts";
 import type { Envoy } from "./world/envoys.ts";
 import { EXIT_TIME_TOLERANCE_MS } from "../../lib/core/model/timing.ts";
-import { stopBoundMs } from "./world/bounds.ts";
-import { anyScenario, play, type Scenario } from "./world/scenario.ts";
+import { maxStopMs } from "./world/time_limits.ts";
+import { anyScenario, runScenario, type Scenario } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
 
 const REST_MS = 60_000;
@@ -21,7 +21,7 @@ function undisturbed(scenario: Scenario): World {
   const actions = scenario.actions.filter(({ action }) =>
     action.kind !== "kill_stand_in" && action.kind !== "stand_in"
   );
-  return play({ ...scenario, actions }, REST_MS);
+  return runScenario({ ...scenario, actions }, REST_MS);
 }
 
 /**
@@ -50,14 +50,14 @@ property(
   (s) => {
     const actions = s.actions.filter(({ action }) => action.kind !== "stand_in");
     const kills = actions.filter(({ action }) => action.kind === "kill_stand_in").length;
-    const world = play({ ...s, actions }, REST_MS);
+    const world = runScenario({ ...s, actions }, REST_MS);
     if (kills >= 5) return;
     assert.deepEqual(orphans(world), []);
   },
 );
 
 property("a stand-in: never beside a living epoch of its name", anyScenario, { runs: 600 }, (scenario) => {
-  const broken = play(scenario, REST_MS).broken;
+  const broken = runScenario(scenario, REST_MS).violations;
   assert.deepEqual(broken.filter(({ rule }) => rule === "stand_in_in_the_way" || rule === "stands_beside"), []);
 });
 
@@ -66,15 +66,15 @@ property(
   anyScenario,
   { runs: 400 },
   (scenario) => {
-    const world = play(scenario, REST_MS);
+    const world = runScenario(scenario, REST_MS);
     assert.ok(world.standIns.most <= 2, `${world.standIns.most} at once`);
     if (world.state.envoys.standIn === undefined) assert.equal(world.standIns.count, 0);
   },
 );
 
 property("the end: no stand-in lives on", anyScenario, { runs: 400 }, (scenario) => {
-  const world = play(scenario, 0);
+  const world = runScenario(scenario, 0);
   world.stop();
-  world.runFor(stopBoundMs(scenario.settings));
+  world.runFor(maxStopMs(scenario.settings));
   if (world.hasEnded) assert.equal(world.standIns.count, 0);
 });

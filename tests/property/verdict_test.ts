@@ -6,29 +6,29 @@
  */
 
 import assert from "node:assert/strict";
-import { handoffBoundMs, QUESTION_MS, restBoundMs } from "./world/bounds.ts";
+import { ADMIN_TIMEOUT_MS, maxHandoffMs, maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { judged, play, type Scenario } from "./world/scenario.ts";
+import { runScenario, type Scenario, verdictScenario } from "./world/scenario.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import type { Behaviour } from "./world/envoys.ts";
 import { World } from "./world/world.ts";
 
 function rested(scenario: Scenario): World {
-  const world = play(scenario, 0);
-  world.answers.controlPlane = "connected";
+  const world = runScenario(scenario, 0);
+  world.responder.controlPlane = "connected";
   world.repairWorks = true;
   for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
-  world.runFor(restBoundMs(scenario.settings) + 2 * (scenario.settings.verdict?.windowMs ?? 0));
+  world.runFor(maxSettleMs(scenario.settings) + 2 * (scenario.settings.verdict?.windowMs ?? 0));
   return world;
 }
 
-property("verdicts: whatever happens, no rule of Envoy's is broken", judged, { runs: 150 }, (scenario) => {
-  assert.deepEqual(rested(scenario).broken, []);
+property("verdicts: whatever happens, no rule of Envoy's is broken", verdictScenario, { runs: 150 }, (scenario) => {
+  assert.deepEqual(rested(scenario).violations, []);
 });
 
 property(
   "verdicts: an epoch with a bad one goes, where something else is known",
-  judged,
+  verdictScenario,
   { runs: 150 },
   (scenario) => {
     const { phase, verdict } = rested(scenario).state;
@@ -38,23 +38,28 @@ property(
   },
 );
 
-property("verdicts: each handoff that is to have one has one, and one alone", judged, { runs: 60 }, (scenario) => {
-  const facts = rested(scenario).trace.flatMap(({ facts }) => facts);
-  const due = facts.flatMap((fact) =>
-    fact.kind === "handoff_live" && fact.verdictInMs !== undefined ? [fact.handoff] : []
-  );
-  const told = facts.flatMap((fact) => fact.kind === "epoch_judged" ? [fact.handoff] : []);
-  assert.deepEqual(told, due);
-});
+property(
+  "verdicts: each handoff that is to have one has one, and one alone",
+  verdictScenario,
+  { runs: 60 },
+  (scenario) => {
+    const facts = rested(scenario).trace.flatMap(({ facts }) => facts);
+    const due = facts.flatMap((fact) =>
+      fact.kind === "handoff_live" && fact.verdictInMs !== undefined ? [fact.handoff] : []
+    );
+    const told = facts.flatMap((fact) => fact.kind === "epoch_judged" ? [fact.handoff] : []);
+    assert.deepEqual(told, due);
+  },
+);
 
 /** An epoch that behaves so follows a good one; when that was LIVE and ended, and what was said when. */
 function judgedBeside({ seed, settings }: Scenario, behaviour: Behaviour) {
   const world = new World(settings, seed);
   // Between any two answers: no counter of an epoch beside a parent can be told from what that one has counted.
-  world.answers.flushMs = 100;
+  world.responder.flushMs = 100;
   world.runFor(30_000);
   world.edit("bootstrap", "b1", behaviour);
-  world.runFor(handoffBoundMs(settings) + 2 * (settings.verdict?.windowMs ?? 0));
+  world.runFor(maxHandoffMs(settings) + 2 * (settings.verdict?.windowMs ?? 0));
   const said = world.trace.flatMap(({ event: { atMs }, facts }) => facts.map((fact) => ({ atMs, fact })));
   const find = (kind: Fact["kind"]) => said.find(({ fact }) => fact.kind === kind)!;
   const judged = find("epoch_judged");
@@ -63,20 +68,25 @@ function judgedBeside({ seed, settings }: Scenario, behaviour: Behaviour) {
   return { liveAtMs: find("handoff_live").atMs, doneAtMs: find("handoff_done").atMs, judgedAtMs: judged.atMs };
 }
 
-property("verdicts: a bad epoch has one, however often statistics are flushed", judged, { runs: 60 }, (scenario) => {
-  const { doneAtMs, judgedAtMs } = judgedBeside(scenario, "serves_badly");
-  const boundMs = scenario.settings.verdict!.windowMs + QUESTION_MS;
-  assert.ok(judgedAtMs <= doneAtMs + boundMs, `${judgedAtMs - doneAtMs} ms after its parent`);
-});
+property(
+  "verdicts: a bad epoch has one, however often statistics are flushed",
+  verdictScenario,
+  { runs: 60 },
+  (scenario) => {
+    const { doneAtMs, judgedAtMs } = judgedBeside(scenario, "serves_badly");
+    const boundMs = scenario.settings.verdict!.windowMs + ADMIN_TIMEOUT_MS;
+    assert.ok(judgedAtMs <= doneAtMs + boundMs, `${judgedAtMs - doneAtMs} ms after its parent`);
+  },
+);
 
 property(
   "verdicts: a slow epoch has one after a window, whatever its parent does",
-  judged,
+  verdictScenario,
   { runs: 60 },
   (scenario) => {
     const verdict = { ...scenario.settings.verdict!, slowRequestMs: 250 };
     const settings = { ...scenario.settings, verdict };
     const { liveAtMs, judgedAtMs } = judgedBeside({ ...scenario, settings }, "serves_slowly");
-    assert.ok(judgedAtMs <= liveAtMs + verdict.windowMs + QUESTION_MS, `${judgedAtMs - liveAtMs} ms after LIVE`);
+    assert.ok(judgedAtMs <= liveAtMs + verdict.windowMs + ADMIN_TIMEOUT_MS, `${judgedAtMs - liveAtMs} ms after LIVE`);
   },
 );

@@ -1,16 +1,16 @@
 /** Parses the arguments of a transcript's `peers` line into an observation of the other supervisors on the node. */
 
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
-import { traffic } from "./traffic.ts";
+import { parseTraffic } from "./traffic.ts";
 
-export function observation(args: readonly string[]): PeerObservation {
+export function parseObservation(args: readonly string[]): PeerObservation {
   const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
   const [beat, owner, answers, slots, relieved] = ["beat", "owner", "answers", "slots", "stands_in"].map(value);
   const relief = relieved === undefined ? {} : { standsInFor: parseInt(relieved), endsNow: relieved.endsWith(":now") };
   const overdue = args.includes("overdue") && { isPredecessorOverdue: true };
   const [epoch, ready] = owner?.split(":") ?? [];
   const [slot, word] = value("slot")?.split(":") ?? [];
-  const before = word === "traffic" ? { traffic: traffic(["0", "900", "0"]) } : {};
+  const before = word === "traffic" ? { traffic: parseTraffic(["0", "900", "0"]) } : {};
   const itsSlot = slot &&
     { slot: { name: slot as PodSlot, bootstrap: "b0.yaml", leaves: word === "leaves", ...before } };
   return {
@@ -27,12 +27,12 @@ export function observation(args: readonly string[]): PeerObservation {
       : { identity: { epoch: Number(answers), state: "LIVE", hotRestartVersion: "11.104", concurrency: 2 } }),
     handoffUnderWay: args.includes("lock"),
     ...(args.includes("to_end") ? { isStopRequested: true } : {}),
-    ...launches(value("unfinished"), value("orphans")),
+    ...parseLaunches(value("unfinished"), value("orphans")),
   };
 }
 
 /** Parses the `unfinished=` and `orphans=` arguments. The Envoy of epoch N gets pid 2000 + N. */
-function launches(unfinished: string | undefined, orphans: string | undefined): Pick<PeerObservation, "launches"> {
+function parseLaunches(unfinished: string | undefined, orphans: string | undefined): Pick<PeerObservation, "launches"> {
   if (unfinished === undefined && orphans === undefined) return {};
   const [epoch, ageMs, owned] = unfinished?.split(":") ?? [];
   const pidOf = (number: number) => 2_000 + number;

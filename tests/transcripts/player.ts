@@ -7,9 +7,9 @@
 import type { EventData, TimerName } from "../../lib/core/model/event.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
-import { happening } from "./script.ts";
-import { DEFAULTS, settings } from "./settings.ts";
-import { effectLine, factLine, stateLine } from "./shown.ts";
+import { parseEvent } from "./script.ts";
+import { applySettings, DEFAULTS } from "./settings.ts";
+import { formatEffect, formatFact, formatState } from "./format.ts";
 
 /** Input lines from startup to the first LIVE. Attempt 1 is the preflight, and attempt 2 is epoch 0. */
 const SERVE = [
@@ -45,7 +45,7 @@ const HANDOFF = [
  *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)
  *     50 times EVENT             repeats an event; prints only the last output
  */
-export function play(text: string): string {
+export function replayTranscript(text: string): string {
   const player = new Player();
   const lines = text.split("\n").filter((line) => line === "" || line.startsWith("#") || line.startsWith("> "));
   const out = lines.flatMap((line) => line.startsWith("> ") ? [line, ...player.input(line.slice(2))] : [line]);
@@ -61,32 +61,32 @@ class Player {
   input(line: string): string[] {
     const repeated = /^(\d+) times (.*)$/.exec(line);
     if (repeated !== null) {
-      return Array.from({ length: Number(repeated[1]) }, () => this.#one(repeated[2] ?? "")).at(-1) ?? [];
+      return Array.from({ length: Number(repeated[1]) }, () => this.#runLine(repeated[2] ?? "")).at(-1) ?? [];
     }
     const [word, ...args] = line.split(" ");
     if (word === "settings") {
-      this.#settings = settings(args, this.#settings);
+      this.#settings = applySettings(args, this.#settings);
       return this.#state === initialState ? [] : this.#step({ kind: "settings" });
     }
-    if (word === "serve") return this.#quietly(SERVE);
-    if (word !== "handoff") return this.#one(line);
+    if (word === "serve") return this.#runShorthand(SERVE);
+    if (word !== "handoff") return this.#runLine(line);
     const [from = "", next = "", epoch = ""] = args;
-    return this.#quietly(
+    return this.#runShorthand(
       HANDOFF.map((one) => one.replace("FROM", from).replace("NEXT", next).replace("EPOCH", epoch)),
     );
   }
 
-  #quietly(lines: readonly string[]): string[] {
-    for (const line of lines) this.#one(line);
-    return [`  ${stateLine(this.#state, this.#nowMs, this.#timers)}`];
+  #runShorthand(lines: readonly string[]): string[] {
+    for (const line of lines) this.#runLine(line);
+    return [`  ${formatState(this.#state, this.#nowMs, this.#timers)}`];
   }
 
-  #one(line: string): string[] {
+  #runLine(line: string): string[] {
     const timed = /^\+(\d+) (.*)$/.exec(line);
     this.#nowMs += Number(timed?.[1] ?? 0);
     const words = timed?.[2] ?? line;
     if (words.startsWith("fire ")) return this.#fire(words.slice(5) as TimerName);
-    return this.#step(happening(words, this.#nowMs));
+    return this.#step(parseEvent(words, this.#nowMs));
   }
 
   #fire(name: TimerName): string[] {
@@ -98,8 +98,8 @@ class Player {
     return this.#step({ kind: "timer", name });
   }
 
-  #step(happening: EventData): string[] {
-    const { state, effects, facts } = transition(this.#state, { ...happening, atMs: this.#nowMs }, this.#settings);
+  #step(event: EventData): string[] {
+    const { state, effects, facts } = transition(this.#state, { ...event, atMs: this.#nowMs }, this.#settings);
     this.#state = state;
     for (const effect of effects) {
       if (effect.kind === "set_timer") this.#timers.set(effect.name, this.#nowMs + effect.afterMs);
@@ -107,9 +107,9 @@ class Player {
     }
     if (state.phase.kind === "ended") this.#timers.clear();
     return [
-      ...facts.map((fact) => `  say ${factLine(fact)}`),
-      ...effects.map(effectLine).filter((text) => text !== undefined).map((text) => `  do  ${text}`),
-      `  ${stateLine(state, this.#nowMs, this.#timers)}`,
+      ...facts.map((fact) => `  say ${formatFact(fact)}`),
+      ...effects.map(formatEffect).filter((text) => text !== undefined).map((text) => `  do  ${text}`),
+      `  ${formatState(state, this.#nowMs, this.#timers)}`,
     ];
   }
 }

@@ -16,10 +16,10 @@ import type {
 } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { PodSlot } from "../../lib/core/model/peer_observation.ts";
-import { observation } from "./observation.ts";
-import { traffic } from "./traffic.ts";
+import { parseObservation } from "./observation.ts";
+import { parseTraffic } from "./traffic.ts";
 
-export function plan(name: string): Plan {
+export function namedPlan(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
   return {
     key: `${bootstrap}+${binary}`,
@@ -59,7 +59,7 @@ export function plan(name: string): Plan {
  *     open [DIGEST] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
  *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
  */
-export function happening(line: string, nowMs: number): EventData {
+export function parseEvent(line: string, nowMs: number): EventData {
   const [word = "", ...args] = line.split(" ");
   const attempt = Number(args[0]);
   const rest = (from: number) => args.slice(from).join(" ");
@@ -67,9 +67,9 @@ export function happening(line: string, nowMs: number): EventData {
     case "start":
       return { kind: "start" };
     case "hup":
-      return trigger("signal", [], false);
+      return triggerEvent("signal", [], false);
     case "request":
-      return trigger(
+      return triggerEvent(
         "api",
         [args[0] ?? ""],
         args[1] === "force",
@@ -99,9 +99,9 @@ export function happening(line: string, nowMs: number): EventData {
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
-      return trigger("config", [args[0] ?? ""], false, false, false, true);
+      return triggerEvent("config", [args[0] ?? ""], false, false, false, true);
     case "push":
-      return trigger("push", [args[0] ?? ""], false, args[1] === "drained", false, true);
+      return triggerEvent("push", [args[0] ?? ""], false, args[1] === "drained", false, true);
     case "linked":
       return { kind: "links_written" };
     case "stop":
@@ -111,15 +111,15 @@ export function happening(line: string, nowMs: number): EventData {
     case "finish":
       return { kind: "finish_drain" };
     case "passed":
-      return { kind: "preflight_passed", attempt, plan: plan(args[1] ?? ""), cached: args[2] === "cached" };
+      return { kind: "preflight_passed", attempt, plan: namedPlan(args[1] ?? ""), cached: args[2] === "cached" };
     case "refused": {
       const why = refusal(args[1] as RefusalName, "for a reason");
       if (args[2] === undefined) return { kind: "preflight_refused", attempt, refusal: why };
-      const { bootstrapDigest, binaryDigest } = plan(args[2]);
+      const { bootstrapDigest, binaryDigest } = namedPlan(args[2]);
       return { kind: "preflight_refused", attempt, refusal: why, looked: { bootstrapDigest, binaryDigest } };
     }
     case "checked_early": {
-      const { bootstrapDigest, binaryDigest } = plan(args[1] ?? "");
+      const { bootstrapDigest, binaryDigest } = namedPlan(args[1] ?? "");
       const why = refusal(args[0] as RefusalName, "for a reason");
       return { kind: "checked_early", refusal: why, looked: { bootstrapDigest, binaryDigest } };
     }
@@ -128,7 +128,7 @@ export function happening(line: string, nowMs: number): EventData {
     case "spawn_failed":
       return { kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "no memory") };
     case "exit":
-      return { kind: "child_exited", attempt, exit: exit(args[1] ?? "0") };
+      return { kind: "child_exited", attempt, exit: parseExit(args[1] ?? "0") };
     case "identity": {
       const identity = {
         epoch: Number(args[1]),
@@ -136,27 +136,37 @@ export function happening(line: string, nowMs: number): EventData {
         version: "x/1.40.0/Clean/RELEASE/BoringSSL",
         hotRestartVersion: "11.104",
       };
-      return { kind: "identity", attempt, askedAtMs: asked(args, nowMs), answer: { kind: "answered", identity } };
+      return {
+        kind: "identity",
+        attempt,
+        askedAtMs: parseQueryTimeMs(args, nowMs),
+        answer: { kind: "answered", identity },
+      };
     }
     case "silent": {
       const why = args[1] as "refused";
-      return { kind: "identity", attempt, askedAtMs: asked(args, nowMs), answer: { kind: "silent", why, detail: why } };
+      return {
+        kind: "identity",
+        attempt,
+        askedAtMs: parseQueryTimeMs(args, nowMs),
+        answer: { kind: "silent", why, detail: why },
+      };
     }
     case "inventory":
-      return { kind: "inventory", attempt, askedAtMs: nowMs, inventory: inventory(args) };
+      return { kind: "inventory", attempt, askedAtMs: nowMs, inventory: parseInventory(args) };
     case "connections": {
       const connections = args[1] === "none" ? undefined : { active: Number(args[1]), total: Number(args[2]) };
       return { kind: "connections", attempt, connections };
     }
     case "traffic":
-      return { kind: "traffic", attempt, askedAtMs: nowMs, traffic: traffic(args.slice(1)) };
+      return { kind: "traffic", attempt, askedAtMs: nowMs, traffic: parseTraffic(args.slice(1)) };
     case "vitals":
       return {
         kind: "vitals",
         attempt,
         alive: args[1] === "alive",
         detail: `process is ${args[1]}`,
-        ...listens(args[2]),
+        ...parseListens(args[2]),
       };
     case "drained":
       return { kind: "drain_answered", attempt, ok: args[1] === "ok", detail: "connection refused" };
@@ -195,7 +205,7 @@ export function happening(line: string, nowMs: number): EventData {
     case "published":
       return { kind: "published", problem: args[0] === "ok" ? undefined : rest(0) };
     case "peers":
-      return { kind: "peers_observed", askedAtMs: nowMs, observation: observation(args) };
+      return { kind: "peers_observed", askedAtMs: nowMs, observation: parseObservation(args) };
     case "marker":
       return { kind: "marker", problem: args[0] === "ok" ? undefined : rest(0) };
     case "watch":
@@ -213,7 +223,7 @@ export function happening(line: string, nowMs: number): EventData {
   }
 }
 
-function trigger(
+function triggerEvent(
   source: "signal" | "api" | "push" | "config",
   requests: readonly string[],
   force: boolean,
@@ -230,32 +240,32 @@ function trigger(
   return { kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0.5 } };
 }
 
-function exit(word: string): Exit {
+function parseExit(word: string): Exit {
   if (word === "unknown") return { code: "unknown" };
   return /^\d+$/.test(word) ? { code: Number(word) } : { code: word === "SIGKILL" ? 137 : 134, signal: word };
 }
 
 /** Parses which addresses the Envoy listens on. `admin` means both the admin address and the traffic listeners. */
-function listens(word: string | undefined): Pick<Vitals, "listens"> {
+function parseListens(word: string | undefined): Pick<Vitals, "listens"> {
   return word === undefined ? {} : { listens: { admin: word === "admin", traffic: word !== "nowhere" } };
 }
 
-function asked(args: readonly string[], nowMs: number): number {
+function parseQueryTimeMs(args: readonly string[], nowMs: number): number {
   const at = args.indexOf("asked");
   return at < 0 ? nowMs : nowMs - Number(args[at + 1]);
 }
 
-function inventory(args: readonly string[]): Inventory | undefined {
+function parseInventory(args: readonly string[]): Inventory | undefined {
   if (args[1] === "none") return undefined;
   const counts = { listeners: Number(args[1]), clusters: Number(args[2]) };
   const [more, found] = [args.slice(3), args.slice(3).filter((word) => word.includes("="))];
   const connected = more.includes("connected") || more.includes("away")
     ? { controlPlaneConnected: more.includes("connected") }
     : {};
-  return { ...counts, ...connected, ...(found.length === 0 ? {} : { subscriptions: found.map(subscription) }) };
+  return { ...counts, ...connected, ...(found.length === 0 ? {} : { subscriptions: found.map(parseSubscription) }) };
 }
 
-function subscription(word: string): Subscription {
+function parseSubscription(word: string): Subscription {
   const [kind = "", counts = ""] = word.split("=");
   const name = kind === "lds" ? "listener_manager.lds" : "http.ingress.rds.routes";
   const [inMs, ofMs] = (counts.split(":")[1] ?? "").split("/").map(Number);

@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import { play } from "./player.ts";
+import { replayTranscript } from "./player.ts";
 
 const folder = new URL(".", import.meta.url);
 const update = Deno.env.get("UPDATE") === "1";
@@ -16,7 +16,7 @@ for (const { name } of [...Deno.readDirSync(folder)].sort((a, b) => a.name.local
   Deno.test(`transcript ${name.replace(".txt", "").replaceAll("_", " ")} matches its recording`, () => {
     const path = new URL(name, folder);
     const recorded = Deno.readTextFileSync(path);
-    const played = play(recorded);
+    const played = replayTranscript(recorded);
     if (update) Deno.writeTextFileSync(path, played);
     else assert.equal(played, recorded);
   });

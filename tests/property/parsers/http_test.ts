@@ -60,9 +60,9 @@ property(
   (bytes) => {
     const end = findEndOfHeaders(bytes);
     assert.ok(end >= -1 && end <= bytes.length);
-    const asked: string[] = [];
+    const routedTargets: string[] = [];
     const head = parseRequestHead(bytes.subarray(0, Math.max(end, 0)), 10, (_, target) => {
-      asked.push(target);
+      routedTargets.push(target);
       return target.startsWith("/v1/services/");
     });
     if ("status" in head) {
@@ -70,7 +70,7 @@ property(
       return;
     }
     assert.match(head.target, /^\/[\x21-\x7e]*$/);
-    assert.deepEqual(asked, [head.target], "size limits are chosen by the same target that is routed");
+    assert.deepEqual(routedTargets, [head.target], "size limits are chosen by the same target that is routed");
     assert.ok(Number.isSafeInteger(head.bodyBytes) && head.bodyBytes >= 0);
     assert.ok(
       !(head.isChunked && head.headers.has("content-length")),
@@ -91,7 +91,7 @@ property("normalising a request target is idempotent", anyText, { runs: 3_000 },
 /**
  * Reads a body from `bytes`, delivered in pieces of the sizes in `cuts`. Returns its text and whether it was truncated.
  */
-async function chunksOf(bytes: Uint8Array, cuts: readonly number[], bodyBytes: number, isChunked: boolean) {
+async function readSplitBody(bytes: Uint8Array, cuts: readonly number[], bodyBytes: number, isChunked: boolean) {
   const pieces: Uint8Array[] = [];
   let at = 0;
   for (const cut of cuts) {
@@ -135,7 +135,7 @@ const anyChunked = fc.oneof(
     { maxLength: 8 },
   ).map((parts) => encoder.encode(parts.join(""))),
 );
-const anyAnswer = fc.tuple(
+const anyResponse = fc.tuple(
   fc.constantFrom("HTTP/1.1 200 OK", "HTTP/1.0 200", "HTTP/1.1 999 x", "HTTP/2 200", "GET / HTTP/1.1", ""),
   fc.constantFrom("transfer-encoding: chunked\r\n", "content-length: 5\r\n", "content-length: -1\r\n", ":\r\n", ""),
   fc.oneof(anyChunked, anyBytes),
@@ -143,7 +143,7 @@ const anyAnswer = fc.tuple(
 
 Deno.test("the HTTP client turns any bytes into a response or a deliberate error", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.oneof(anyAnswer, anyBytes), async (bytes) => {
+    fc.asyncProperty(fc.oneof(anyResponse, anyBytes), async (bytes) => {
       let unread: Uint8Array = bytes;
       const connection = new HttpConnection({
         read(buffer) {
@@ -172,10 +172,10 @@ const anyCuts = fc.array(fc.nat({ max: 30 }), { maxLength: 10 });
 Deno.test("a request body is decoded the same however its bytes are split", async () => {
   await fc.assert(
     fc.asyncProperty(anyChunked, anyCuts, async (bytes, cuts) => {
-      const whole = await chunksOf(bytes, [], 0, true);
-      assert.deepEqual(await chunksOf(bytes, cuts, 0, true), whole);
+      const whole = await readSplitBody(bytes, [], 0, true);
+      assert.deepEqual(await readSplitBody(bytes, cuts, 0, true), whole);
       const length = Math.floor(bytes.length / 2);
-      const { text } = await chunksOf(bytes, cuts, length, false);
+      const { text } = await readSplitBody(bytes, cuts, length, false);
       assert.equal(text, String.fromCharCode(...bytes.subarray(0, length)));
     }),
     parameters(1_500),

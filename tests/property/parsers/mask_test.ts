@@ -21,7 +21,7 @@ const words = fc.array(fc.constantFrom("unknown", "invalid", "route", "milk"), {
   all.join(" ")
 );
 
-const said = fc.record({
+const errorMessage = fc.record({
   secret,
   before: words,
   after: words,
@@ -31,7 +31,7 @@ const said = fc.record({
 
 property(
   "masking hides every six-character fragment of a quoted value",
-  said,
+  errorMessage,
   { runs: 400 },
   (given) => {
     const line = given.secret.replace(/\s+/g, " ").trim();

@@ -30,7 +30,7 @@ const digest = fc.string({ unit: fc.constantFrom(..."0123456789abcdef"), minLeng
 const anyName = fc.string({ unit: fc.constantFrom(..."ab ()0:@/.-_"), maxLength: 15 });
 
 /** Corrupts the generated text by deleting, inserting or replacing random ranges. */
-function damaged(text: fc.Arbitrary<string>): fc.Arbitrary<string> {
+function corrupt(text: fc.Arbitrary<string>): fc.Arbitrary<string> {
   const junk = fc.constantFrom(
     "",
     " ",
@@ -74,7 +74,7 @@ property("/proc/PID/stat is parsed correctly for any process name", stat, { runs
   assert.deepEqual(parseProcStat(text), { ...one, cpuTicks: 14 });
 });
 
-property("a corrupt /proc/PID/stat yields integers or undefined", damaged(statText), { runs: 500 }, (text) => {
+property("a corrupt /proc/PID/stat yields integers or undefined", corrupt(statText), { runs: 500 }, (text) => {
   const read = parseProcStat(text);
   if (read !== undefined) assert.ok(Number.isInteger(read.pid) && Number.isInteger(read.startTicks));
 });
@@ -98,7 +98,7 @@ const inetText = fc.array(
 
 property(
   "no socket in /proc/net/tcp or udp is reported in two states, even if the file is corrupt",
-  fc.oneof(inetText, damaged(inetText)),
+  fc.oneof(inetText, corrupt(inetText)),
   {
     runs: 500,
   },
@@ -120,7 +120,7 @@ const unixText = fc.array(fc.tuple(natural(), fc.oneof(socketName, anyName)), { 
 
 property(
   "only sockets of the requested base id are returned from /proc/net/unix, even if it is corrupt",
-  fc.tuple(fc.oneof(unixText, damaged(unixText)), natural(9_999)),
+  fc.tuple(fc.oneof(unixText, corrupt(unixText)), natural(9_999)),
   {
     runs: 500,
   },
@@ -163,7 +163,7 @@ const records = fc.constantFrom(
 
 property(
   "corrupt heartbeat, ready marker, launch and exit records yield valid numbers or undefined",
-  damaged(records),
+  corrupt(records),
   {
     runs: 1_000,
   },
@@ -197,13 +197,13 @@ const owner = {
 
 property(
   "a corrupt owner record yields valid numbers or undefined",
-  damaged(fc.constant(JSON.stringify(owner))),
+  corrupt(fc.constant(JSON.stringify(owner))),
   {
     runs: 500,
   },
   (text) => {
     assert.deepEqual(parseOwnerFile(JSON.stringify(owner)), owner);
-    const read = orNone(() => parseOwnerFile(text));
+    const read = parseOrUndefined(() => parseOwnerFile(text));
     if (read === undefined) return;
     assert.ok(
       Number.isInteger(read.epoch) && read.epoch >= 0 && Number.isInteger(read.concurrency) && read.concurrency > 0,
@@ -224,12 +224,12 @@ const trialText = fc.oneof(
 
 property(
   "a corrupt trial record never yields anything but valid digests",
-  fc.oneof(trialText, damaged(trialText)),
+  fc.oneof(trialText, corrupt(trialText)),
   {
     runs: 1_000,
   },
   (text) => {
-    const read = orNone(() => parseTrial(text));
+    const read = parseOrUndefined(() => parseTrial(text));
     if (read === undefined) return;
     const named = [read.digest, ...[read.before, read.proven].flatMap((links) => [links?.current, links?.previous])];
     for (const one of named) if (one !== undefined) assert.match(one, /^[0-9a-f]{64}$/);
@@ -245,7 +245,7 @@ const machine = fc.constantFrom(
 
 property(
   "corrupt CPU, cgroup and mount files yield a number or undefined",
-  damaged(machine),
+  corrupt(machine),
   { runs: 500 },
   (text) => {
     for (const read of [parseAffinity(text), parseCpuMax(text)]) assert.ok(read === undefined || !Number.isNaN(read));
@@ -256,7 +256,7 @@ property(
 );
 
 /** Returns undefined if `parse` throws on invalid JSON, which the production callers treat like a missing file. */
-function orNone<T>(parse: () => T): T | undefined {
+function parseOrUndefined<T>(parse: () => T): T | undefined {
   try {
     return parse();
   } catch (error) {

@@ -9,7 +9,7 @@ import type { Node } from "./node.ts";
 interface Holder {
   readonly node: Node;
   readonly index: number;
-  readonly isOver: boolean;
+  readonly hasExited: boolean;
 }
 
 export class HandoffLock {
@@ -18,26 +18,26 @@ export class HandoffLock {
   constructor(private readonly holder: Holder) {}
 
   /** Tries to acquire the lock every 20 ms for up to `waitMs`. Calling `release` cancels a pending attempt. */
-  take(waitMs: number, answer: (taken: boolean) => void): void {
+  acquire(waitMs: number, onResult: (taken: boolean) => void): void {
     const { node, index } = this.holder;
-    const [untilMs, releases] = [node.agenda.nowMs + waitMs, this.#releases];
+    const [untilMs, releases] = [node.scheduler.nowMs + waitMs, this.#releases];
     const attemptOnce = () => {
-      if (this.holder.isOver) return;
-      if (releases !== this.#releases) return answer(false);
+      if (this.holder.hasExited) return;
+      if (releases !== this.#releases) return onResult(false);
       if (node.lockedBy === undefined || node.lockedBy === index) {
         node.lockedBy = index;
-        return answer(true);
+        return onResult(true);
       }
-      if (node.agenda.nowMs >= untilMs) return answer(false);
-      node.agenda.at(20, attemptOnce);
+      if (node.scheduler.nowMs >= untilMs) return onResult(false);
+      node.scheduler.schedule(20, attemptOnce);
     };
-    node.agenda.at(node.random.between(0, 3), attemptOnce);
+    node.scheduler.schedule(node.random.between(0, 3), attemptOnce);
   }
 
   release(): void {
     this.#releases++;
-    const { node, index, isOver } = this.holder;
+    const { node, index, hasExited } = this.holder;
     if (node.lockedBy === index) node.lockedBy = undefined;
-    if (isOver && node.askedBy === index) node.askedBy = undefined;
+    if (hasExited && node.stopRequestedBy === index) node.stopRequestedBy = undefined;
   }
 }

@@ -8,7 +8,7 @@
 import type { Exit, Identity } from "../../../lib/core/model/epoch.ts";
 import type { Published } from "../../../lib/core/model/peer_observation.ts";
 import type { StandInEnd } from "../../../lib/core/model/event.ts";
-import type { Agenda } from "../world/agenda.ts";
+import type { Scheduler } from "../world/scheduler.ts";
 import type { Random } from "../world/random.ts";
 
 export interface Envoy {
@@ -39,21 +39,21 @@ const VERSION = { version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion
 
 export class Node {
   readonly envoys: Envoy[] = [];
-  readonly broken: string[] = [];
+  readonly violations: string[] = [];
   standIns: readonly StandIn[] = [];
   /** Stand-ins that are waiting for their epoch to exit, so that they can bind its socket name. */
   #waiting: readonly StandIn[] = [];
   /** Envoys that have sent "terminate" to their parent's stand-in, and send it no further messages. */
-  readonly #silent = new Set<Envoy>();
+  readonly #doneWithParent = new Set<Envoy>();
   /** The Envoy that holds the admin address. */
   #admin: Envoy | undefined;
   /** The Envoy that set the segment's INITIALIZING flag, or undefined if the flag is clear. */
-  #flag: Envoy | undefined;
+  #initializingEnvoy: Envoy | undefined;
   lockedBy: number | undefined;
   /** Index of the slot's supervisor that is asking the other slot to stop its Envoy. */
-  askedBy: number | undefined;
+  stopRequestedBy: number | undefined;
   /** Epochs that the successor's pod has asked to be terminated immediately. */
-  readonly toEnd = new Set<number>();
+  readonly epochsToTerminate = new Set<number>();
   readonly files: {
     beat?: { epoch: number; atMs: number };
     owner?: { pod: number } & Omit<Published, "admin" | "envoyVersion">;
@@ -61,43 +61,43 @@ export class Node {
   /** Offset of the wall clock from the monotonic clock. */
   skewMs = 0;
 
-  constructor(readonly agenda: Agenda, readonly random: Random, readonly parentShutdownTimeMs: number) {}
+  constructor(readonly scheduler: Scheduler, readonly random: Random, readonly parentShutdownTimeMs: number) {}
 
   get living(): readonly Envoy[] {
     return this.envoys.filter(({ state }) => state !== "dead");
   }
 
   publish(owner: NonNullable<Node["files"]["owner"]>): void {
-    if (owner.endsNow && owner.standsInFor !== undefined) this.toEnd.add(owner.standsInFor);
+    if (owner.endsNow && owner.standsInFor !== undefined) this.epochsToTerminate.add(owner.standsInFor);
     this.files.owner = owner;
     this.files.beat = { epoch: owner.epoch, atMs: this.wallMs };
   }
 
   get wallMs(): number {
-    return this.agenda.nowMs + this.skewMs;
+    return this.scheduler.nowMs + this.skewMs;
   }
 
-  get serves(): boolean {
+  get isServing(): boolean {
     return this.living.some(({ accepts }) => accepts);
   }
 
-  get slots(): readonly number[] {
+  get socketIndexes(): readonly number[] {
     const bound = this.living.filter(({ isUnbound }) => !isUnbound);
     return [...new Set(bound.map(({ number }) => number % 3))].sort();
   }
 
   /** Returns whether an Envoy or a stand-in has bound the hot restart socket with this index. */
-  #isTaken(slot: number): boolean {
-    return this.slots.includes(slot) || this.standIns.some(({ epoch }) => epoch % 3 === slot);
+  #isSocketBound(socketIndex: number): boolean {
+    return this.socketIndexes.includes(socketIndex) || this.standIns.some(({ epoch }) => epoch % 3 === socketIndex);
   }
 
   spawn(pod: number, attempt: number, number: number, isStuck: boolean, exited: (exit: Exit) => void): void {
     const others = this.living;
     if (number === 0 && others.length > 0) {
-      this.#broke(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
+      this.#recordViolation(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
     }
     const parent = number === 0 ? undefined : others.find((other) => other.number % 3 === (number + 2) % 3);
-    const startedAtMs = this.agenda.nowMs;
+    const startedAtMs = this.scheduler.nowMs;
     const envoy: Envoy = {
       pod,
       attempt,
@@ -109,21 +109,25 @@ export class Node {
       accepts: false,
       exited,
     };
-    const isTaken = this.#isTaken(number % 3);
+    const isTaken = this.#isSocketBound(number % 3);
     this.envoys.push(envoy);
     if (isTaken) {
-      this.#broke(`epoch ${number} of pod ${pod} uses a socket index that is already bound`);
-      return this.#later(1, 5, () => this.#die(envoy, { code: 1 }));
+      this.#recordViolation(`epoch ${number} of pod ${pod} uses a socket index that is already bound`);
+      return this.#schedule(1, 5, () => this.#die(envoy, { code: 1 }));
     }
-    if (number > 0 && this.#flag !== undefined) {
+    if (number > 0 && this.#initializingEnvoy !== undefined) {
       // INITIALIZING is set because another child is starting or died while starting, so Envoy exits.
-      return this.#later(1, 5, () => this.#die(envoy, { code: 1 }));
+      return this.#schedule(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     const early = others.find(({ state }) => state === "starting" || state === "attached");
-    if (this.outlives && early !== undefined) {
-      this.#broke(`epoch ${number} was started while epoch ${early.number} is initialising`);
+    if (this.envoysOutliveSupervisor && early !== undefined) {
+      this.#recordViolation(`epoch ${number} was started while epoch ${early.number} is initialising`);
     }
-    this.#later(this.outlives ? 1 : 0, this.outlives ? 120 : 0, () => this.#bind(envoy, isStuck));
+    this.#schedule(
+      this.envoysOutliveSupervisor ? 1 : 0,
+      this.envoysOutliveSupervisor ? 120 : 0,
+      () => this.#bind(envoy, isStuck),
+    );
   }
 
   /** Returns whether a pod's supervisor is running. Set by the simulation that owns the pods. */
@@ -132,30 +136,30 @@ export class Node {
    * Whether Envoys outlive their supervisors. If so, they bind their sockets shortly after launch rather than
    * immediately.
    */
-  outlives = false;
+  envoysOutliveSupervisor = false;
 
   #bind(envoy: Envoy, isStuck: boolean): void {
     if (envoy.state !== "starting") return;
     const { number, parent } = envoy;
-    if (number > 0 && this.#flag !== undefined) return this.#die(envoy, { code: 1 });
-    this.#flag = envoy;
+    if (number > 0 && this.#initializingEnvoy !== undefined) return this.#die(envoy, { code: 1 });
+    this.#initializingEnvoy = envoy;
     envoy.isUnbound = false;
-    this.#later(10, 80, () => {
+    this.#schedule(10, 80, () => {
       if (envoy.state !== "starting") return;
       envoy.state = "attached";
       this.#admin = envoy;
       // When epoch N+2 attaches, epoch N is terminated.
       if (parent?.parent !== undefined && parent.parent.state !== "dead") this.#die(parent.parent, { code: 0 });
       this.#terminateStandIns(number - 2);
-      if (!isStuck) this.#later(20, 300, () => this.#live(envoy));
+      if (!isStuck) this.#schedule(20, 300, () => this.#becomeLive(envoy));
     });
   }
 
   /** Delivers a signal to an Envoy. SIGTERM to an Envoy that has attached to its parent terminates the parent too. */
   signal(envoy: Envoy, signal: "SIGTERM" | "SIGKILL"): void {
     if (envoy.state === "dead") return;
-    if (signal === "SIGKILL") return this.#later(0, 10, () => this.#die(envoy, { code: 137, signal: "SIGKILL" }));
-    this.#later(1, 400, () => {
+    if (signal === "SIGKILL") return this.#schedule(0, 10, () => this.#die(envoy, { code: 137, signal: "SIGKILL" }));
+    this.#schedule(1, 400, () => {
       if (envoy.state === "dead") return;
       const { parent, state } = envoy;
       this.#die(envoy, { code: 0 }, this.childOf(envoy) === undefined);
@@ -170,25 +174,25 @@ export class Node {
   }
 
   /** Binds the socket name for a stand-in. Returns false if another process holds it. */
-  standIn(one: StandIn): boolean {
-    if (this.#isTaken(one.epoch % 3)) return false;
+  bindStandIn(one: StandIn): boolean {
+    if (this.#isSocketBound(one.epoch % 3)) return false;
     this.standIns = [...this.standIns, one];
     one.began();
     return true;
   }
 
   /** Binds the socket name for a stand-in as soon as it becomes free. */
-  awaitEnd(one: StandIn): void {
+  bindStandInWhenFree(one: StandIn): void {
     this.#waiting = [...this.#waiting, one];
     const take = () => {
       if (!this.#waiting.includes(one)) return;
-      if (this.standIn(one)) this.#waiting = this.#waiting.filter((other) => other !== one);
-      else this.agenda.at(20, take);
+      if (this.bindStandIn(one)) this.#waiting = this.#waiting.filter((other) => other !== one);
+      else this.scheduler.schedule(20, take);
     };
     take();
   }
 
-  awaitsEnd(epoch: number): boolean {
+  hasWaitingStandIn(epoch: number): boolean {
     return this.#waiting.some((one) => one.epoch === epoch);
   }
 
@@ -208,40 +212,42 @@ export class Node {
   }
 
   drain(envoy: Envoy, drainTimeMs: number): void {
-    this.agenda.at(drainTimeMs, () => envoy.accepts = false);
+    this.scheduler.schedule(drainTimeMs, () => envoy.accepts = false);
   }
 
   /** Clears the INITIALIZING flag, and returns whether it was set. */
   repair(): boolean {
-    if (this.#flag === undefined) return false;
-    if (this.#flag.state !== "dead") {
-      this.#broke(`the INITIALIZING flag was cleared while epoch ${this.#flag.number} is initialising`);
+    if (this.#initializingEnvoy === undefined) return false;
+    if (this.#initializingEnvoy.state !== "dead") {
+      this.#recordViolation(
+        `the INITIALIZING flag was cleared while epoch ${this.#initializingEnvoy.number} is initialising`,
+      );
     }
-    this.#flag = undefined;
+    this.#initializingEnvoy = undefined;
     return true;
   }
 
-  get isPoisoned(): boolean {
-    return this.#flag !== undefined && this.#flag.state === "dead";
+  get hasStaleInitializingFlag(): boolean {
+    return this.#initializingEnvoy !== undefined && this.#initializingEnvoy.state === "dead";
   }
 
   /** Whether the INITIALIZING flag is set, regardless of whether the child that set it is still running. */
   get isInitializing(): boolean {
-    return this.#flag !== undefined;
+    return this.#initializingEnvoy !== undefined;
   }
 
   childOf(envoy: Envoy): Envoy | undefined {
     return this.living.find(({ parent, state }) => parent === envoy && state !== "starting");
   }
 
-  #live(envoy: Envoy): void {
+  #becomeLive(envoy: Envoy): void {
     if (envoy.state !== "attached") return;
     envoy.state = "live";
     envoy.accepts = true;
-    if (this.#flag === envoy) this.#flag = undefined;
+    if (this.#initializingEnvoy === envoy) this.#initializingEnvoy = undefined;
     const { parent, number } = envoy;
     if (parent !== undefined && parent.state !== "dead") parent.accepts = false;
-    this.agenda.at(this.parentShutdownTimeMs, () => {
+    this.scheduler.schedule(this.parentShutdownTimeMs, () => {
       if (envoy.state === "dead") return;
       if (parent !== undefined) this.#die(parent, { code: 0 });
       this.#terminateStandIns(number - 1);
@@ -249,7 +255,7 @@ export class Node {
   }
 
   /** Makes an Envoy exit. `isExpected` means that its child requested the exit and will send it no more messages. */
-  #die(envoy: Envoy, exit: Exit, isTold = exit.code === 0): void {
+  #die(envoy: Envoy, exit: Exit, isExpected = exit.code === 0): void {
     if (envoy.state === "dead") return;
     const child = this.childOf(envoy);
     envoy.state = "dead";
@@ -259,28 +265,28 @@ export class Node {
       if (one.epoch === envoy.number - 1 && !this.isAlive(one.pod)) this.endStandIn(one, { kind: "bound_over" });
     }
     // A child that did not request the exit keeps sending to the dead parent, and aborts after ten failed tries.
-    if (child === undefined || isTold) return;
+    if (child === undefined || isExpected) return;
     const tries = (left: number) => {
-      if (this.#silent.has(child) || this.standIns.some(({ epoch }) => epoch === envoy.number)) return;
+      if (this.#doneWithParent.has(child) || this.standIns.some(({ epoch }) => epoch === envoy.number)) return;
       if (left === 0) return this.#die(child, { code: 134, signal: "SIGABRT" });
-      this.agenda.at(1_000, () => tries(left - 1));
+      this.scheduler.schedule(1_000, () => tries(left - 1));
     };
-    this.agenda.at(700, () => tries(10));
+    this.scheduler.schedule(700, () => tries(10));
   }
 
   #terminateStandIns(epoch: number): void {
     for (const one of this.standIns) {
       if (one.epoch !== epoch) continue;
-      for (const envoy of this.living) if (envoy.number === epoch + 1) this.#silent.add(envoy);
+      for (const envoy of this.living) if (envoy.number === epoch + 1) this.#doneWithParent.add(envoy);
       this.endStandIn(one, { kind: "terminated" });
     }
   }
 
-  #later(fromMs: number, toMs: number, act: () => void): void {
-    this.agenda.at(this.random.between(fromMs, toMs), act);
+  #schedule(fromMs: number, toMs: number, act: () => void): void {
+    this.scheduler.schedule(this.random.between(fromMs, toMs), act);
   }
 
-  #broke(what: string): void {
-    this.broken.push(`at ${this.agenda.nowMs}: ${what}`);
+  #recordViolation(what: string): void {
+    this.violations.push(`at ${this.scheduler.nowMs}: ${what}`);
   }
 }

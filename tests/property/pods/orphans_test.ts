@@ -8,7 +8,17 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "../check.ts";
-import { type Action, atRest, Play, REST_MS, type Scenario, scenarioOf, SETTINGS, standing, unharmed } from "./play.ts";
+import {
+  type Action,
+  assertNoViolations,
+  assertSteadyState,
+  podScenario,
+  PodSimulation,
+  runningPods,
+  type Scenario,
+  SETTINGS,
+  SETTLE_MS,
+} from "./pod_simulation.ts";
 
 const SERVE = { ...SETTINGS, onSupervisorDeath: "serve" as const, gracePeriodMs: 0 };
 
@@ -20,38 +30,38 @@ const events = fc.oneof(
 );
 
 /** Runs a scenario in which the Envoys of a killed supervisor keep running. */
-function play(scenario: Scenario): Play {
-  return new Play({ ...scenario, whenSuperseded: "exit", drain: "full_time" }, SERVE);
+function simulate(scenario: Scenario): PodSimulation {
+  return new PodSimulation({ ...scenario, whenSuperseded: "exit", drain: "full_time" }, SERVE);
 }
 
 property(
   "killing and restarting the supervisor at any time causes no outage",
-  scenarioOf(events, fc.constant([])),
+  podScenario(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {
-    const told = play(scenario);
-    told.runFor(REST_MS);
-    unharmed(told);
-    assert.equal(told.gapMs, 0, told.story());
-    atRest(told);
+    const simulation = simulate(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
   },
 );
 
 property(
   "killing a supervisor whose new epochs never become LIVE does not affect the serving Envoy",
-  scenarioOf(events, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
+  podScenario(events, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 300 },
   (scenario) => {
-    const told = play(scenario);
-    told.runFor(REST_MS);
-    unharmed(told);
-    assert.equal(told.gapMs, 0, told.story());
+    const simulation = simulate(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
   },
 );
 
 property(
   "after supervisors and Envoys are killed at random, exactly one Envoy serves",
-  scenarioOf(
+  podScenario(
     fc.oneof(
       { weight: 3, arbitrary: events },
       { weight: 1, arbitrary: fc.constant<Action>({ kind: "kill_newest" }) },
@@ -61,26 +71,26 @@ property(
   ),
   { runs: 500 },
   (scenario) => {
-    const told = play(scenario);
-    told.runFor(REST_MS);
-    unharmed(told);
-    if (standing(told).length > 0) {
-      assert.equal(told.node.living.filter(({ accepts }) => accepts).length, 1, told.story());
+    const simulation = simulate(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    if (runningPods(simulation).length > 0) {
+      assert.equal(simulation.node.living.filter(({ accepts }) => accepts).length, 1, simulation.formatTimeline());
     }
   },
 );
 
 property(
   "a stop after any number of kills leaves no Envoy running and no lock held",
-  scenarioOf(events, fc.constant([])),
+  podScenario(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {
-    const told = play(scenario);
-    for (const pod of standing(told)) pod.submit({ kind: "stop", source: "SIGTERM" });
-    told.runFor(120_000);
-    unharmed(told);
-    for (const pod of told.pods) assert.ok(pod.isOver, told.story());
-    assert.deepEqual(told.node.living.map(({ number }) => number), [], told.story());
-    assert.equal(told.node.lockedBy, undefined);
+    const simulation = simulate(scenario);
+    for (const pod of runningPods(simulation)) pod.submit({ kind: "stop", source: "SIGTERM" });
+    simulation.runFor(120_000);
+    assertNoViolations(simulation);
+    for (const pod of simulation.pods) assert.ok(pod.hasExited, simulation.formatTimeline());
+    assert.deepEqual(simulation.node.living.map(({ number }) => number), [], simulation.formatTimeline());
+    assert.equal(simulation.node.lockedBy, undefined);
   },
 );

@@ -37,18 +37,18 @@ export class Pod {
   marker = false;
   /** If true, this supervisor's Envoys never become LIVE. */
   isStuck = false;
-  readonly told: string[] = [];
+  readonly factLog: string[] = [];
   readonly #drains = new Drains();
   /** Attempts whose stand-in was cancelled before it had started. */
-  readonly #unwanted = new Set<number>();
+  readonly #cancelledStandIns = new Set<number>();
   readonly #timers: VirtualTimers;
-  readonly #mailbox: EventData[] = [];
+  readonly #eventQueue: EventData[] = [];
   readonly #lock = new HandoffLock(this);
   #isStepping = false;
 
   /** @param named The slot that the pod's annotation selects to serve when the supervisor starts. */
   constructor(readonly node: Node, readonly index: number, public settings: Settings, named?: PodSlot) {
-    this.#timers = new VirtualTimers(node.agenda, (name) => this.submit({ kind: "timer", name }));
+    this.#timers = new VirtualTimers(node.scheduler, (name) => this.submit({ kind: "timer", name }));
     if (named !== undefined) this.submit({ kind: "slot_named", slot: named });
     this.submit({ kind: "start" });
   }
@@ -57,24 +57,24 @@ export class Pod {
     return this.node.standInsOf(this.index);
   }
 
-  get isOver(): boolean {
+  get hasExited(): boolean {
     return this.isKilled || this.state.phase.kind === "ended";
   }
 
   get isReady(): boolean {
-    return readyEpoch(this.state) !== undefined && !this.isOver;
+    return readyEpoch(this.state) !== undefined && !this.hasExited;
   }
 
   get envoys(): readonly Envoy[] {
     return this.node.living.filter(({ pod }) => pod === this.index);
   }
 
-  submit(happening: EventData): void {
-    if (this.isOver) return;
-    this.#mailbox.push(happening);
+  submit(event: EventData): void {
+    if (this.hasExited) return;
+    this.#eventQueue.push(event);
     if (this.#isStepping) return;
     this.#isStepping = true;
-    for (let next = this.#mailbox.shift(); next !== undefined; next = this.#mailbox.shift()) this.#step(next);
+    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) this.#step(next);
     this.#isStepping = false;
   }
 
@@ -103,18 +103,20 @@ export class Pod {
     this.#lock.release();
   }
 
-  #step(happening: EventData): void {
-    if (this.isOver) return;
+  #step(event: EventData): void {
+    if (this.hasExited) return;
     const { state, effects, facts } = transition(
       this.state,
-      { ...happening, atMs: this.node.agenda.nowMs },
+      { ...event, atMs: this.node.scheduler.nowMs },
       this.settings,
     );
     this.state = state;
-    for (const { kind, ...rest } of facts) this.told.push(`${this.node.agenda.nowMs} ${kind} ${JSON.stringify(rest)}`);
+    for (const { kind, ...rest } of facts) {
+      this.factLog.push(`${this.node.scheduler.nowMs} ${kind} ${JSON.stringify(rest)}`);
+    }
     for (const effect of effects) this.#perform(effect);
-    for (const name of this.#timers.strays(state)) {
-      this.#broke(`timer ${name} is still running in phase ${state.phase.kind}`);
+    for (const name of this.#timers.unexpectedTimers(state)) {
+      this.#recordViolation(`timer ${name} is still running in phase ${state.phase.kind}`);
     }
     if (state.phase.kind === "ended") this.#lock.release();
   }
@@ -123,34 +125,36 @@ export class Pod {
     const { node } = this;
     switch (effect.kind) {
       case "preflight":
-        return this.#later(1, 250, () => {
+        return this.#schedule(1, 250, () => {
           this.submit({ kind: "preflight_passed", attempt: effect.attempt, plan: this.#plan(), cached: false });
         });
       case "spawn": {
         const { attempt, epoch } = effect;
-        if (node.lockedBy !== this.index) this.#broke(`epoch ${epoch} was started without the handoff lock`);
+        if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
         node.spawn(this.index, attempt, epoch, this.isStuck, (exit) => {
-          this.#later(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
+          this.#schedule(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
         });
         return this.submit({ kind: "spawned", attempt, pid: 1_000 + attempt });
       }
       case "signal": {
-        const envoy = this.#own(effect.attempt);
+        const envoy = this.#findEnvoy(effect.attempt);
         if (envoy === undefined || (effect.signal !== "SIGTERM" && effect.signal !== "SIGKILL")) return;
         const child = node.childOf(envoy);
         // Also allow the signal if the successor's supervisor has just been killed, which takes its stand-in with it.
         const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(effect.attempt);
-        const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.toEnd.has(envoy.number)) &&
-          (node.awaitsEnd(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
+        const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.epochsToTerminate.has(envoy.number)) &&
+          (node.hasWaitingStandIn(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
         if (child !== undefined && child.pod !== this.index && !isRelieved) {
-          this.#broke(`${effect.signal} to epoch ${envoy.number}, to which epoch ${child.number} is attached`);
+          this.#recordViolation(
+            `${effect.signal} to epoch ${envoy.number}, to which epoch ${child.number} is attached`,
+          );
         }
         return node.signal(envoy, effect.signal);
       }
       case "ask_identity": {
         const { attempt } = effect;
-        const askedAtMs = node.agenda.nowMs;
-        return this.#later(1, 30, () => {
+        const askedAtMs = node.scheduler.nowMs;
+        return this.#schedule(1, 30, () => {
           const identity = node.identity();
           const answer = identity === undefined
             ? { kind: "silent", why: "refused", detail: "refused" } as const
@@ -159,72 +163,72 @@ export class Pod {
         });
       }
       case "ask_inventory": {
-        const askedAtMs = node.agenda.nowMs;
-        return this.#later(1, 30, () => {
+        const askedAtMs = node.scheduler.nowMs;
+        return this.#schedule(1, 30, () => {
           const inventory = node.identity() === undefined ? undefined : { listeners: 1, clusters: 1 };
           this.submit({ kind: "inventory", attempt: effect.attempt, askedAtMs, inventory });
         });
       }
       case "ask_connections":
-        return this.#later(1, 30, () => {
+        return this.#schedule(1, 30, () => {
           this.submit({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
         });
       case "ask_held":
-        return this.#later(1, 30, () => {
-          const envoy = this.#own(effect.attempt);
+        return this.#schedule(1, 30, () => {
+          const envoy = this.#findEnvoy(effect.attempt);
           if (envoy === undefined) return;
-          const held = this.#drains.look(effect.attempt, node.random.between(0, 1), node.agenda.nowMs);
+          const held = this.#drains.countConnections(effect.attempt, node.random.between(0, 1), node.scheduler.nowMs);
           this.submit({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
         });
       case "ask_vitals":
-        return this.#later(1, 10, () => {
-          const envoy = this.#own(effect.attempt);
+        return this.#schedule(1, 10, () => {
+          const envoy = this.#findEnvoy(effect.attempt);
           const alive = envoy !== undefined;
           const listens = { admin: alive && node.holdsAdmin(envoy), traffic: alive && envoy.accepts };
           this.submit({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", listens });
         });
       case "drain": {
-        const envoy = this.#own(effect.attempt);
+        const envoy = this.#findEnvoy(effect.attempt);
         const ok = envoy !== undefined && node.holdsAdmin(envoy);
         if (ok && effect.form === "listeners") node.drain(envoy, this.settings.drainTimeMs);
-        return this.#later(1, 30, () => {
+        return this.#schedule(1, 30, () => {
           this.submit({ kind: "drain_answered", attempt: effect.attempt, ok, detail: "drain" });
         });
       }
       case "repair_segment":
-        return this.#later(1, 10, () => {
-          if (this.isOver) return;
+        return this.#schedule(1, 10, () => {
+          if (this.hasExited) return;
           const outcome = { kind: node.repair() ? "cleared" : "clean" } as const;
           this.submit({ kind: "segment_repaired", attempt: effect.attempt, outcome });
         });
       case "stand_in":
-        return this.#standIn(effect);
+        return this.#startStandIn(effect);
       case "end_stand_in":
-        return this.#later(0, 5, () => {
+        return this.#schedule(0, 5, () => {
           const one = this.#standIns.find(({ attempt }) => attempt === effect.attempt);
-          if (one === undefined) this.#unwanted.add(effect.attempt);
+          if (one === undefined) this.#cancelledStandIns.add(effect.attempt);
           else node.endStandIn(one, { kind: "failed", problem: "signal SIGKILL" });
         });
       case "take_handoff_lock":
-        return this.#lock.take(effect.waitMs, (taken) => {
+        return this.#lock.acquire(effect.waitMs, (taken) => {
           this.submit({ kind: "handoff_lock", attempt: effect.attempt, taken });
         });
       case "release_handoff_lock":
         return this.#lock.release();
       case "ask_for_end":
-        return this.#later(0, 5, () => {
-          if (effect.isAsked && !this.isOver) node.askedBy = this.index;
-          else if (node.askedBy === this.index) node.askedBy = undefined;
+        return this.#schedule(0, 5, () => {
+          if (effect.isAsked && !this.hasExited) node.stopRequestedBy = this.index;
+          else if (node.stopRequestedBy === this.index) node.stopRequestedBy = undefined;
         });
       case "observe_peers":
-        return this.#look(effect);
+        return this.#observePeers(effect);
       case "publish": {
         const { endsNow, epoch, isPredecessorOverdue, ready, slot, standsInFor } = effect;
-        return this.#later(1, 15, () => {
+        return this.#schedule(1, 15, () => {
           const { beat } = node.files;
           const isSuccessors = beat !== undefined && beat.epoch > epoch && node.files.owner?.pod !== this.index &&
             Math.abs(node.wallMs - beat.atMs) < 2_500;
-          if (!this.isOver && !isSuccessors) {
+          if (!this.hasExited && !isSuccessors) {
             const relief = standsInFor === undefined ? {} : { standsInFor, ...(endsNow && { endsNow }) };
             node.publish({ pod: this.index, epoch, ready, isPredecessorOverdue, ...relief, ...(slot && { slot }) });
           }
@@ -232,7 +236,7 @@ export class Pod {
         });
       }
       case "signal_orphan":
-        return this.#later(0, 10, () => this.#signalOrphan(effect));
+        return this.#schedule(0, 10, () => this.#signalOrphan(effect));
       case "write_marker":
         this.marker = true;
         return;
@@ -248,36 +252,36 @@ export class Pod {
     }
   }
 
-  #standIn({ attempt, epoch, boundMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
+  #startStandIn({ attempt, epoch, boundMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
     const ended: StandIn["ended"] = (end) => {
-      this.#later(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
+      this.#schedule(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
     };
     const began = () => this.submit({ kind: "stand_in_began", attempt, pid: 1_000 + attempt });
     const one: StandIn = { pod: this.index, attempt, epoch, isPrecaution: rest.isPrecaution === true, began, ended };
-    this.#later(1, 25, () => {
-      if (this.isOver) return;
-      if (this.#unwanted.has(attempt)) return ended({ kind: "failed", problem: "signal SIGKILL" });
+    this.#schedule(1, 25, () => {
+      if (this.hasExited) return;
+      if (this.#cancelledStandIns.has(attempt)) return ended({ kind: "failed", problem: "signal SIGKILL" });
       if (rest.awaits) {
         this.submit({ kind: "stand_in_ready", attempt });
-        this.node.awaitEnd(one);
-      } else if (!this.node.standIn(one)) {
+        this.node.bindStandInWhenFree(one);
+      } else if (!this.node.bindStandIn(one)) {
         return ended({ kind: "name_taken", problem: "another process has the name" });
       }
-      this.node.agenda.at(boundMs, () => this.node.endStandIn(one, { kind: "bound_over" }));
+      this.node.scheduler.schedule(boundMs, () => this.node.endStandIn(one, { kind: "bound_over" }));
     });
   }
 
-  #look({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): void {
+  #observePeers({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): void {
     const { node } = this;
     const asks = admin !== undefined || askOwner === true;
-    const askedAtMs = node.agenda.nowMs;
+    const askedAtMs = node.scheduler.nowMs;
     // Read the files and query the admin at different times, because the real observation is not atomic either.
-    this.#later(0, 5, () => {
+    this.#schedule(0, 5, () => {
       const { beat, owner } = node.files;
-      const slots = node.slots;
+      const slots = node.socketIndexes;
       const isLocked = node.lockedBy !== undefined && node.lockedBy !== this.index;
-      const isToEnd = node.askedBy !== undefined && node.askedBy !== this.index;
-      this.#later(0, 20, () => {
+      const isToEnd = node.stopRequestedBy !== undefined && node.stopRequestedBy !== this.index;
+      this.#schedule(0, 20, () => {
         const identity = asks && slots.length > 0 ? node.identity() : undefined;
         const observation: PeerObservation = {
           heartbeat: beat === undefined
@@ -302,30 +306,32 @@ export class Pod {
   #launches(): Launches {
     const { node } = this;
     const living = node.living.toReversed();
-    const isOwned = living.some(({ pod }) => this.#lives(pod));
+    const isOwned = living.some(({ pod }) => this.#isPodAlive(pod));
     const orphans = isOwned ? [] : living.map((envoy) => ({ epoch: envoy.number, pid: pidOf(envoy) }));
     const newest = node.envoys.at(-1);
     if (newest === undefined || newest.state === "dead" || !(newest.isUnbound || node.isInitializing)) {
       return { orphans };
     }
-    const ageMs = node.agenda.nowMs - newest.startedAtMs;
-    const unfinished = { epoch: newest.number, pid: pidOf(newest), ageMs, isOrphan: !this.#lives(newest.pod) };
+    const ageMs = node.scheduler.nowMs - newest.startedAtMs;
+    const unfinished = { epoch: newest.number, pid: pidOf(newest), ageMs, isOrphan: !this.#isPodAlive(newest.pod) };
     return { unfinished, orphans };
   }
 
   #signalOrphan({ pid, signal, unlessLive }: Extract<Effect, { kind: "signal_orphan" }>): void {
     const { node } = this;
     const envoy = node.living.find((one) => pidOf(one) === pid);
-    if (this.isOver || envoy === undefined || this.#lives(envoy.pod)) return;
+    if (this.hasExited || envoy === undefined || this.#isPodAlive(envoy.pod)) return;
     if (unlessLive && this.#launches().unfinished?.pid !== pid) return;
     const child = node.childOf(envoy);
-    if (child !== undefined && child.startedAtMs + 20_000 > node.agenda.nowMs) {
-      this.#broke(`${signal} to the orphan of epoch ${envoy.number}, to which epoch ${child.number} is attached`);
+    if (child !== undefined && child.startedAtMs + 20_000 > node.scheduler.nowMs) {
+      this.#recordViolation(
+        `${signal} to the orphan of epoch ${envoy.number}, to which epoch ${child.number} is attached`,
+      );
     }
     if (signal === "SIGTERM" || signal === "SIGKILL") node.signal(envoy, signal);
   }
 
-  #lives(pod: number): boolean {
+  #isPodAlive(pod: number): boolean {
     return this.node.isAlive(pod);
   }
 
@@ -341,15 +347,15 @@ export class Pod {
     return { ...PLAN, drainTimeMs, parentShutdownTimeMs };
   }
 
-  #own(attempt: number): Envoy | undefined {
+  #findEnvoy(attempt: number): Envoy | undefined {
     return this.envoys.find((envoy) => envoy.attempt === attempt);
   }
 
-  #later(fromMs: number, toMs: number, act: () => void): void {
-    this.node.agenda.at(this.node.random.between(fromMs, toMs), act);
+  #schedule(fromMs: number, toMs: number, act: () => void): void {
+    this.node.scheduler.schedule(this.node.random.between(fromMs, toMs), act);
   }
 
-  #broke(what: string): void {
-    this.node.broken.push(`at ${this.node.agenda.nowMs}: pod ${this.index}: ${what}`);
+  #recordViolation(what: string): void {
+    this.node.violations.push(`at ${this.node.scheduler.nowMs}: pod ${this.index}: ${what}`);
   }
 }

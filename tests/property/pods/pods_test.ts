@@ -8,59 +8,69 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "../check.ts";
-import { atRest, peaceful, Play, REST_MS, scenarioOf, SETTINGS, standing, unharmed, violent } from "./play.ts";
+import {
+  assertNoViolations,
+  assertSteadyState,
+  disruptiveActions,
+  gracefulActions,
+  podScenario,
+  PodSimulation,
+  runningPods,
+  SETTINGS,
+  SETTLE_MS,
+} from "./pod_simulation.ts";
 
 property(
   "pods that start at any time cause no outage, and one ends up serving and Ready",
-  scenarioOf(peaceful, fc.constant([])),
+  podScenario(gracefulActions, fc.constant([])),
   { runs: 300 },
   (scenario) => {
-    const play = new Play(scenario);
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
-    atRest(play);
+    const simulation = new PodSimulation(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
   },
 );
 
 property(
   "pods that never become LIVE do not disturb the serving pod",
-  scenarioOf(peaceful, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
+  podScenario(gracefulActions, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 200 },
   (scenario) => {
-    const play = new Play(scenario);
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
+    const simulation = new PodSimulation(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
   },
 );
 
 property(
   "after pods are stopped and killed at random, one ends up serving and Ready",
-  scenarioOf(violent, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 1 })),
+  podScenario(disruptiveActions, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 1 })),
   { runs: 500 },
   (scenario) => {
-    const play = new Play(scenario);
-    play.runFor(REST_MS);
-    unharmed(play);
-    atRest(play);
+    const simulation = new PodSimulation(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
   },
 );
 
 property(
   "stopping all pods leaves no Envoy running and no lock held",
-  scenarioOf(violent, fc.constant([])),
+  podScenario(disruptiveActions, fc.constant([])),
   {
     runs: 300,
   },
   (scenario) => {
-    const play = new Play(scenario);
-    for (const pod of standing(play)) pod.submit({ kind: "stop", source: "SIGTERM" });
-    play.runFor(120_000);
-    unharmed(play);
-    for (const pod of play.pods) assert.ok(pod.isOver, play.story());
-    assert.deepEqual(play.node.living.map(({ number }) => number), [], play.story());
-    assert.equal(play.node.lockedBy, undefined);
+    const simulation = new PodSimulation(scenario);
+    for (const pod of runningPods(simulation)) pod.submit({ kind: "stop", source: "SIGTERM" });
+    simulation.runFor(120_000);
+    assertNoViolations(simulation);
+    for (const pod of simulation.pods) assert.ok(pod.hasExited, simulation.formatTimeline());
+    assert.deepEqual(simulation.node.living.map(({ number }) => number), [], simulation.formatTimeline());
+    assert.equal(simulation.node.lockedBy, undefined);
   },
 );
 
@@ -70,14 +80,14 @@ property(
   { runs: 200 },
   (seed) => {
     const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
-    const play = new Play(scenario, { ...SETTINGS, parentShutdownTimeMs: 600_000, gracePeriodMs: 0 });
+    const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 600_000, gracePeriodMs: 0 });
     for (const epoch of [0, 1, 2]) {
-      if (epoch > 0) play.start();
-      play.runFor(20_000);
-      assert.deepEqual(play.node.living.map(({ number }) => number), [epoch], play.story());
+      if (epoch > 0) simulation.start();
+      simulation.runFor(20_000);
+      assert.deepEqual(simulation.node.living.map(({ number }) => number), [epoch], simulation.formatTimeline());
     }
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
   },
 );
 
@@ -87,20 +97,20 @@ property(
   { runs: 200 },
   (seed) => {
     const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
-    const play = new Play(scenario, { ...SETTINGS, parentShutdownTimeMs: 30_000, gracePeriodMs: 0 });
+    const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 30_000, gracePeriodMs: 0 });
     for (let change = 0; change < 400; change++) {
-      if (change % 100 === 99) play.start();
+      if (change % 100 === 99) simulation.start();
       const drain = change % 2 === 0 ? "full_time" : "until_empty";
-      for (const pod of standing(play)) {
+      for (const pod of runningPods(simulation)) {
         pod.settings = { ...pod.settings, drain };
         pod.submit({ kind: "settings" });
       }
       // Vary the interval, so that some changes happen while a query is in flight.
-      play.runFor(play.random.between(10, 100));
+      simulation.runFor(simulation.random.between(10, 100));
     }
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
-    atRest(play);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
   },
 );

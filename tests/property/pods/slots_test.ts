@@ -7,102 +7,110 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "../check.ts";
-import { REST_MS } from "./play.ts";
-import { atRest, peaceful, slot, SlotPlay, slotScenario, unharmed, violent } from "./slot_play.ts";
+import { SETTLE_MS } from "./pod_simulation.ts";
+import {
+  assertNoViolations,
+  assertSteadyState,
+  disruptiveActions,
+  gracefulActions,
+  slot,
+  slotScenario,
+  SlotSimulation,
+} from "./slot_simulation.ts";
 
 property(
   "switching slots at any time causes no outage, and the last selected slot ends up serving",
-  fc.tuple(slotScenario(peaceful), slot),
+  fc.tuple(slotScenario(gracefulActions), slot),
   { runs: 100 },
   ([scenario, last]) => {
     const actions = [...scenario.actions, { afterMs: 20_000, action: { kind: "name", slot: undefined } as const }, {
       afterMs: 20_000,
       action: { kind: "name", slot: last } as const,
     }];
-    const play = new SlotPlay({ ...scenario, actions });
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
-    atRest(play);
-    assert.equal(play.serving, last, play.story());
+    const simulation = new SlotSimulation({ ...scenario, actions });
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
+    assert.equal(simulation.serving, last, simulation.formatTimeline());
   },
 );
 
 property(
   "after containers and Envoys die at random, one slot serves and the other is on standby",
-  slotScenario(violent),
+  slotScenario(disruptiveActions),
   { runs: 250 },
   (scenario) => {
-    const play = new SlotPlay(scenario);
-    play.runFor(REST_MS);
-    unharmed(play);
-    atRest(play);
+    const simulation = new SlotSimulation(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
   },
 );
 
 property(
   "a slot whose Envoy never becomes LIVE does not disturb the serving slot",
-  slotScenario(peaceful, fc.constant(["b"])),
+  slotScenario(gracefulActions, fc.constant(["b"])),
   { runs: 80 },
   (scenario) => {
-    const play = new SlotPlay(scenario);
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
-    atRest(play);
-    assert.equal(play.serving, "a", play.story());
+    const simulation = new SlotSimulation(scenario);
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
+    assert.equal(simulation.serving, "a", simulation.formatTimeline());
   },
 );
 
 property(
   "when the serving slot's container is stopped, the other slot takes over without an outage",
-  fc.tuple(slotScenario(peaceful), slot),
+  fc.tuple(slotScenario(gracefulActions), slot),
   { runs: 80 },
   ([scenario, which]) => {
     const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "stop", slot: which } as const }];
-    const play = new SlotPlay({ ...scenario, failover: true, actions });
-    play.runFor(REST_MS);
-    unharmed(play);
-    assert.equal(play.gapMs, 0, play.story());
-    atRest(play);
-    assert.notEqual(play.serving, which, play.story());
+    const simulation = new SlotSimulation({ ...scenario, failover: true, actions });
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assertSteadyState(simulation);
+    assert.notEqual(simulation.serving, which, simulation.formatTimeline());
   },
 );
 
 property(
   "a drained takeover switches slots, and switches back if the new Envoy never becomes LIVE",
-  fc.tuple(slotScenario(peaceful), fc.boolean(), fc.boolean()),
+  fc.tuple(slotScenario(gracefulActions), fc.boolean(), fc.boolean()),
   { runs: 120 },
   ([scenario, failover, isStuck]) => {
-    const before = new SlotPlay({ ...scenario, failover });
+    const before = new SlotSimulation({ ...scenario, failover });
     before.runFor(60_000);
     const which = before.serving === "a" ? "b" : "a";
     const actions = [...scenario.actions, {
       afterMs: 60_000,
       action: { kind: "takeover_drained", slot: which } as const,
     }];
-    const play = new SlotPlay({ ...scenario, failover, actions });
-    if (isStuck) play.running.get(which)!.isStuck = true;
-    play.runFor(REST_MS);
-    unharmed(play);
-    atRest(play);
-    assert.equal(play.serving, isStuck ? before.serving : which, play.story());
+    const simulation = new SlotSimulation({ ...scenario, failover, actions });
+    if (isStuck) simulation.running.get(which)!.isStuck = true;
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
+    assert.equal(simulation.serving, isStuck ? before.serving : which, simulation.formatTimeline());
   },
 );
 
 property(
   "a drained restart of the serving slot does not cause a failover",
-  fc.tuple(slotScenario(peaceful), fc.boolean()),
+  fc.tuple(slotScenario(gracefulActions), fc.boolean()),
   { runs: 80 },
   ([scenario, failover]) => {
-    const before = new SlotPlay({ ...scenario, failover });
+    const before = new SlotSimulation({ ...scenario, failover });
     before.runFor(60_000);
     const which = before.serving!;
     const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "drained", slot: which } as const }];
-    const play = new SlotPlay({ ...scenario, failover, actions });
-    play.runFor(REST_MS);
-    unharmed(play);
-    atRest(play);
-    assert.equal(play.serving, which, play.story());
+    const simulation = new SlotSimulation({ ...scenario, failover, actions });
+    simulation.runFor(SETTLE_MS);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
+    assert.equal(simulation.serving, which, simulation.formatTimeline());
   },
 );

@@ -17,34 +17,34 @@ export interface Content {
   readonly usable: boolean;
 }
 
-export type Read = Readonly<Record<WatchedFile, Content>>;
+export type FileContents = Readonly<Record<WatchedFile, Content>>;
 
-export type Judged = { readonly kind: "passed"; readonly plan: Plan } | {
+export type PreflightResult = { readonly kind: "passed"; readonly plan: Plan } | {
   readonly kind: "refused";
   readonly refusal: Refusal;
   readonly looked?: Pick<Plan, "bootstrapDigest" | "binaryDigest">;
 };
 
-const pathOf = (digest: string): string => `/slots/${digest}`;
+const storedBinaryPath = (digest: string): string => `/slots/${digest}`;
 
 export class Contents {
-  now: Read = {
+  current: FileContents = {
     bootstrap: { digest: "b0", behaviour: "good", usable: true },
     binary: { digest: "x0", behaviour: "good", usable: true },
   };
   /** Digests of pushed binaries that were rolled back. */
-  readonly undone = new Set<string>();
-  readonly #known = new Map<string, Content>([["b0", this.now.bootstrap], ["x0", this.now.binary]]);
+  readonly rolledBack = new Set<string>();
+  readonly #known = new Map<string, Content>([["b0", this.current.bootstrap], ["x0", this.current.binary]]);
   readonly #writes: (() => void)[] = [];
   #trial: { readonly digest: string; readonly before: Content } | undefined;
 
   put(subject: WatchedFile, content: Content): void {
     this.#known.set(content.digest, content);
-    this.now = { ...this.now, [subject]: content };
+    this.current = { ...this.current, [subject]: content };
   }
 
   push(binary: Content): void {
-    this.#trial = { digest: binary.digest, before: this.now.binary };
+    this.#trial = { digest: binary.digest, before: this.current.binary };
     this.put("binary", binary);
   }
 
@@ -52,7 +52,7 @@ export class Contents {
    * Queues a write of the binary store's links, mirroring the runtime. Returns a function that performs the oldest
    * queued write.
    */
-  settle(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
+  queueLinkWrite(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
     const trial = this.#trial;
     this.#writes.push(() => {
       const isOpen = trial !== undefined && trial === this.#trial;
@@ -60,12 +60,12 @@ export class Contents {
       if (effect.kind === "keep_links") return;
       const { path, died } = effect;
       if (isOpen) {
-        if (this.now.binary.digest !== trial.digest || path === pathOf(trial.digest)) return;
+        if (this.current.binary.digest !== trial.digest || path === storedBinaryPath(trial.digest)) return;
         this.put("binary", trial.before);
-        this.undone.add(trial.digest);
+        this.rolledBack.add(trial.digest);
       }
-      if (!isOpen && died !== undefined && pathOf(this.now.binary.digest) !== died) return;
-      const serving = [...this.#known.values()].find(({ digest }) => pathOf(digest) === path);
+      if (!isOpen && died !== undefined && storedBinaryPath(this.current.binary.digest) !== died) return;
+      const serving = [...this.#known.values()].find(({ digest }) => storedBinaryPath(digest) === path);
       if (serving !== undefined) this.put("binary", serving);
     });
     return () => this.#writes.shift()?.();
@@ -77,7 +77,7 @@ export class Contents {
   }
 }
 
-export function judge({ bootstrap, binary }: Read, depth: "first" | "full"): Judged {
+export function simulatePreflight({ bootstrap, binary }: FileContents, depth: "first" | "full"): PreflightResult {
   const looked = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
   const behaviours = [bootstrap.behaviour, binary.behaviour];
   if (!bootstrap.usable || !binary.usable || behaviours.includes("unreadable")) {
@@ -92,7 +92,7 @@ export function judge({ bootstrap, binary }: Read, depth: "first" | "full"): Jud
       ...looked,
       key: `${bootstrap.digest}+${binary.digest}`,
       bootstrapPath: `/state/${bootstrap.digest}`,
-      binaryPath: pathOf(binary.digest),
+      binaryPath: storedBinaryPath(binary.digest),
       admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     },
   };

@@ -20,7 +20,7 @@ export class Drains {
   readonly #all = new Map<number, Drain>();
 
   /** Returns a draining Envoy's remaining connections, given that clients currently want `connections` open. */
-  look(attempt: number, connections: number, nowMs: number): RemainingConnections {
+  countConnections(attempt: number, connections: number, nowMs: number): RemainingConnections {
     const flush = Math.floor(nowMs / FLUSH_MS);
     const drain = this.#all.get(attempt) ??
       { sinceMs: nowMs, held: connections, flushed: { flush, connections: 0 } };

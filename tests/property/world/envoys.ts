@@ -7,12 +7,12 @@
 
 import type { Exit, Identity, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildSignal } from "../../../lib/core/model/effect.ts";
-import type { Agenda } from "./agenda.ts";
+import type { Scheduler } from "./scheduler.ts";
 import type { Random } from "./random.ts";
 import type { StandIns } from "./stand_ins.ts";
 
 /** Envoy retries an undeliverable message to its parent ten times, once per second, and then aborts. */
-const VAIN_TRIES = 10;
+const MAX_SEND_RETRIES = 10;
 const FLUSH_MS = 5_000;
 
 /** How a simulated Envoy behaves when it is started with a particular bootstrap or binary. */
@@ -30,7 +30,7 @@ export type Behaviour =
   | "serves_badly"
   | "serves_slowly";
 
-export type EndCause = "protocol" | "core" | "outside" | "orphaned" | "content" | "refused_to_start";
+export type ExitCause = "protocol" | "core" | "outside" | "orphaned" | "content" | "refused_to_start";
 
 export interface Envoy {
   readonly attempt: number;
@@ -52,7 +52,7 @@ export interface Envoy {
   thawedAtMs: number | undefined;
   /** Actions deferred while this Envoy is frozen, which run when it resumes. */
   readonly postponed: (() => void)[];
-  cause: EndCause | undefined;
+  cause: ExitCause | undefined;
   endedAtMs: number | undefined;
 }
 
@@ -64,11 +64,11 @@ export class Envoys {
   adminHolder: Envoy | undefined;
 
   constructor(
-    readonly agenda: Agenda,
+    readonly scheduler: Scheduler,
     readonly random: Random,
     readonly parentShutdownTimeMs: number,
     readonly onExit: (envoy: Envoy, exit: Exit) => void,
-    readonly broke: (rule: string, detail: string) => void,
+    readonly recordViolation: (rule: string, detail: string) => void,
     readonly standIns: StandIns,
   ) {}
 
@@ -76,7 +76,7 @@ export class Envoys {
     return this.all.filter((envoy) => envoy.state !== "dead");
   }
 
-  get isPoisoned(): boolean {
+  get hasStaleInitializingFlag(): boolean {
     return this.initialising?.state === "dead";
   }
 
@@ -110,7 +110,7 @@ export class Envoys {
       endedAtMs: undefined,
     };
     this.all.push(envoy);
-    this.#later(envoy, this.random.between(1, 40), () => this.#boot(envoy));
+    this.#schedule(envoy, this.random.between(1, 40), () => this.#boot(envoy));
     return envoy;
   }
 
@@ -122,24 +122,27 @@ export class Envoys {
     return { epoch: holder.epoch, state, version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion: "11.104" };
   }
 
-  signal(envoy: Envoy, signal: ChildSignal, cause: EndCause): void {
+  signal(envoy: Envoy, signal: ChildSignal, cause: ExitCause): void {
     if (envoy.state === "dead" || signal === "SIGUSR1") return;
     if (signal === "SIGCONT") return envoy.frozen === "stopped" ? this.thaw(envoy) : undefined;
     if (signal === "SIGKILL") {
-      return this.agenda.at(this.random.between(0, 4), () => this.end(envoy, { code: 137, signal: "SIGKILL" }, cause));
+      return this.scheduler.schedule(
+        this.random.between(0, 4),
+        () => this.exit(envoy, { code: 137, signal: "SIGKILL" }, cause),
+      );
     }
-    this.#later(envoy, this.random.between(5, 900), () => {
+    this.#schedule(envoy, this.random.between(5, 900), () => {
       const { parent, orphanOf } = envoy;
       if (orphanOf !== undefined) {
-        return this.#reach(envoy, () => {
+        return this.#sendToDeadParent(envoy, () => {
           this.standIns.terminate(orphanOf);
-          this.end(envoy, { code: 0 }, cause);
+          this.exit(envoy, { code: 0 }, cause);
         });
       }
-      this.end(envoy, { code: 0 }, cause);
+      this.exit(envoy, { code: 0 }, cause);
       // A child that exits gracefully tells its parent to terminate, even before it is LIVE (Envoy 1.38.3 to 1.40.0).
       if (parent !== undefined && parent.state !== "dead") {
-        this.#later(parent, 0, () => this.end(parent, { code: 0 }, cause));
+        this.#schedule(parent, 0, () => this.exit(parent, { code: 0 }, cause));
       }
     });
   }
@@ -147,28 +150,28 @@ export class Envoys {
   freeze(envoy: Envoy, how: "stopped" | "dead_locked"): void {
     if (envoy.state === "dead" || envoy.frozen !== "no") return;
     envoy.frozen = how;
-    envoy.frozeAtMs ??= this.agenda.nowMs;
+    envoy.frozeAtMs ??= this.scheduler.nowMs;
   }
 
   thaw(envoy: Envoy): void {
     if (envoy.frozen === "no") return;
     envoy.frozen = "no";
-    envoy.thawedAtMs = this.agenda.nowMs;
-    for (const act of envoy.postponed.splice(0)) this.#later(envoy, 1, act);
+    envoy.thawedAtMs = this.scheduler.nowMs;
+    for (const act of envoy.postponed.splice(0)) this.#schedule(envoy, 1, act);
   }
 
-  end(envoy: Envoy, exit: Exit, cause: EndCause): void {
+  exit(envoy: Envoy, exit: Exit, cause: ExitCause): void {
     if (envoy.state === "dead") return;
     envoy.state = "dead";
     envoy.cause = cause;
-    envoy.endedAtMs = this.agenda.nowMs;
+    envoy.endedAtMs = this.scheduler.nowMs;
     if (this.adminHolder === envoy) this.adminHolder = undefined;
     const child = this.living.find((other) => other.parent === envoy);
     if (child !== undefined) {
       child.parent = undefined;
       if (cause !== "protocol") {
         child.orphanOf = envoy.epoch;
-        if (child.state === "live") this.#talk(child);
+        if (child.state === "live") this.#pollDeadParent(child);
       }
     }
     this.onExit(envoy, exit);
@@ -177,16 +180,18 @@ export class Envoys {
   /** Clears the INITIALIZING flag as epochd's segment repair does, and returns whether it was set. */
   repair(): boolean {
     const child = this.living.find(({ state }) => state !== "live");
-    if (child !== undefined) this.broke("repair_beside_child", `epoch ${child.epoch} (${child.attempt}) is starting`);
+    if (child !== undefined) {
+      this.recordViolation("repair_beside_child", `epoch ${child.epoch} (${child.attempt}) is starting`);
+    }
     const wasSet = this.initialising !== undefined;
     this.initialising = undefined;
     return wasSet;
   }
 
   /** Makes an orphan request stats from its dead parent at every flush, until it has sent "terminate". */
-  #talk(orphan: Envoy): void {
-    this.#later(orphan, this.random.between(0, FLUSH_MS), () => {
-      if (orphan.orphanOf !== undefined) this.#reach(orphan, () => this.#talk(orphan));
+  #pollDeadParent(orphan: Envoy): void {
+    this.#schedule(orphan, this.random.between(0, FLUSH_MS), () => {
+      if (orphan.orphanOf !== undefined) this.#sendToDeadParent(orphan, () => this.#pollDeadParent(orphan));
     });
   }
 
@@ -194,14 +199,14 @@ export class Envoys {
    * Sends a message to the dead parent's socket. Continues with `go` if a stand-in responds, and otherwise retries and
    * aborts.
    */
-  #reach(orphan: Envoy, go: () => void, tries = 0): void {
+  #sendToDeadParent(orphan: Envoy, go: () => void, tries = 0): void {
     if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return go();
-    if (tries >= VAIN_TRIES) return this.end(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
-    this.#later(orphan, 1_000, () => this.#reach(orphan, go, tries + 1));
+    if (tries >= MAX_SEND_RETRIES) return this.exit(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
+    this.#schedule(orphan, 1_000, () => this.#sendToDeadParent(orphan, go, tries + 1));
   }
 
-  #later(envoy: Envoy, afterMs: number, act: () => void): void {
-    this.agenda.at(afterMs, () => {
+  #schedule(envoy: Envoy, afterMs: number, act: () => void): void {
+    this.scheduler.schedule(afterMs, () => {
       if (envoy.state === "dead") return;
       if (envoy.frozen !== "no") envoy.postponed.push(act);
       else act();
@@ -212,24 +217,24 @@ export class Envoys {
     const { random } = this;
     const others = this.living.filter((other) => other !== envoy);
     if (envoy.epoch === 0) {
-      if (others.length > 0) this.broke("epoch_0_beside", `epoch ${others[0]?.epoch} is still running`);
+      if (others.length > 0) this.recordViolation("epoch_0_beside", `epoch ${others[0]?.epoch} is still running`);
       this.segmentExists = true;
     } else {
-      if (!this.segmentExists) return this.end(envoy, { code: 134 }, "refused_to_start");
-      if (this.initialising !== undefined) return this.end(envoy, { code: 1 }, "refused_to_start");
+      if (!this.segmentExists) return this.exit(envoy, { code: 134 }, "refused_to_start");
+      if (this.initialising !== undefined) return this.exit(envoy, { code: 1 }, "refused_to_start");
     }
     this.initialising = envoy;
     envoy.state = "initialising";
-    if (this.standIns.holds(envoy.epoch % 3)) this.broke("stand_in_in_the_way", `of epoch ${envoy.epoch}`);
+    if (this.standIns.holds(envoy.epoch % 3)) this.recordViolation("stand_in_in_the_way", `of epoch ${envoy.epoch}`);
     const collides = others.some(({ epoch, state }) => state !== "booting" && epoch % 3 === envoy.epoch % 3);
-    if (collides) return this.end(envoy, { code: 1 }, "refused_to_start");
+    if (collides) return this.exit(envoy, { code: 1 }, "refused_to_start");
     const parent = others.find(({ epoch, state }) => epoch === envoy.epoch - 1 && state === "live");
     if (parent !== undefined) this.#attach(envoy, parent);
     else if (this.standIns.isUp(envoy.epoch - 1)) envoy.orphanOf = envoy.epoch - 1;
     if (envoy.behaviour === "dies_early") {
-      return this.#later(envoy, random.between(0, 80), () => this.end(envoy, { code: 1 }, "content"));
+      return this.#schedule(envoy, random.between(0, 80), () => this.exit(envoy, { code: 1 }, "content"));
     }
-    this.#later(envoy, random.between(5, 60), () => this.#askParent(envoy, () => this.#takeAdmin(envoy)));
+    this.#schedule(envoy, random.between(5, 60), () => this.#requestFromParent(envoy, () => this.#takeAdmin(envoy)));
   }
 
   #attach(envoy: Envoy, parent: Envoy): void {
@@ -238,60 +243,60 @@ export class Envoys {
     // Envoy allows only two generations, so the parent immediately terminates its own parent, even if it has
     // connections.
     if (grandparent !== undefined) this.#terminate(parent, grandparent, this.random.between(0, 400));
-    else this.#terminatePlace(parent);
+    else this.#terminateStandIn(parent);
   }
 
   /** Sends a request to the parent and then calls `go`. A frozen parent responds once it resumes. */
-  #askParent(envoy: Envoy, go: () => void): void {
+  #requestFromParent(envoy: Envoy, go: () => void): void {
     const { parent } = envoy;
-    if (envoy.orphanOf !== undefined) return this.#reach(envoy, go);
+    if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, go);
     if (parent === undefined || parent.frozen === "no") return go();
-    parent.postponed.push(() => this.#later(envoy, 1, go));
+    parent.postponed.push(() => this.#schedule(envoy, 1, go));
   }
 
   #takeAdmin(envoy: Envoy): void {
     const { random } = this;
     if (this.adminHolder === envoy.parent) this.adminHolder = undefined;
     // The admin address is briefly unbound while it passes from the parent to the child.
-    this.#later(envoy, random.between(1, 40), () => {
+    this.#schedule(envoy, random.between(1, 40), () => {
       this.adminHolder = envoy;
       if (envoy.behaviour === "dies_late") {
-        return this.#later(envoy, random.between(0, 400), () => this.end(envoy, { code: 1 }, "content"));
+        return this.#schedule(envoy, random.between(0, 400), () => this.exit(envoy, { code: 1 }, "content"));
       }
       if (envoy.behaviour === "stuck") return;
       const delayMs = envoy.behaviour === "slow" ? random.between(500, 4_000) : random.between(20, 200);
-      this.#later(envoy, delayMs, () => this.#askParent(envoy, () => this.#live(envoy)));
+      this.#schedule(envoy, delayMs, () => this.#requestFromParent(envoy, () => this.#becomeLive(envoy)));
     });
   }
 
-  #live(envoy: Envoy): void {
+  #becomeLive(envoy: Envoy): void {
     envoy.state = "live";
     envoy.wasLive = true;
     if (this.initialising === envoy) this.initialising = undefined;
     const { parent } = envoy;
     if (parent !== undefined) {
       parent.draining = true;
-      parent.drainsSinceMs ??= this.agenda.nowMs;
-      this.#later(envoy, this.parentShutdownTimeMs, () => {
+      parent.drainsSinceMs ??= this.scheduler.nowMs;
+      this.#schedule(envoy, this.parentShutdownTimeMs, () => {
         if (envoy.parent === parent) this.#terminate(envoy, parent, this.random.between(0, 300));
       });
     }
-    if (envoy.orphanOf !== undefined) this.#talk(envoy);
-    this.#later(envoy, this.parentShutdownTimeMs, () => this.#terminatePlace(envoy));
+    if (envoy.orphanOf !== undefined) this.#pollDeadParent(envoy);
+    this.#schedule(envoy, this.parentShutdownTimeMs, () => this.#terminateStandIn(envoy));
     if (envoy.behaviour === "dies_after_live") {
-      this.#later(
+      this.#schedule(
         envoy,
         this.random.between(0, 2_500),
-        () => this.end(envoy, { code: 139, signal: "SIGSEGV" }, "content"),
+        () => this.exit(envoy, { code: 139, signal: "SIGSEGV" }, "content"),
       );
     }
   }
 
   /** Sends "terminate" to the stand-in of an orphan's dead parent. The orphan sends no more messages after that. */
-  #terminatePlace(orphan: Envoy): void {
+  #terminateStandIn(orphan: Envoy): void {
     const { orphanOf } = orphan;
     if (orphanOf === undefined) return;
-    this.#reach(orphan, () => {
+    this.#sendToDeadParent(orphan, () => {
       if (orphan.orphanOf === undefined) return;
       orphan.orphanOf = undefined;
       this.standIns.terminate(orphanOf);
@@ -300,6 +305,6 @@ export class Envoys {
 
   #terminate(by: Envoy, parent: Envoy, afterMs: number): void {
     by.parent = undefined;
-    this.#later(parent, afterMs, () => this.end(parent, { code: 0 }, "protocol"));
+    this.#schedule(parent, afterMs, () => this.exit(parent, { code: 0 }, "protocol"));
   }
 }

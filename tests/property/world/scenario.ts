@@ -145,14 +145,14 @@ export const anyScenario: fc.Arbitrary<Scenario> = fc.record({
 });
 
 /** Scenarios without stops or drained restarts. */
-export const unstopped: fc.Arbitrary<Scenario> = fc.record({
+export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
   actions: actions(disturbances),
 });
 
 /** Scenarios that mostly push binaries, mixed with other actions. The binary is never changed by any other means. */
-export const pushing: fc.Arbitrary<Scenario> = fc.record({
+export const pushScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
   actions: actions([
@@ -162,7 +162,7 @@ export const pushing: fc.Arbitrary<Scenario> = fc.record({
   ]).map((all) => all.filter(({ action }) => !("subject" in action && action.subject === "binary"))),
 });
 
-const lively = fc.constantFrom<Behaviour>(
+const verdictBehaviour = fc.constantFrom<Behaviour>(
   "good",
   "good",
   "serves_badly",
@@ -174,7 +174,7 @@ const lively = fc.constantFrom<Behaviour>(
 );
 
 /** Scenarios with traffic verdicts enabled and frequent edits, including ones that become LIVE but serve badly. */
-export const judged: fc.Arbitrary<Scenario> = fc.record({
+export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: fc.record({
     settings: anySettings,
@@ -183,7 +183,7 @@ export const judged: fc.Arbitrary<Scenario> = fc.record({
     interruptDrain: fc.boolean(),
   }).map(({ settings, ...terms }) => ({ ...settings, verdict: { ...terms, minRequests: 10, maxErrorRatio: 0.02 } })),
   actions: actions([
-    { weight: 20, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: lively }) },
+    { weight: 20, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: verdictBehaviour }) },
     ...disturbances,
   ]),
 });
@@ -199,7 +199,7 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 });
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
-export function play(scenario: Scenario, restMs: number, keepsTrace = true): World {
+export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): World {
   const world = new World(scenario.settings, scenario.seed, keepsTrace);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
@@ -208,7 +208,7 @@ export function play(scenario: Scenario, restMs: number, keepsTrace = true): Wor
     count++;
     perform(world, action, count, history);
   }
-  world.runFor(restMs);
+  world.runFor(settleMs);
   return world;
 }
 
@@ -238,7 +238,7 @@ function perform(
       return world.edit(action.subject, digest, behaviour);
     }
     case "spoil":
-      return world.spoil(action.subject);
+      return world.makeUnusable(action.subject);
     case "kill": {
       const envoy = living[living.length - 1 - action.which];
       return envoy && world.envoys.signal(envoy, action.signal, "outside");
@@ -261,10 +261,10 @@ function perform(
       world.standIns.works = action.works;
       return;
     case "control_plane":
-      world.answers.controlPlane = action.is;
+      world.responder.controlPlane = action.is;
       return;
     case "connections":
-      world.answers.connections = action.count;
+      world.responder.connections = action.count;
       return;
     case "reopen":
       return world.submit({ kind: "reopen_logs" });

@@ -5,7 +5,7 @@
  */
 
 import type { StandInEnd } from "../../../lib/core/model/event.ts";
-import type { Agenda } from "./agenda.ts";
+import type { Scheduler } from "./scheduler.ts";
 import type { Random } from "./random.ts";
 
 interface StandIn {
@@ -23,7 +23,7 @@ export class StandIns {
   most = 0;
 
   constructor(
-    readonly agenda: Agenda,
+    readonly scheduler: Scheduler,
     readonly random: Random,
     /** A living Envoy has this slot's name. */
     readonly isTaken: (slot: number) => boolean,
@@ -54,7 +54,7 @@ export class StandIns {
     const one: StandIn = { attempt, epoch, isReady: false, isUp: false };
     this.#living.push(one);
     this.most = Math.max(this.most, this.#living.length);
-    const { random, agenda } = this;
+    const { random, scheduler } = this;
     const take = () => {
       if (!this.#living.includes(one)) return;
       const isTaken = this.isTaken(epoch % 3) || this.holds(epoch % 3);
@@ -62,7 +62,7 @@ export class StandIns {
         one.isReady = true;
         this.ready(attempt);
       }
-      if (awaits && this.works && isTaken) return agenda.at(2, take);
+      if (awaits && this.works && isTaken) return scheduler.schedule(2, take);
       if (!this.works || isTaken) {
         return this.#end(one, {
           kind: this.works ? "name_taken" : "failed",
@@ -72,8 +72,8 @@ export class StandIns {
       one.isUp = true;
       this.began(attempt);
     };
-    agenda.at(random.between(1, 25), take);
-    agenda.at(boundMs, () => this.#end(one, { kind: "bound_over" }));
+    scheduler.schedule(random.between(1, 25), take);
+    scheduler.schedule(boundMs, () => this.#end(one, { kind: "bound_over" }));
   }
 
   /** Its successor has told it to. */
@@ -85,13 +85,16 @@ export class StandIns {
 
   kill(attempt?: number): void {
     for (const one of this.#living.filter((each) => attempt === undefined || each.attempt === attempt)) {
-      this.agenda.at(this.random.between(0, 4), () => this.#end(one, { kind: "failed", problem: "signal SIGKILL" }));
+      this.scheduler.schedule(
+        this.random.between(0, 4),
+        () => this.#end(one, { kind: "failed", problem: "signal SIGKILL" }),
+      );
     }
   }
 
   #end(one: StandIn, end: StandInEnd): void {
     if (!this.#living.includes(one)) return;
     this.#living = this.#living.filter((other) => other !== one);
-    this.agenda.at(this.random.between(0, 20), () => this.ended(one.attempt, end));
+    this.scheduler.schedule(this.random.between(0, 20), () => this.ended(one.attempt, end));
   }
 }

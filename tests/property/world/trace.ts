@@ -4,7 +4,7 @@ import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 
 /** One call of `transition` in a simulation, with its input, its output and the state of the simulated world. */
-export interface Taken {
+export interface TraceStep {
   readonly event: Event;
   readonly before: State;
   readonly after: State;
@@ -13,7 +13,7 @@ export interface Taken {
   /** Timers that are running after the step. */
   readonly timers: ReadonlySet<TimerName>;
   /** Number of queries that are still pending after the step. */
-  readonly questions: number;
+  readonly pendingQueries: number;
   /** Attempt numbers of the Envoys that were running during the step. */
   readonly living: ReadonlySet<number>;
   /** Attempt numbers of the running Envoys that accept connections. */
@@ -21,7 +21,7 @@ export interface Taken {
 }
 
 /** A violation of an invariant that only the simulation can observe, such as signalling the wrong Envoy. */
-export interface Broken {
+export interface Violation {
   readonly rule: string;
   readonly detail: string;
   readonly atMs: number;

@@ -7,13 +7,13 @@
 import { allowedTimers } from "../../../lib/core/model/timers.ts";
 import type { TimerName } from "../../../lib/core/model/event.ts";
 import type { State } from "../../../lib/core/model/state.ts";
-import type { Agenda } from "./agenda.ts";
+import type { Scheduler } from "./scheduler.ts";
 
 export class VirtualTimers {
   readonly #running = new Map<TimerName, number>();
   #tickets = 0;
 
-  constructor(private readonly agenda: Agenda, private readonly fire: (name: TimerName) => void) {}
+  constructor(private readonly scheduler: Scheduler, private readonly fire: (name: TimerName) => void) {}
 
   get names(): ReadonlySet<TimerName> {
     return new Set(this.#running.keys());
@@ -22,7 +22,7 @@ export class VirtualTimers {
   set(name: TimerName, afterMs: number): void {
     const ticket = ++this.#tickets;
     this.#running.set(name, ticket);
-    this.agenda.at(Math.max(0, Math.ceil(afterMs)), () => {
+    this.scheduler.schedule(Math.max(0, Math.ceil(afterMs)), () => {
       if (this.#running.get(name) !== ticket) return;
       this.#running.delete(name);
       this.fire(name);
@@ -37,7 +37,7 @@ export class VirtualTimers {
    * Returns the running timers that the state does not allow. `marker` and `heartbeat` are exempt: they follow derived
    * values.
    */
-  strays(state: State): readonly TimerName[] {
+  unexpectedTimers(state: State): readonly TimerName[] {
     if (state.phase.kind === "ended") return [];
     const expected: readonly TimerName[] = [...allowedTimers(state), "marker", "heartbeat"];
     return [...this.#running.keys()].filter((name) => !expected.includes(name));

@@ -14,38 +14,38 @@ import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { PREDECESSOR_MARGIN_MS } from "../../../lib/core/model/timing.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
-import { Agenda } from "./agenda.ts";
-import { Answers } from "./answers.ts";
-import { type Content, Contents, judge } from "./contents.ts";
+import { Scheduler } from "./scheduler.ts";
+import { Responder } from "./responder.ts";
+import { type Content, Contents, simulatePreflight } from "./contents.ts";
 import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
 import { Drains } from "./drains.ts";
 import { Random } from "./random.ts";
 import { StandIns } from "./stand_ins.ts";
-import type { Broken, Taken } from "./trace.ts";
+import type { TraceStep, Violation } from "./trace.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
 
-function accepts({ state, frozen, draining }: Envoy): boolean {
+function isAccepting({ state, frozen, draining }: Envoy): boolean {
   return state === "live" && frozen === "no" && !draining;
 }
 
 /** The simulated gate (fleet lock) that several simulations share, together with their common clock. */
-export interface FleetView {
-  readonly agenda: Agenda;
+export interface SimulatedGate {
+  readonly scheduler: Scheduler;
   readonly record: GateRecord;
   /** Requests the lock from the gate, and delivers the response after a delay. */
-  ask(serving: string | undefined, answer: (answer: GateResponse) => void): void;
-  leave(answer: (problem: string | undefined) => void): void;
-  keepPlace(why: string): void;
-  keepAdmitted(bootstrap: string): void;
+  acquire(serving: string | undefined, answer: (answer: GateResponse) => void): void;
+  release(answer: (problem: string | undefined) => void): void;
+  persistLock(why: string): void;
+  persistApproved(bootstrap: string): void;
 }
 
 export class World {
-  readonly agenda: Agenda;
+  readonly scheduler: Scheduler;
   readonly envoys: Envoys;
   readonly standIns: StandIns;
-  readonly answers: Answers;
-  readonly trace: Taken[] = [];
-  readonly broken: Broken[] = [];
+  readonly responder: Responder;
+  readonly trace: TraceStep[] = [];
+  readonly violations: Violation[] = [];
   state: State = initialState;
   markerWorks = true;
   repairWorks = true;
@@ -57,7 +57,7 @@ export class World {
   readonly #cancelled = new Set<number>();
   /** Attempt numbers of the predecessors whose drain the user asked to finish. */
   readonly #finished = new Set<number>();
-  readonly #mailbox: EventData[] = [];
+  readonly #eventQueue: EventData[] = [];
   #isStepping = false;
   #isOver = false;
 
@@ -65,32 +65,38 @@ export class World {
     readonly settings: Settings,
     seed: number,
     readonly keepsTrace = true,
-    readonly fleet: FleetView | undefined = undefined,
+    readonly fleet: SimulatedGate | undefined = undefined,
   ) {
-    this.agenda = fleet?.agenda ?? new Agenda();
+    this.scheduler = fleet?.scheduler ?? new Scheduler();
     this.#random = new Random(seed);
-    this.#timers = new VirtualTimers(this.agenda, (name) => this.submit({ kind: "timer", name }));
+    this.#timers = new VirtualTimers(this.scheduler, (name) => this.submit({ kind: "timer", name }));
     // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
     const seesSockets = this.#random.chance(0.8);
     this.standIns = new StandIns(
-      this.agenda,
+      this.scheduler,
       this.#random,
       (slot) => this.envoys.living.some(({ epoch, state }) => state !== "booting" && epoch % 3 === slot),
       (attempt) => this.submit({ kind: "stand_in_ready", attempt }),
       (attempt) => this.submit({ kind: "stand_in_began", attempt, pid: 1000 + attempt }),
-      (attempt, end) => this.submit({ kind: "stand_in_ended", attempt, end }),
+      (attempt, kill) => this.submit({ kind: "stand_in_ended", attempt, end: kill }),
     );
     this.envoys = new Envoys(
-      this.agenda,
+      this.scheduler,
       this.#random,
       settings.parentShutdownTimeMs,
-      ({ attempt }, exit) => this.answers.later(0, 20, () => this.submit({ kind: "child_exited", attempt, exit })),
-      (rule, detail) => this.#broke(rule, detail),
+      ({ attempt }, exit) => this.responder.schedule(0, 20, () => this.submit({ kind: "child_exited", attempt, exit })),
+      (rule, detail) => this.#recordViolation(rule, detail),
       this.standIns,
     );
-    this.answers = new Answers(this.envoys, this.#drains, this.#random, seesSockets, (answer) => this.submit(answer));
-    this.#report("bootstrap");
-    this.#report("binary");
+    this.responder = new Responder(
+      this.envoys,
+      this.#drains,
+      this.#random,
+      seesSockets,
+      (answer) => this.submit(answer),
+    );
+    this.#reportContent("bootstrap");
+    this.#reportContent("binary");
     if (fleet !== undefined) this.submit({ kind: "gate_found", record: fleet.record });
     this.submit({ kind: "start" });
   }
@@ -100,25 +106,25 @@ export class World {
   }
 
   get nowMs(): number {
-    return this.agenda.nowMs;
+    return this.scheduler.nowMs;
   }
 
   runFor(ms: number): void {
-    const untilMs = this.agenda.nowMs + ms;
-    while (this.agenda.next(untilMs)) { /* run all tasks that are due */ }
+    const untilMs = this.scheduler.nowMs + ms;
+    while (this.scheduler.runNext(untilMs)) { /* run all tasks that are due */ }
   }
 
   /** Simulates killing the supervisor together with its Envoys. No further events are processed. */
-  end(): void {
+  kill(): void {
     this.#isOver = true;
   }
 
-  submit(happening: EventData): void {
+  submit(event: EventData): void {
     if (this.#isOver) return;
-    this.#mailbox.push(happening);
+    this.#eventQueue.push(event);
     if (this.#isStepping) return;
     this.#isStepping = true;
-    for (let next = this.#mailbox.shift(); next !== undefined; next = this.#mailbox.shift()) this.#step(next);
+    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) this.#step(next);
     this.#isStepping = false;
   }
 
@@ -137,8 +143,8 @@ export class World {
     this.#put(subject, { digest, behaviour, usable: true });
   }
 
-  spoil(subject: WatchedFile): void {
-    this.#put(subject, { ...this.contents.now[subject], usable: false });
+  makeUnusable(subject: WatchedFile): void {
+    this.#put(subject, { ...this.contents.current[subject], usable: false });
   }
 
   /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
@@ -147,27 +153,29 @@ export class World {
     const mayAsk = switched === undefined || switched.kind === "on_trial";
     if (!mayAsk || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
     this.contents.push({ digest, behaviour, usable: true });
-    this.#report("binary");
+    this.#reportContent("binary");
     this.trigger("push", [request]);
   }
 
   #put(subject: WatchedFile, content: Content): void {
     this.contents.put(subject, content);
-    this.#report(subject);
+    this.#reportContent(subject);
   }
 
   stop(): void {
     this.submit({ kind: "stop", source: "SIGTERM" });
   }
 
-  #step(happening: EventData): void {
+  #step(data: EventData): void {
     if (this.hasEnded) return;
-    const event = { ...happening, atMs: this.agenda.nowMs };
+    const event = { ...data, atMs: this.scheduler.nowMs };
     const before = this.state;
     const { state, effects, facts } = transition(before, event, this.settings);
     this.state = state;
     for (const effect of effects) this.#perform(effect);
-    for (const name of this.#timers.strays(state)) this.#broke("stray_timer", `${name} in ${state.phase.kind}`);
+    for (const name of this.#timers.unexpectedTimers(state)) {
+      this.#recordViolation("stray_timer", `${name} in ${state.phase.kind}`);
+    }
     if (!this.keepsTrace) return;
     const living = this.envoys.living;
     this.trace.push({
@@ -177,9 +185,9 @@ export class World {
       effects,
       facts,
       timers: this.#timers.names,
-      questions: this.answers.due,
+      pendingQueries: this.responder.pending,
       living: new Set(living.map(({ attempt }) => attempt)),
-      accepting: new Set(living.filter(accepts).map(({ attempt }) => attempt)),
+      accepting: new Set(living.filter(isAccepting).map(({ attempt }) => attempt)),
     });
   }
 
@@ -194,8 +202,8 @@ export class World {
         return this.#spawn(effect.attempt, effect.epoch, effect.plan);
       case "signal": {
         const envoy = this.envoys.find(effect.attempt);
-        if (envoy === undefined) return this.#broke("signal_to_no_envoy", `attempt ${effect.attempt}`);
-        this.#watchSignal(envoy, effect.signal);
+        if (envoy === undefined) return this.#recordViolation("signal_to_no_envoy", `attempt ${effect.attempt}`);
+        this.#checkSignalAllowed(envoy, effect.signal);
         return this.envoys.signal(envoy, effect.signal, "core");
       }
       case "ask_identity":
@@ -205,10 +213,10 @@ export class World {
       case "ask_connections":
       case "ask_vitals":
       case "drain":
-        return this.answers.to(effect);
+        return this.responder.respondTo(effect);
       case "repair_segment": {
         const { attempt } = effect;
-        return this.answers.after(1, 25, () => {
+        return this.responder.respondAfter(1, 25, () => {
           if (!this.repairWorks) {
             return this.submit({ kind: "segment_repaired", attempt, outcome: { kind: "failed", detail: "EACCES" } });
           }
@@ -218,14 +226,14 @@ export class World {
       }
       case "stand_in":
         if (effect.awaits !== true && this.envoys.living.some(({ epoch }) => epoch === effect.epoch)) {
-          this.#broke("stands_beside", `epoch ${effect.epoch} is still running`);
+          this.#recordViolation("stands_beside", `epoch ${effect.epoch} is still running`);
         }
         return this.standIns.begin(effect.attempt, effect.epoch, effect.boundMs, effect.awaits === true);
       case "end_stand_in":
         return this.standIns.kill(effect.attempt);
       case "write_marker":
       case "remove_marker":
-        return this.answers.after(0, 10, () => {
+        return this.responder.respondAfter(0, 10, () => {
           this.submit({ kind: "marker", problem: this.markerWorks ? undefined : "ENOSPC" });
         });
       case "prune_snapshots":
@@ -233,21 +241,21 @@ export class World {
         return;
       case "keep_links":
       case "undo_links": {
-        const write = this.contents.settle(effect);
-        return this.answers.after(1, 100, () => {
+        const write = this.contents.queueLinkWrite(effect);
+        return this.responder.respondAfter(1, 100, () => {
           write();
-          this.#report("binary");
+          this.#reportContent("binary");
           this.submit({ kind: "links_written" });
         });
       }
       case "ask_gate":
-        return this.fleet?.ask(effect.serving, (answer) => this.submit({ kind: "gate_answered", answer }));
+        return this.fleet?.acquire(effect.serving, (answer) => this.submit({ kind: "gate_answered", answer }));
       case "leave_gate":
-        return this.fleet?.leave((problem) => this.submit({ kind: "gate_left", problem }));
+        return this.fleet?.release((problem) => this.submit({ kind: "gate_left", problem }));
       case "keep_place":
-        return this.fleet?.keepPlace(effect.why);
+        return this.fleet?.persistLock(effect.why);
       case "keep_admitted":
-        return this.fleet?.keepAdmitted(effect.bootstrap);
+        return this.fleet?.persistApproved(effect.bootstrap);
       case "keep_refused":
       case "ask_refused":
         return;
@@ -262,31 +270,31 @@ export class World {
   #preflight(attempt: number, depth: "first" | "full", snapshot?: string): void {
     const random = this.#random;
     // Read the files partway through the preflight. A later edit arrives as a separate event.
-    this.answers.after(1, 150, () => {
-      const { now: there } = this.contents;
+    this.responder.respondAfter(1, 150, () => {
+      const { current: there } = this.contents;
       const kept = snapshot && { bootstrap: { digest: snapshot, behaviour: "good", usable: true } as const };
       const now = { ...there, ...kept };
-      this.answers.after(1, 250, () => {
+      this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
-        const judged = judge(now, depth);
-        if (judged.kind === "refused") return this.submit({ ...judged, kind: "preflight_refused", attempt });
+        const result = simulatePreflight(now, depth);
+        if (result.kind === "refused") return this.submit({ ...result, kind: "preflight_refused", attempt });
         this.#snapshots.add(now.bootstrap.digest);
-        this.submit({ ...judged, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
+        this.submit({ ...result, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
       });
     });
   }
 
   #spawn(attempt: number, epoch: number, plan: Plan): void {
-    if (!this.#snapshots.has(plan.bootstrapDigest)) this.#broke("snapshot_gone", plan.bootstrapDigest);
-    if (this.contents.undone.has(plan.binaryDigest)) this.#broke("undone_started", plan.binaryDigest);
+    if (!this.#snapshots.has(plan.bootstrapDigest)) this.#recordViolation("snapshot_gone", plan.bootstrapDigest);
+    if (this.contents.rolledBack.has(plan.binaryDigest)) this.#recordViolation("undone_started", plan.binaryDigest);
     const behaviour = this.contents.behaviourOf(plan);
     if (behaviour === "not_spawned") {
       return this.submit({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
     const other = this.envoys.living.find(({ state }) => state !== "live");
     if (other !== undefined) {
-      this.#broke("two_children", `epoch ${epoch} was spawned while epoch ${other.epoch} is starting`);
+      this.#recordViolation("two_children", `epoch ${epoch} was spawned while epoch ${other.epoch} is starting`);
     }
     // The first start skips validation, so an invalid bootstrap makes Envoy exit instead.
     const runs = behaviour === "refused" || behaviour === "unreadable" ? "dies_early" : behaviour;
@@ -294,7 +302,7 @@ export class World {
     this.submit({ kind: "spawned", attempt, pid: envoy.pid });
   }
 
-  #watchSignal(envoy: Envoy, signal: string): void {
+  #checkSignalAllowed(envoy: Envoy, signal: string): void {
     const successor = this.envoys.successorOf(envoy);
     if (envoy.state === "dead" || successor === undefined || signal === "SIGCONT") return;
     const boundMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
@@ -304,21 +312,21 @@ export class World {
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
     const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(envoy.attempt);
     if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;
-    this.#broke(
+    this.#recordViolation(
       "signalled_with_successor",
       `${signal} to epoch ${envoy.epoch} while its successor ${successor.epoch} is running`,
     );
   }
 
-  #report(subject: WatchedFile): void {
-    this.answers.later(0, 60, () => {
-      const { digest, usable } = this.contents.now[subject];
+  #reportContent(subject: WatchedFile): void {
+    this.responder.schedule(0, 60, () => {
+      const { digest, usable } = this.contents.current[subject];
       const content = usable ? { kind: "usable" as const, digest } : { kind: "unusable" as const, problem: "ENOENT" };
       this.submit({ kind: "content", subject, content, jitter: this.#random.next() });
     });
   }
 
-  #broke(rule: string, detail: string): void {
-    this.broken.push({ rule, detail, atMs: this.nowMs });
+  #recordViolation(rule: string, detail: string): void {
+    this.violations.push({ rule, detail, atMs: this.nowMs });
   }
 }

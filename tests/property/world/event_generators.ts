@@ -50,7 +50,7 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
 const share = fc.nat(1_000).map((all) => ({ all, bad: all / 2 }));
 
 /** One generator for each kind of event, independent of the core's state. */
-export const happenings: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
+export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
   start: fc.record({ kind: kind("start") }),
   trigger: fc.record({
     kind: kind("trigger"),

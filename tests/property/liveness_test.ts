@@ -7,48 +7,48 @@
 
 import assert from "node:assert/strict";
 import type { Fact } from "../../lib/core/model/fact.ts";
-import { handoffBoundMs, restBoundMs, stopBoundMs } from "./world/bounds.ts";
+import { maxHandoffMs, maxSettleMs, maxStopMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { anyScenario, play, type Scenario, unstopped } from "./world/scenario.ts";
+import { anyScenario, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
 import type { World } from "./world/world.ts";
 
-const REST_MS = 60_000;
+const SETTLE_MS = 60_000;
 
-function factsOf<K extends Fact["kind"]>(world: World, kind: K): Extract<Fact, { kind: K }>[] {
+function factsOfKind<K extends Fact["kind"]>(world: World, kind: K): Extract<Fact, { kind: K }>[] {
   return world.trace.flatMap(({ facts }) => facts.filter((fact) => fact.kind === kind)) as Extract<Fact, { kind: K }>[];
 }
 
-function stoppedAfterwards(scenario: Scenario): World {
-  const world = play(scenario, 0);
+function runThenStop(scenario: Scenario): World {
+  const world = runScenario(scenario, 0);
   world.stop();
-  world.runFor(stopBoundMs(scenario.settings));
+  world.runFor(maxStopMs(scenario.settings));
   return world;
 }
 
 property("a stop finishes within its deadline, whenever it is requested", anyScenario, { runs: 800 }, (scenario) => {
-  const world = stoppedAfterwards(scenario);
+  const world = runThenStop(scenario);
   const { phase } = world.state;
   assert.equal(phase.kind, "ended", `${phase.kind} ${"step" in phase ? phase.step.kind : ""}`);
 });
 
-property("a stop while an epoch serves exits with code 0", unstopped, { runs: 300 }, (scenario) => {
-  const world = play(scenario, 0);
+property("a stop while an epoch serves exits with code 0", scenarioWithoutStops, { runs: 300 }, (scenario) => {
+  const world = runScenario(scenario, 0);
   if (world.hasEnded) return;
   world.stop();
-  world.runFor(stopBoundMs(scenario.settings));
+  world.runFor(maxStopMs(scenario.settings));
   assert.ok(world.state.phase.kind === "ended");
   assert.equal(
     world.state.phase.exitCode,
-    world.trace.some(({ facts }) => facts.some(isDeath)) ? world.state.phase.exitCode : 0,
+    world.trace.some(({ facts }) => facts.some(isFatalCrash)) ? world.state.phase.exitCode : 0,
   );
 });
 
-function isDeath(fact: Fact): boolean {
+function isFatalCrash(fact: Fact): boolean {
   return fact.kind === "newest_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
 }
 
 property("a second stop waits only for the Envoys to be killed", anyScenario, { runs: 400 }, (scenario) => {
-  const world = play(scenario, 0);
+  const world = runScenario(scenario, 0);
   world.stop();
   world.runFor(50);
   world.stop();
@@ -62,11 +62,11 @@ property(
   anyScenario,
   { runs: 500 },
   (scenario) => {
-    const world = stoppedAfterwards(scenario);
-    const began = factsOf(world, "handoff_began").map(({ handoff }) => handoff);
-    const live = factsOf(world, "handoff_live").map(({ handoff }) => handoff);
-    const failed = factsOf(world, "handoff_failed").map(({ handoff }) => handoff);
-    const done = factsOf(world, "handoff_done").map(({ handoff }) => handoff);
+    const world = runThenStop(scenario);
+    const began = factsOfKind(world, "handoff_began").map(({ handoff }) => handoff);
+    const live = factsOfKind(world, "handoff_live").map(({ handoff }) => handoff);
+    const failed = factsOfKind(world, "handoff_failed").map(({ handoff }) => handoff);
+    const done = factsOfKind(world, "handoff_done").map(({ handoff }) => handoff);
     assert.deepEqual(began, began.map((_, index) => index + 1));
     assert.deepEqual([...live, ...failed].sort((a, b) => a - b), began);
     assert.deepEqual(done.toSorted((a, b) => a - b), live);
@@ -74,9 +74,9 @@ property(
 );
 
 property("a handoff succeeds or fails within its deadline", anyScenario, { runs: 400 }, (scenario) => {
-  const boundMs = handoffBoundMs(scenario.settings);
+  const boundMs = maxHandoffMs(scenario.settings);
   const began = new Map<number, number>();
-  for (const { event, facts } of play(scenario, REST_MS).trace) {
+  for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
       if (fact.kind === "handoff_began") began.set(fact.handoff, event.atMs);
       if (fact.kind === "handoff_live" || fact.kind === "handoff_failed") began.delete(fact.handoff);
@@ -88,20 +88,20 @@ property("a handoff succeeds or fails within its deadline", anyScenario, { runs:
 });
 
 property("each accepted restart request gets exactly one outcome", anyScenario, { runs: 600 }, (scenario) => {
-  const world = stoppedAfterwards(scenario);
-  const asked = [...factsOf(world, "trigger_accepted"), ...factsOf(world, "trigger_coalesced")]
+  const world = runThenStop(scenario);
+  const accepted = [...factsOfKind(world, "trigger_accepted"), ...factsOfKind(world, "trigger_coalesced")]
     .flatMap(({ requests }) => requests);
-  const dropped = factsOf(world, "trigger_dropped").flatMap(({ requests }) => requests);
-  const answered = [...factsOf(world, "handoff_live"), ...factsOf(world, "handoff_failed")]
+  const dropped = factsOfKind(world, "trigger_dropped").flatMap(({ requests }) => requests);
+  const concluded = [...factsOfKind(world, "handoff_live"), ...factsOfKind(world, "handoff_failed")]
     .flatMap(({ requests }) => requests);
-  const answers = [...dropped, ...answered];
-  assert.equal(new Set(answers).size, answers.length, "a request got two outcomes");
-  for (const request of asked) assert.ok(answers.includes(request), `${request} never got an outcome`);
-  for (const request of answered) assert.ok(asked.includes(request), `${request} was never accepted`);
+  const outcomes = [...dropped, ...concluded];
+  assert.equal(new Set(outcomes).size, outcomes.length, "a request got two outcomes");
+  for (const request of accepted) assert.ok(outcomes.includes(request), `${request} never got an outcome`);
+  for (const request of concluded) assert.ok(accepted.includes(request), `${request} was never accepted`);
 });
 
 property("every trigger is reported as accepted, coalesced or dropped", anyScenario, { runs: 300 }, (scenario) => {
-  for (const { event, facts } of play(scenario, REST_MS).trace) {
+  for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
     if (event.kind !== "trigger") continue;
     const kinds = ["trigger_accepted", "trigger_coalesced", "trigger_dropped"];
     assert.equal(facts.filter(({ kind }) => kinds.slice(0, 2).includes(kind)).length <= 1, true);
@@ -110,11 +110,11 @@ property("every trigger is reported as accepted, coalesced or dropped", anyScena
 });
 
 property("every waiting state has a running timer or a pending query", anyScenario, { runs: 600 }, (scenario) => {
-  for (const { after, timers, questions, living, event } of play(scenario, REST_MS).trace) {
+  for (const { after, timers, pendingQueries: questions, living, event } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;
     if (kind === "ended" || kind === "idle") continue;
-    const rests = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
-    const running = [...timers].filter((name) => !rests.includes(name));
+    const backgroundTimers = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
+    const running = [...timers].filter((name) => !backgroundTimers.includes(name));
     // Waiting for a signalled child is covered too, by the `kill` timer.
     assert.ok(
       running.length > 0 || questions > 0,
@@ -124,23 +124,29 @@ property("every waiting state has a running timer or a pending query", anyScenar
 });
 
 property("the watchdog timer always runs while an epoch serves", anyScenario, { runs: 400 }, (scenario) => {
-  for (const { after, timers } of play(scenario, REST_MS).trace) {
+  for (const { after, timers } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;
     if (kind === "serving" || kind === "replacing") assert.ok(timers.has("watchdog"));
   }
 });
 
 property("a draining predecessor always has a deadline timer", anyScenario, { runs: 400 }, (scenario) => {
-  for (const { after: { phase, envoys: { predecessor, thirdGenerations } }, timers } of play(scenario, REST_MS).trace) {
+  for (
+    const { after: { phase, envoys: { predecessor, thirdGenerations } }, timers } of runScenario(scenario, SETTLE_MS)
+      .trace
+  ) {
     if (predecessor !== undefined) assert.ok(timers.has("predecessor") || timers.has("kill"), phase.kind);
     if (thirdGenerations.length > 0) assert.ok(timers.has("third_generation") || timers.has("kill"), phase.kind);
   }
 });
 
 property("after the last disturbance the service ends up serving or exited", anyScenario, { runs: 400 }, (scenario) => {
-  const world = play({ ...scenario, actions: [...scenario.actions, { afterMs: 0, action: { kind: "thaw" } }] }, 0);
-  world.answers.controlPlane = "none";
-  world.runFor(restBoundMs(scenario.settings));
+  const world = runScenario(
+    { ...scenario, actions: [...scenario.actions, { afterMs: 0, action: { kind: "thaw" } }] },
+    0,
+  );
+  world.responder.controlPlane = "none";
+  world.runFor(maxSettleMs(scenario.settings));
   const { kind } = world.state.phase;
   assert.ok(kind === "serving" || kind === "ended", kind);
 });

@@ -13,27 +13,27 @@ import {
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
 /** Worst-case latency of a query response, an exit notification or a segment repair. */
-const ANSWER_MS = 2_000;
+const MAX_LATENCY_MS = 2_000;
 
 /** Timeout of one request to Envoy's admin interface. */
-export const QUESTION_MS = 1_000;
+export const ADMIN_TIMEOUT_MS = 1_000;
 
 /** Worst-case time to terminate an Envoy: SIGTERM, then SIGKILL, then reaping it. */
-const ENDED_MS = KILL_AFTER_MS + ANSWER_MS;
+const MAX_TERMINATION_MS = KILL_AFTER_MS + MAX_LATENCY_MS;
 
 /**
  * Returns the longest time from a stop request to exit: terminating the child, draining, and waiting for both epochs.
  */
-export function stopBoundMs(settings: Settings): number {
+export function maxStopMs(settings: Settings): number {
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = settings;
   const predecessorMs = parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
-  return ENDED_MS + preDrainDelayMs + drainTimeMs + predecessorMs + 2 * ENDED_MS + ANSWER_MS;
+  return MAX_TERMINATION_MS + preDrainDelayMs + drainTimeMs + predecessorMs + 2 * MAX_TERMINATION_MS + MAX_LATENCY_MS;
 }
 
 /** Returns the longest time from the start of a handoff until the predecessor is reaped or the handoff has failed. */
-export function handoffBoundMs(settings: Settings): number {
+export function maxHandoffMs(settings: Settings): number {
   const { liveTimeoutMs, controlPlaneWaitMs, parentShutdownTimeMs } = settings;
-  const madeMs = controlPlaneWaitMs + liveTimeoutMs + ENDED_MS + ADMIN_CHECK_MS + 3 * ANSWER_MS;
+  const madeMs = controlPlaneWaitMs + liveTimeoutMs + MAX_TERMINATION_MS + ADMIN_CHECK_MS + 3 * MAX_LATENCY_MS;
   return madeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
 }
 
@@ -41,16 +41,16 @@ export function handoffBoundMs(settings: Settings): number {
  * Returns the longest time after the last disturbance until all debounces, retries, recoveries and restarts have
  * finished.
  */
-export function restBoundMs(settings: Settings): number {
+export function maxSettleMs(settings: Settings): number {
   const waitsMs = settings.debounceMaxMs + settings.jitterMs + settings.watchdogMs;
   const retriesMs = settings.retryBackoffMs * 2 ** settings.retryLimit;
-  return waitsMs + retriesMs + BACKOFF_MAX_MS + (settings.retryLimit + 6) * handoffBoundMs(settings);
+  return waitsMs + retriesMs + BACKOFF_MAX_MS + (settings.retryLimit + 6) * maxHandoffMs(settings);
 }
 
 /**
  * Returns the longest time to detect a frozen serving epoch: the watchdog timeout, or a poll interval plus a request
  * timeout.
  */
-export function hangBoundMs(settings: Settings): number {
-  return Math.max(settings.watchdogMs, settings.watchdogMs / 3 + QUESTION_MS) + 100;
+export function maxHangDetectionMs(settings: Settings): number {
+  return Math.max(settings.watchdogMs, settings.watchdogMs / 3 + ADMIN_TIMEOUT_MS) + 100;
 }

@@ -7,22 +7,22 @@
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
 import type { TrafficCounters } from "../../../lib/core/model/traffic.ts";
-import { QUESTION_MS } from "./bounds.ts";
+import { ADMIN_TIMEOUT_MS } from "./time_limits.ts";
 import type { Drains } from "./drains.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
 import type { Random } from "./random.ts";
 
-type Question = Extract<
+type Query = Extract<
   Effect,
   { kind: "ask_identity" | "ask_inventory" | "ask_held" | "ask_traffic" | "ask_connections" | "ask_vitals" | "drain" }
 >;
 
-export class Answers {
+export class Responder {
   controlPlane: "none" | "connected" | "away" = "none";
   connections = 0;
   /** Envoy's stats flush interval. */
   flushMs = 5_000;
-  #due = 0;
+  #pending = 0;
 
   constructor(
     private readonly envoys: Envoys,
@@ -33,20 +33,20 @@ export class Answers {
   ) {}
 
   /** Number of responses that have not been delivered yet. */
-  get due(): number {
-    return this.#due;
+  get pending(): number {
+    return this.#pending;
   }
 
   get #nowMs(): number {
-    return this.envoys.agenda.nowMs;
+    return this.envoys.scheduler.nowMs;
   }
 
-  to(question: Question): void {
-    const { attempt } = question;
+  respondTo(query: Query): void {
+    const { attempt } = query;
     const askedAtMs = this.#nowMs;
-    switch (question.kind) {
+    switch (query.kind) {
       case "ask_identity": {
-        return this.#ask(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "identity",
           attempt,
           askedAtMs,
@@ -57,7 +57,7 @@ export class Answers {
       }
       case "ask_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
-        return this.#ask(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "inventory",
           attempt,
           askedAtMs,
@@ -66,23 +66,23 @@ export class Answers {
       }
       case "ask_held": {
         const envoy = this.envoys.find(attempt);
-        return this.after(1, 30, () => {
+        return this.respondAfter(1, 30, () => {
           const held = this.seesSockets && envoy?.draining
-            ? this.drains.look(attempt, this.connections, this.#nowMs)
+            ? this.drains.countConnections(attempt, this.connections, this.#nowMs)
             : undefined;
           this.submit({ kind: "held", attempt, held });
         });
       }
       case "ask_traffic": {
-        const { slowRequestMs } = question;
-        return this.#ask(() => this.envoys.identity(), () => {
+        const { slowRequestMs } = query;
+        return this.#queryAdmin(() => this.envoys.identity(), () => {
           const { adminHolder: envoy } = this.envoys;
           const traffic = envoy?.attempt === attempt ? this.#traffic(envoy, slowRequestMs) : undefined;
           return { kind: "traffic", attempt, askedAtMs, traffic };
         });
       }
       case "ask_connections": {
-        return this.#ask(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "connections",
           attempt,
           connections: typeof answer === "string" ? undefined : { active: this.connections, total: 10 },
@@ -90,7 +90,7 @@ export class Answers {
       }
       case "ask_vitals": {
         const envoy = this.envoys.find(attempt);
-        return this.after(1, 10, () => {
+        return this.respondAfter(1, 10, () => {
           const alive = envoy !== undefined && envoy.state !== "dead" && envoy.frozen !== "stopped";
           const traffic = alive && envoy.state === "live" && !envoy.draining;
           const listens = { admin: this.envoys.adminHolder === envoy, traffic };
@@ -98,7 +98,7 @@ export class Answers {
         });
       }
       case "drain": {
-        return this.#ask(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "drain_answered",
           attempt,
           ok: typeof answer !== "string",
@@ -108,25 +108,29 @@ export class Answers {
     }
   }
 
-  #ask<T>(look: () => T | "timeout", happening: (answer: T | "timeout") => EventData): void {
-    this.after(1, 30, () => {
-      const answer = look();
-      const restMs = answer === "timeout" ? QUESTION_MS : this.random.chance(0.03) ? this.random.between(100, 900) : 0;
-      this.after(restMs, restMs, () => this.submit(happening(answer)));
+  #queryAdmin<T>(read: () => T | "timeout", toEvent: (answer: T | "timeout") => EventData): void {
+    this.respondAfter(1, 30, () => {
+      const answer = read();
+      const delayMs = answer === "timeout"
+        ? ADMIN_TIMEOUT_MS
+        : this.random.chance(0.03)
+        ? this.random.between(100, 900)
+        : 0;
+      this.respondAfter(delayMs, delayMs, () => this.submit(toEvent(answer)));
     });
   }
 
   /** Schedules a response after a random delay in the given range, and counts it as pending until then. */
-  after(fromMs: number, toMs: number, answer: () => void): void {
-    this.#due++;
-    this.later(fromMs, toMs, () => {
-      this.#due--;
+  respondAfter(fromMs: number, toMs: number, answer: () => void): void {
+    this.#pending++;
+    this.schedule(fromMs, toMs, () => {
+      this.#pending--;
       answer();
     });
   }
 
-  later(fromMs: number, toMs: number, act: () => void): void {
-    this.envoys.agenda.at(this.random.between(fromMs, toMs), act);
+  schedule(fromMs: number, toMs: number, act: () => void): void {
+    this.envoys.scheduler.schedule(this.random.between(fromMs, toMs), act);
   }
 
   /** Returns counters for ten requests per second. As in Envoy, histograms only reflect the last flush. */

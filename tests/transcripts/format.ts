@@ -12,7 +12,7 @@ import { isReady } from "../../lib/core/status/readiness.ts";
 import { deriveStatus } from "../../lib/core/status/view.ts";
 
 /** Formats the service's phase, readiness, epochs, queued triggers and running timers as one line. */
-export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
+export function formatState(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
   const { phase, step, epochs, waiting } = deriveStatus(state, nowMs);
   const who = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
   const running = [...timers.keys()].sort().join(" ");
@@ -26,33 +26,33 @@ export function stateLine(state: State, nowMs: number, timers: ReadonlyMap<Timer
 }
 
 /** Formats an effect as one line. Returns undefined for `clear_timer`, which is visible in the state line instead. */
-export function effectLine(effect: Effect): string | undefined {
+export function formatEffect(effect: Effect): string | undefined {
   switch (effect.kind) {
     case "clear_timer":
       return undefined;
     case "set_timer":
       return `timer ${effect.name} ${effect.afterMs} ms`;
     default:
-      return words(effect);
+      return formatFields(effect);
   }
 }
 
-export function factLine(fact: Fact): string {
-  return words(fact);
+export function formatFact(fact: Fact): string {
+  return formatFields(fact);
 }
 
-function words({ kind, ...rest }: Effect | Fact): string {
+function formatFields({ kind, ...rest }: Effect | Fact): string {
   const fields = Object.entries(rest).filter(([name, value]) => name !== "admin" && value !== undefined).map(
     ([name, value]) => {
-      const text = valueText(value);
+      const text = formatValue(value);
       return text === "" ? [] : `${name}=${text}`;
     },
   );
   return [kind, ...fields.flat()].join(" ");
 }
 
-function valueText(value: unknown): string {
-  if (Array.isArray(value)) return value.map(valueText).join(",");
+function formatValue(value: unknown): string {
+  if (Array.isArray(value)) return value.map(formatValue).join(",");
   if (typeof value !== "object" || value === null) return String(value);
   if ("key" in value) return String(value.key);
   if ("digest" in value) return String(value.digest);

@@ -2,10 +2,10 @@
 
 interface Entry {
   readonly atMs: number;
-  readonly act: () => void;
+  readonly task: () => void;
 }
 
-export class Agenda {
+export class Scheduler {
   nowMs = 1_000;
   /** Scheduled tasks, sorted by due time and then by the order in which they were added. */
   readonly #entries: Entry[] = [];
@@ -14,8 +14,8 @@ export class Agenda {
     return this.#entries.length === 0;
   }
 
-  at(afterMs: number, act: () => void): void {
-    const entry = { atMs: this.nowMs + afterMs, act };
+  schedule(afterMs: number, task: () => void): void {
+    const entry = { atMs: this.nowMs + afterMs, task };
     let low = 0;
     let high = this.#entries.length;
     while (low < high) {
@@ -27,7 +27,7 @@ export class Agenda {
   }
 
   /** Runs the next task. If none is due by `untilMs`, advances the clock to that time and returns false. */
-  next(untilMs: number): boolean {
+  runNext(untilMs: number): boolean {
     const first = this.#entries[0];
     if (first === undefined || first.atMs > untilMs) {
       this.nowMs = Math.max(this.nowMs, untilMs);
@@ -35,7 +35,7 @@ export class Agenda {
     }
     this.#entries.shift();
     this.nowMs = first.atMs;
-    first.act();
+    first.task();
     return true;
   }
 }

@@ -7,7 +7,7 @@
 
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import { Agenda } from "../world/agenda.ts";
+import { Scheduler } from "../world/scheduler.ts";
 import { Random } from "../world/random.ts";
 import { Node } from "./node.ts";
 import type { Pod } from "./pod.ts";
@@ -20,13 +20,13 @@ export interface Timed<A> {
 }
 
 /** Generates one to eight actions, separated by a mix of short and long delays. */
-export function timed<A>(action: fc.Arbitrary<A>): fc.Arbitrary<Timed<A>[]> {
+export function timedActions<A>(action: fc.Arbitrary<A>): fc.Arbitrary<Timed<A>[]> {
   const afterMs = fc.oneof(fc.nat({ max: 50 }), fc.nat({ max: 1_500 }), fc.nat({ max: 12_000 }));
   return fc.array(fc.record({ afterMs, action }), { minLength: 1, maxLength: 8 });
 }
 
-export abstract class Stage {
-  readonly agenda = new Agenda();
+export abstract class NodeSimulation {
+  readonly scheduler = new Scheduler();
   readonly random: Random;
   readonly node: Node;
   readonly pods: Pod[] = [];
@@ -36,20 +36,20 @@ export abstract class Stage {
 
   constructor(seed: number, settings: Settings) {
     this.random = new Random(seed);
-    this.node = new Node(this.agenda, this.random, settings.parentShutdownTimeMs);
-    this.node.isAlive = (index) => this.pods[index]?.isOver === false;
-    this.node.outlives = settings.onSupervisorDeath === "serve";
+    this.node = new Node(this.scheduler, this.random, settings.parentShutdownTimeMs);
+    this.node.isAlive = (index) => this.pods[index]?.hasExited === false;
+    this.node.envoysOutliveSupervisor = settings.onSupervisorDeath === "serve";
   }
 
   runFor(ms: number): void {
     for (let left = ms; left > 0; left -= STEP_MS) {
       const tookMs = Math.min(STEP_MS, left);
-      const untilMs = this.agenda.nowMs + tookMs;
-      while (this.agenda.next(untilMs)) { /* run all tasks that are due */ }
+      const untilMs = this.scheduler.nowMs + tookMs;
+      while (this.scheduler.runNext(untilMs)) { /* run all tasks that are due */ }
       const hasServed = this.node.envoys.some(({ state, accepts }) => accepts || state === "live");
-      if (hasServed && !this.node.serves) {
+      if (hasServed && !this.node.isServing) {
         this.gapMs += tookMs;
-        this.gaps.push(String(this.agenda.nowMs));
+        this.gaps.push(String(this.scheduler.nowMs));
       }
       this.afterStep(tookMs);
     }
@@ -58,14 +58,14 @@ export abstract class Stage {
   protected abstract afterStep(tookMs: number): void;
   protected abstract nameOf(pod: Pod): string;
 
-  story(): string {
-    const told = this.pods.flatMap((pod) =>
-      pod.told.map((line) => [Number(line.split(" ")[0]), `${this.nameOf(pod)} ${line}`] as const)
+  formatTimeline(): string {
+    const entries = this.pods.flatMap((pod) =>
+      pod.factLog.map((line) => [Number(line.split(" ")[0]), `${this.nameOf(pod)} ${line}`] as const)
     );
-    const lines = told.sort(([a], [b]) => a - b).map(([, line]) => line);
+    const lines = entries.sort(([a], [b]) => a - b).map(([, line]) => line);
     const phases = this.pods.map((pod) =>
       `${this.nameOf(pod)}: ${pod.isKilled ? "killed" : JSON.stringify([pod.state.phase, pod.state.desiredSlot])}`
     );
-    return [...lines.slice(-80), ...phases, ...this.node.broken].join("\n");
+    return [...lines.slice(-80), ...phases, ...this.node.violations].join("\n");
   }
 }

@@ -9,9 +9,9 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import { SETTINGS } from "./play.ts";
+import { SETTINGS } from "./pod_simulation.ts";
 import { Pod } from "./pod.ts";
-import { Stage, type Timed, timed } from "./stage.ts";
+import { NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
 export type SlotAction =
   /** Sets or removes the pod annotation that selects the serving slot. */
@@ -34,18 +34,21 @@ export interface SlotScenario {
 
 const SLOTS: readonly PodSlot[] = ["a", "b"];
 export const slot = fc.constantFrom(...SLOTS);
-export const named = fc.record({ kind: fc.constant("name" as const), slot: fc.option(slot, { nil: undefined }) });
-export const asked = fc.record({ kind: fc.constantFrom("takeover" as const, "hangup" as const), slot });
-export const peaceful: fc.Arbitrary<SlotAction> = fc.oneof(
-  { weight: 3, arbitrary: named },
-  { weight: 2, arbitrary: asked },
+export const annotationChanges = fc.record({
+  kind: fc.constant("name" as const),
+  slot: fc.option(slot, { nil: undefined }),
+});
+export const restartRequests = fc.record({ kind: fc.constantFrom("takeover" as const, "hangup" as const), slot });
+export const gracefulActions: fc.Arbitrary<SlotAction> = fc.oneof(
+  { weight: 3, arbitrary: annotationChanges },
+  { weight: 2, arbitrary: restartRequests },
   {
     weight: 1,
     arbitrary: fc.record({ kind: fc.constant("set_clock" as const), byMs: fc.integer({ min: -60_000, max: 60_000 }) }),
   },
 );
-export const violent: fc.Arbitrary<SlotAction> = fc.oneof(
-  { weight: 3, arbitrary: peaceful },
+export const disruptiveActions: fc.Arbitrary<SlotAction> = fc.oneof(
+  { weight: 3, arbitrary: gracefulActions },
   {
     weight: 3,
     arbitrary: fc.record({
@@ -65,11 +68,11 @@ export function slotScenario(
     failover: fc.boolean(),
     drain: fc.constantFrom("full_time" as const, "until_empty" as const),
     stuck,
-    actions: timed(action),
+    actions: timedActions(action),
   });
 }
 
-export class SlotPlay extends Stage {
+export class SlotSimulation extends NodeSimulation {
   readonly running = new Map<PodSlot, Pod>();
   named: PodSlot | undefined;
 
@@ -80,12 +83,12 @@ export class SlotPlay extends Stage {
     this.#start("b");
     for (const { afterMs, action } of scenario.actions) {
       this.runFor(afterMs);
-      this.#act(action);
+      this.#perform(action);
     }
   }
 
   protected override afterStep(): void {
-    for (const one of SLOTS) this.#keep(one);
+    for (const one of SLOTS) this.#restartIfExited(one);
   }
 
   protected override nameOf({ settings, index }: Pod): string {
@@ -93,11 +96,11 @@ export class SlotPlay extends Stage {
   }
 
   /** Restarts the slot's container if it has exited, as kubelet would but without backoff. */
-  #keep(name: PodSlot): void {
+  #restartIfExited(name: PodSlot): void {
     const container = this.running.get(name);
-    if (container === undefined || !container.isOver) return;
+    if (container === undefined || !container.hasExited) return;
     this.running.delete(name);
-    this.agenda.at(this.random.between(100, 1_500), () => this.#start(name));
+    this.scheduler.schedule(this.random.between(100, 1_500), () => this.#start(name));
   }
 
   #start(name: PodSlot): void {
@@ -109,13 +112,16 @@ export class SlotPlay extends Stage {
     this.running.set(name, container);
   }
 
-  #act(action: SlotAction): void {
+  #perform(action: SlotAction): void {
     switch (action.kind) {
       case "name":
         this.named = action.slot;
         // kubelet updates one shared volume, but each container notices the change at a different time.
         for (const pod of this.running.values()) {
-          this.agenda.at(this.random.between(0, 300), () => pod.submit({ kind: "slot_named", slot: this.named }));
+          this.scheduler.schedule(
+            this.random.between(0, 300),
+            () => pod.submit({ kind: "slot_named", slot: this.named }),
+          );
         }
         return;
       case "set_clock":
@@ -126,7 +132,7 @@ export class SlotPlay extends Stage {
         return;
     }
     const pod = this.running.get(action.slot);
-    if (pod === undefined || pod.isOver) return;
+    if (pod === undefined || pod.hasExited) return;
     switch (action.kind) {
       case "takeover":
         return pod.trigger("api", { takeover: true });
@@ -152,17 +158,23 @@ export class SlotPlay extends Stage {
   }
 }
 
-export function unharmed(play: SlotPlay): void {
-  assert.deepEqual(play.node.broken, [], play.story());
+export function assertNoViolations(simulation: SlotSimulation): void {
+  assert.deepEqual(simulation.node.violations, [], simulation.formatTimeline());
 }
 
 /** Asserts the steady state: exactly one Envoy runs and serves, its slot is Ready, and the other slot is on standby. */
-export function atRest(play: SlotPlay): void {
-  assert.equal(play.node.living.length, 1, play.story());
-  const { serving } = play;
-  assert.ok(serving !== undefined, play.story());
-  const seen = Object.fromEntries([...play.running].map(([name, pod]) => [name, [pod.isReady, pod.state.phase.kind]]));
+export function assertSteadyState(simulation: SlotSimulation): void {
+  assert.equal(simulation.node.living.length, 1, simulation.formatTimeline());
+  const { serving } = simulation;
+  assert.ok(serving !== undefined, simulation.formatTimeline());
+  const seen = Object.fromEntries(
+    [...simulation.running].map(([name, pod]) => [name, [pod.isReady, pod.state.phase.kind]]),
+  );
   const other = serving === "a" ? "b" : "a";
-  assert.deepEqual(seen, { [serving]: [true, "serving"], [other]: [false, "standing_by"] }, play.story());
-  assert.equal(play.node.lockedBy, undefined, play.story());
+  assert.deepEqual(
+    seen,
+    { [serving]: [true, "serving"], [other]: [false, "standing_by"] },
+    simulation.formatTimeline(),
+  );
+  assert.equal(simulation.node.lockedBy, undefined, simulation.formatTimeline());
 }

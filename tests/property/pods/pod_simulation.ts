@@ -9,7 +9,7 @@ import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import { Pod } from "./pod.ts";
-import { Stage, type Timed, timed } from "./stage.ts";
+import { NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
 export type Action =
   | { readonly kind: "start" }
@@ -40,26 +40,26 @@ export const SETTINGS: Settings = {
   gracePeriodMs: 40_000,
 };
 /** Simulated time in which four pods can start, acquire the lock and drain in sequence. */
-export const REST_MS = 240_000;
+export const SETTLE_MS = 240_000;
 /** How long a pod may stay Ready while nothing serves: the watchdog timeout plus a query in flight. */
 const NOTICE_MS = 3_500;
 
-export const which = fc.nat({ max: 3 });
+export const podIndex = fc.nat({ max: 3 });
 export const starts = fc.constant<Action>({ kind: "start" });
-export const peaceful = fc.oneof(
+export const gracefulActions = fc.oneof(
   { weight: 4, arbitrary: starts },
-  { weight: 2, arbitrary: which.map((index): Action => ({ kind: "hangup", which: index })) },
-  { weight: 1, arbitrary: which.map((index): Action => ({ kind: "finish_drain", which: index })) },
+  { weight: 2, arbitrary: podIndex.map((index): Action => ({ kind: "hangup", which: index })) },
+  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "finish_drain", which: index })) },
 );
-export const stops = which.map((index): Action => ({ kind: "stop", which: index }));
-export const violent = fc.oneof(
-  { weight: 4, arbitrary: peaceful },
+export const stops = podIndex.map((index): Action => ({ kind: "stop", which: index }));
+export const disruptiveActions = fc.oneof(
+  { weight: 4, arbitrary: gracefulActions },
   { weight: 2, arbitrary: stops },
-  { weight: 1, arbitrary: which.map((index): Action => ({ kind: "kill_pod", which: index })) },
-  { weight: 1, arbitrary: which.map((index): Action => ({ kind: "kill_envoy", which: index })) },
+  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "kill_pod", which: index })) },
+  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "kill_envoy", which: index })) },
 );
 
-export function scenarioOf(
+export function podScenario(
   action: fc.Arbitrary<Action>,
   stuck: fc.Arbitrary<readonly number[]>,
 ): fc.Arbitrary<Scenario> {
@@ -68,28 +68,28 @@ export function scenarioOf(
     whenSuperseded: fc.constantFrom("wait" as const, "exit" as const),
     drain: fc.constantFrom("full_time" as const, "until_empty" as const),
     stuck,
-    actions: timed(action),
+    actions: timedActions(action),
   });
 }
 
-export class Play extends Stage {
-  readonly hollow: string[] = [];
-  #hollowMs = 0;
+export class PodSimulation extends NodeSimulation {
+  readonly falseReadyReports: string[] = [];
+  #falseReadyMs = 0;
 
   constructor(readonly scenario: Scenario, readonly settings: Settings = SETTINGS) {
     super(scenario.seed, settings);
     this.start();
     for (const { afterMs, action } of scenario.actions) {
       this.runFor(afterMs);
-      this.#act(action);
+      this.#perform(action);
     }
   }
 
   protected override afterStep(tookMs: number): void {
     const ready = this.pods.filter((pod) => pod.isReady);
-    this.#hollowMs = ready.length > 0 && !this.node.serves ? this.#hollowMs + tookMs : 0;
-    if (this.#hollowMs > NOTICE_MS) {
-      this.hollow.push(`at ${this.agenda.nowMs}: pod ${ready[0]?.index} is Ready, but no epoch serves`);
+    this.#falseReadyMs = ready.length > 0 && !this.node.isServing ? this.#falseReadyMs + tookMs : 0;
+    if (this.#falseReadyMs > NOTICE_MS) {
+      this.falseReadyReports.push(`at ${this.scheduler.nowMs}: pod ${ready[0]?.index} is Ready, but no epoch serves`);
     }
   }
 
@@ -100,13 +100,13 @@ export class Play extends Stage {
   start(): void {
     const { whenSuperseded, drain } = this.scenario;
     const settings = { ...this.settings, whenSuperseded, drain };
-    if (this.pods.filter((pod) => !pod.isOver).length >= 4) return;
+    if (this.pods.filter((pod) => !pod.hasExited).length >= 4) return;
     const pod = new Pod(this.node, this.pods.length, settings);
     pod.isStuck = this.scenario.stuck.includes(pod.index);
     this.pods.push(pod);
   }
 
-  #act(action: Action): void {
+  #perform(action: Action): void {
     if (action.kind === "start") return this.start();
     if (action.kind === "replace") {
       this.pods.at(-1)?.kill();
@@ -117,7 +117,7 @@ export class Play extends Stage {
       return newest === undefined ? undefined : this.node.signal(newest, "SIGKILL");
     }
     const pod = action.which < 0 ? this.pods.at(-1) : this.pods[action.which % this.pods.length];
-    if (pod === undefined || pod.isOver) return;
+    if (pod === undefined || pod.hasExited) return;
     switch (action.kind) {
       case "stop":
         return pod.submit({ kind: "stop", source: "SIGTERM" });
@@ -132,32 +132,36 @@ export class Play extends Stage {
     }
   }
 
-  override story(): string {
-    return [super.story(), ...this.hollow.slice(0, 3)].join("\n");
+  override formatTimeline(): string {
+    return [super.formatTimeline(), ...this.falseReadyReports.slice(0, 3)].join("\n");
   }
 }
 
-export function unharmed(play: Play): void {
-  assert.deepEqual(play.node.broken, [], play.story());
-  assert.deepEqual(play.hollow, [], play.story());
+export function assertNoViolations(simulation: PodSimulation): void {
+  assert.deepEqual(simulation.node.violations, [], simulation.formatTimeline());
+  assert.deepEqual(simulation.falseReadyReports, [], simulation.formatTimeline());
 }
 
 /** Returns the pods whose supervisor is still running. */
-export function standing(play: Play): readonly Pod[] {
-  return play.pods.filter((pod) => !pod.isOver);
+export function runningPods(simulation: PodSimulation): readonly Pod[] {
+  return simulation.pods.filter((pod) => !pod.hasExited);
 }
 
 /**
  * Asserts the steady state: if any pod is left, exactly one Envoy runs and serves, only its pod is Ready, and the lock
  * is free.
  */
-export function atRest(play: Play): void {
-  const left = standing(play);
+export function assertSteadyState(simulation: PodSimulation): void {
+  const left = runningPods(simulation);
   // Every supervisor was stopped, or exited with code 1 for kubelet to restart it.
   if (left.length === 0) return;
-  const serving = play.node.living.filter(({ accepts }) => accepts);
-  assert.equal(serving.length, 1, play.story());
-  assert.equal(play.node.living.length, 1, play.story());
-  assert.deepEqual(left.filter((pod) => pod.isReady).map(({ index }) => index), [serving[0]?.pod], play.story());
-  assert.equal(play.node.lockedBy, undefined, play.story());
+  const serving = simulation.node.living.filter(({ accepts }) => accepts);
+  assert.equal(serving.length, 1, simulation.formatTimeline());
+  assert.equal(simulation.node.living.length, 1, simulation.formatTimeline());
+  assert.deepEqual(
+    left.filter((pod) => pod.isReady).map(({ index }) => index),
+    [serving[0]?.pod],
+    simulation.formatTimeline(),
+  );
+  assert.equal(simulation.node.lockedBy, undefined, simulation.formatTimeline());
 }
