@@ -1,8 +1,8 @@
-/** Starts the epochd that most benchmarks measure: compiled, with short drain times, and watching the Envoy binary. */
 import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import type { TempDir } from "../tests/support/tempdir.ts";
 
+/** Starts the epochd that most benchmarks measure: compiled, with short drain times, and watching the Envoy binary. */
 export function startCompiled(directory: TempDir, bootstrapPath: string): Epochd {
   return startEpochd({
     envoyPath: envoyPath(),

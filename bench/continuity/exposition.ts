@@ -1,5 +1,4 @@
 /** Parses the Prometheus text format into values keyed by series, which is the metric name with its unparsed labels. */
-
 export function parseExposition(text: string): Map<string, number> {
   const found = new Map<string, number>();
   for (const line of text.split("\n")) {

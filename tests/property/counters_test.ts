@@ -141,8 +141,8 @@ property(
     const check = () => {
       const shown = chain.scrape();
       for (const counter of COUNTERS) {
-        const { counters, transferred: handedOver } = chain.parent ?? new Process();
-        const notYetMerged = (counters.get(counter) ?? 0) - (handedOver.get(counter) ?? 0);
+        const { counters, transferred } = chain.parent ?? new Process();
+        const notYetMerged = (counters.get(counter) ?? 0) - (transferred.get(counter) ?? 0);
         const expected = (counted.get(counter) ?? 0) - notYetMerged;
         assert.equal(shown.get(`envoy_${counter}{x="1"}`) ?? 0, chain.newest.counters.has(counter) ? expected : 0);
       }

@@ -110,14 +110,14 @@ property("every trigger is reported as accepted, coalesced or dropped", anyScena
 });
 
 property("every waiting state has a running timer or a pending query", anyScenario, { runs: 600 }, (scenario) => {
-  for (const { after, timers, pendingQueries: questions, living, event } of runScenario(scenario, SETTLE_MS).trace) {
+  for (const { after, timers, pendingQueries, living, event } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;
     if (kind === "ended" || kind === "idle") continue;
     const backgroundTimers = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
     const running = [...timers].filter((name) => !backgroundTimers.includes(name));
     // Waiting for a signalled child is covered too, by the `kill` timer.
     assert.ok(
-      running.length > 0 || questions > 0,
+      running.length > 0 || pendingQueries > 0,
       `${kind} has no timeout at ${event.atMs} ms, with ${living.size} Envoys running`,
     );
   }

@@ -1,5 +1,4 @@
 /** A temporary directory that is removed on disposal. */
-
 export interface TempDir extends AsyncDisposable {
   readonly path: string;
   /** Returns a path inside the directory, without creating anything. */

@@ -1,5 +1,4 @@
 /** A seeded random number generator, which makes each simulation reproducible from its seed. */
-
 export class Random {
   #state: number;
 

@@ -1,10 +1,9 @@
-/** A virtual clock with a queue of scheduled tasks. */
-
 interface Entry {
   readonly atMs: number;
   readonly task: () => void;
 }
 
+/** A virtual clock with a queue of scheduled tasks. */
 export class Scheduler {
   nowMs = 1_000;
   /** Scheduled tasks, sorted by due time and then by the order in which they were added. */

@@ -8,7 +8,8 @@
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { GateRecord, GateResponse } from "../../../lib/core/model/gate.ts";
-import type { EventData, TriggerSource, WatchedFile } from "../../../lib/core/model/event.ts";
+import type { Event, EventData, TimerName, TriggerSource, WatchedFile } from "../../../lib/core/model/event.ts";
+import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
@@ -21,8 +22,31 @@ import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
 import { Drains } from "./drains.ts";
 import { Random } from "./random.ts";
 import { StandIns } from "./stand_ins.ts";
-import type { TraceStep, Violation } from "./trace.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
+
+/** One call of `transition` in a simulation, with its input, its output and the state of the simulated world. */
+export interface TraceStep {
+  readonly event: Event;
+  readonly before: State;
+  readonly after: State;
+  readonly effects: readonly Effect[];
+  readonly facts: readonly Fact[];
+  /** Timers that are running after the step. */
+  readonly timers: ReadonlySet<TimerName>;
+  /** Number of queries that are still pending after the step. */
+  readonly pendingQueries: number;
+  /** Attempt numbers of the Envoys that were running during the step. */
+  readonly living: ReadonlySet<number>;
+  /** Attempt numbers of the running Envoys that accept connections. */
+  readonly accepting: ReadonlySet<number>;
+}
+
+/** A violation of an invariant that only the simulation can observe, such as signalling the wrong Envoy. */
+export interface Violation {
+  readonly rule: string;
+  readonly detail: string;
+  readonly atMs: number;
+}
 
 function isAccepting({ state, frozen, draining }: Envoy): boolean {
   return state === "live" && frozen === "no" && !draining;
@@ -78,7 +102,7 @@ export class World {
       (slot) => this.envoys.living.some(({ epoch, state }) => state !== "booting" && epoch % 3 === slot),
       (attempt) => this.submit({ kind: "stand_in_ready", attempt }),
       (attempt) => this.submit({ kind: "stand_in_began", attempt, pid: 1000 + attempt }),
-      (attempt, kill) => this.submit({ kind: "stand_in_ended", attempt, end: kill }),
+      (attempt, end) => this.submit({ kind: "stand_in_ended", attempt, end }),
     );
     this.envoys = new Envoys(
       this.scheduler,
@@ -271,9 +295,9 @@ export class World {
     const random = this.#random;
     // Read the files partway through the preflight. A later edit arrives as a separate event.
     this.responder.respondAfter(1, 150, () => {
-      const { current: there } = this.contents;
+      const { current } = this.contents;
       const kept = snapshot && { bootstrap: { digest: snapshot, behaviour: "good", usable: true } as const };
-      const now = { ...there, ...kept };
+      const now = { ...current, ...kept };
       this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;

@@ -1,5 +1,4 @@
 /** Writes an executable script and returns its path. */
-
 export function writeProgram(path: string, text: string): string {
   Deno.writeTextFileSync(path, text);
   Deno.chmodSync(path, 0o755);
