@@ -22,6 +22,8 @@ export interface Options {
 export function parameters(runs: number) {
   return {
     numRuns: Math.max(1, Math.round(runs * factor)),
+    // Fail a property if `fc.pre` discards more than two thirds of its cases. Its generator needs improving then.
+    maxSkipsPerRun: 2,
     seed: seed === undefined ? undefined : Number(seed),
     path,
   };

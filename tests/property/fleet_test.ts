@@ -101,12 +101,12 @@ function runUntilIdle(world: FleetWorld, disturbances: readonly Disturbance[], c
 
 property("a good change eventually reaches every node", scenario, { runs: 60 }, (scenario) => {
   const world = runRollout({ ...scenario, flaw: undefined });
-  if (world.memory.failures.length > 0) return;
+  fc.pre(world.memory.failures.length === 0);
   assert.deepEqual(world.memory.proven, world.goal);
   for (const { bootstrap, images } of world.nodes) assert.deepEqual({ bootstrap, images }, world.goal);
 });
 
-property("a bad change never serves on more nodes than the canary size", scenario, { runs: 120 }, (scenario) => {
+property("a bad change never serves on more nodes than the canary size", scenario, { runs: 95 }, (scenario) => {
   const { what, canary, flaw = "bad_traffic" } = scenario;
   const isBad = {
     two: what !== "images" && (flaw === "refused" || flaw === "bad_traffic"),
@@ -120,6 +120,6 @@ property("a bad change never serves on more nodes than the canary size", scenari
     const renewed = scenario.disturbances.filter(({ kind }) => kind === "renew").length;
     assert.ok((world.exposed.get(target)?.size ?? 0) <= canary + renewed, `${target} served on too many nodes`);
   }
-  if (!isBad.two && !isBad["envoy:2"]) return;
+  fc.pre(isBad.two || isBad["envoy:2"]);
   for (const { images } of world.nodes) assert.deepEqual(images, OLD.images);
 });

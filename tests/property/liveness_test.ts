@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import { maxHandoffMs, maxSettleMs, maxStopMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
@@ -31,9 +32,9 @@ property("a stop finishes within its deadline, whenever it is requested", anySce
   assert.equal(phase.kind, "ended", `${phase.kind} ${"step" in phase ? phase.step.kind : ""}`);
 });
 
-property("a stop while an epoch serves exits with code 0", scenarioWithoutStops, { runs: 300 }, (scenario) => {
+property("a stop while an epoch serves exits with code 0", scenarioWithoutStops, { runs: 280 }, (scenario) => {
   const world = runScenario(scenario, 0);
-  if (world.hasEnded) return;
+  fc.pre(!world.hasEnded);
   world.stop();
   world.runFor(maxStopMs(scenario.settings));
   assert.ok(world.state.phase.kind === "ended");

@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { property } from "./check.ts";
 import { maxSettleMs, maxStopMs } from "./world/time_limits.ts";
 import { anyScenario, onlySuccessorsFail, runScenario, type Scenario } from "./world/scenario.ts";
@@ -55,11 +56,11 @@ property(
 property(
   "a dead child's INITIALIZING flag is not left set while an epoch serves",
   anyScenario,
-  { runs: 400 },
+  { runs: 290 },
   (scenario) => {
     const world = runScenario(scenario, maxSettleMs(scenario.settings));
     const mayFail = scenario.actions.some(({ action }) => action.kind === "repair" && !action.works);
-    if (world.state.phase.kind !== "serving" || mayFail) return;
+    fc.pre(world.state.phase.kind === "serving" && !mayFail);
     assert.equal(world.envoys.hasStaleInitializingFlag, false);
   },
 );
@@ -152,7 +153,7 @@ function runThenStop(scenario: Scenario): World {
 
 property("no Envoy is still running when the service has exited", anyScenario, { runs: 600 }, (scenario) => {
   const world = runThenStop(scenario);
-  if (!world.hasEnded) return;
+  fc.pre(world.hasEnded);
   const ended = world.trace.find(({ after }) => after.phase.kind === "ended");
   assert.deepEqual([...ended?.living ?? []], []);
 });
@@ -177,11 +178,11 @@ property(
 property(
   "during a graceful stop, the serving epoch is not signalled before its predecessor has exited",
   anyScenario,
-  { runs: 400 },
+  { runs: 270 },
   (scenario) => {
-    // With `on_stop: end`, draining epochs are terminated too.
-    if (scenario.settings.onStop === "end") return;
-    for (const { before, effects, event } of runThenStop(scenario).trace) {
+    // Always drain, because `on_stop: end` terminates draining epochs too.
+    const settings = { ...scenario.settings, onStop: "drain" as const };
+    for (const { before, effects, event } of runThenStop({ ...scenario, settings }).trace) {
       const { phase } = before;
       if (phase.kind !== "stopping" || phase.times !== 1 || event.kind === "stop") continue;
       const { newest } = phase;

@@ -121,16 +121,25 @@ function stepName({ phase }: State): string {
   return "step" in phase ? `${phase.kind} ${phase.step.kind}` : phase.kind;
 }
 
+/**
+ * Events that respond to an attempt. Two kinds are excluded because they are handled even when late: a segment repair
+ * may outlive its attempt, and a lock that arrives late must be released.
+ */
+const anyResponse = fc.oneof(
+  ...Object.values(eventGenerators).filter((generator) => {
+    const [event] = fc.sample(generator, { numRuns: 1, seed: 1 });
+    return "attempt" in event! && event.kind !== "segment_repaired" && event.kind !== "handoff_lock";
+  }),
+);
+
 property(
   "a response to an unknown attempt is counted and otherwise ignored",
-  fc.record({ scenario: anyScenario, eventData: anyEvent, at: fc.nat() }),
-  { runs: 400 },
+  fc.record({ scenario: anyScenario, eventData: anyResponse, at: fc.nat() }),
+  { runs: 300 },
   ({ scenario, eventData, at }) => {
     const { trace } = runScenario(scenario, 5_000);
     const { after, event: { atMs } } = trace[at % trace.length]!;
-    if (!("attempt" in eventData) || after.phase.kind === "ended") return;
-    // These two are handled even when late: a segment repair may outlive its attempt, and a late lock must be released.
-    if (eventData.kind === "segment_repaired" || eventData.kind === "handoff_lock") return;
+    fc.pre("attempt" in eventData && after.phase.kind !== "ended");
     const step = transition(after, { ...eventData, attempt: 9_999, atMs }, scenario.settings);
     assert.deepEqual(step.state, { ...after, staleEvents: after.staleEvents + 1 });
     assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["late_answer"]]);

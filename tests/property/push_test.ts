@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { pushScenario, runScenario } from "./world/scenario.ts";
@@ -13,7 +14,7 @@ property(
   "the binary store's link ends up at the running binary, and a rolled-back binary is never restarted",
   pushScenario,
   {
-    runs: 400,
+    runs: 360,
   },
   (scenario) => {
     const world = runScenario(scenario, 0, false);
@@ -22,7 +23,7 @@ property(
     world.runFor(maxSettleMs(scenario.settings) + scenario.settings.binaryTrialMs);
     assert.deepEqual(world.violations.filter(({ rule }) => rule === "undone_started"), []);
     const { contents, state: { phase, switched } } = world;
-    if (phase.kind !== "serving") return;
+    fc.pre(phase.kind === "serving");
     assert.equal(switched, undefined);
     assert.equal(contents.current.binary.digest, phase.epoch.plan.binaryDigest);
   },

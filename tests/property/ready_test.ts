@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { isReady, readyEpoch } from "../../lib/core/status/readiness.ts";
 import { maxHangDetectionMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
@@ -117,31 +118,32 @@ property("an epoch is only reported as hung if it was frozen", anyScenario, { ru
 property(
   "a frozen serving epoch stops being Ready within the watchdog timeout",
   scenarioWithoutStops,
-  { runs: 400 },
+  { runs: 350 },
   (scenario) => {
     const world = runScenario(scenario, SETTLE_MS);
     world.responder.controlPlane = "none";
     world.runFor(SETTLE_MS);
-    if (world.state.phase.kind !== "serving") return;
+    fc.pre(world.state.phase.kind === "serving");
     const { attempt } = world.state.phase.epoch;
     const envoy = world.envoys.find(attempt);
     // An epoch without an admin is checked only by its process and sockets, so a deadlock goes unnoticed.
-    if (envoy === undefined || world.envoys.adminHolder !== envoy) return;
+    fc.pre(envoy !== undefined && world.envoys.adminHolder === envoy);
     world.envoys.freeze(envoy, "dead_locked");
     world.runFor(maxHangDetectionMs(scenario.settings));
     assert.notEqual(readyEpoch(world.state)?.attempt, attempt);
   },
 );
 
-property("a frozen epoch becomes Ready again after it resumes", scenarioWithoutStops, { runs: 400 }, (scenario) => {
-  const world = runScenario(scenario, SETTLE_MS);
-  if (scenario.settings.onHang === "kill" || world.state.phase.kind !== "serving") return;
+property("a frozen epoch becomes Ready again after it resumes", scenarioWithoutStops, { runs: 250 }, (scenario) => {
+  const world = runScenario({ ...scenario, settings: { ...scenario.settings, onHang: "report" } }, SETTLE_MS);
+  fc.pre(world.state.phase.kind === "serving");
   const { attempt } = world.state.phase.epoch;
   const envoy = world.envoys.find(attempt);
-  if (envoy === undefined) return;
+  fc.pre(envoy !== undefined);
   world.envoys.freeze(envoy, "stopped");
   world.runFor(SETTLE_MS);
   world.envoys.thaw(envoy);
   world.runFor(SETTLE_MS);
-  if (world.state.phase.kind === "serving") assert.notEqual(readyEpoch(world.state), undefined);
+  fc.pre(world.state.phase.kind === "serving");
+  assert.notEqual(readyEpoch(world.state), undefined);
 });

@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { onlySuccessorsFail, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
@@ -36,14 +37,14 @@ function runThenApplyValidChange(scenario: Scenario): World {
 property(
   "a valid change is applied after any number of failed successors",
   onlySuccessorsFail,
-  { runs: 600 },
+  { runs: 560 },
   (scenario) => {
     const world = runThenApplyValidChange(scenario);
     const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "newest_died"));
-    if (world.hasEnded && hasDied) return;
+    fc.pre(!(world.hasEnded && hasDied));
     // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
     const hasServed = world.trace.some(({ after }) => after.phase.kind === "serving");
-    if (!hasServed) return;
+    fc.pre(hasServed);
     assert.equal(servingPlanKey(world), "b-good+x-good");
   },
 );
@@ -51,25 +52,26 @@ property(
 property(
   "a valid change is applied after Envoys were killed or frozen",
   scenarioWithoutStops,
-  { runs: 500 },
+  { runs: 450 },
   (scenario) => {
     const world = runThenApplyValidChange(scenario);
     // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
     const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
-    if (!world.hasEnded && !isRolledBack) assert.equal(servingPlanKey(world), "b-good+x-good");
+    fc.pre(!world.hasEnded && !isRolledBack);
+    assert.equal(servingPlanKey(world), "b-good+x-good");
   },
 );
 
 property(
   "the last observed bootstrap and binary end up running or refused",
   scenarioWithoutStops,
-  { runs: 500 },
+  { runs: 400 },
   (scenario) => {
     const world = runScenario(scenario, 0);
     clearFaults(world);
     world.runFor(maxSettleMs(scenario.settings));
     const { phase, seen, refused } = world.state;
-    if (phase.kind !== "serving" || seen.bootstrap?.kind !== "usable" || seen.binary?.kind !== "usable") return;
+    fc.pre(phase.kind === "serving" && seen.bootstrap?.kind === "usable" && seen.binary?.kind === "usable");
     const wanted = { bootstrapDigest: seen.bootstrap.digest, binaryDigest: seen.binary.digest };
     const { plan } = phase.epoch;
     const runs = plan.bootstrapDigest === wanted.bootstrapDigest && plan.binaryDigest === wanted.binaryDigest;
@@ -94,13 +96,13 @@ property("without a trigger, nothing is preflighted or spawned", scenarioWithout
 property(
   "a failing plan is spawned no more often than the retry limit allows",
   onlySuccessorsFail,
-  { runs: 300 },
+  { runs: 270 },
   (scenario) => {
     const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
     const world = runScenario({ ...scenario, actions }, maxSettleMs(scenario.settings));
     const forks = new Map<string, number>();
     for (const { before, facts, effects } of world.trace) {
-      if (facts.some(({ kind }) => kind === "newest_died")) return;
+      fc.pre(!facts.some(({ kind }) => kind === "newest_died"));
       for (const effect of effects) {
         if (effect.kind !== "spawn" || before.phase.kind !== "replacing") continue;
         if (before.phase.handoff.source === "recovery" || before.phase.from.plan.key === effect.plan.key) continue;
@@ -118,7 +120,7 @@ property(
 property(
   "with on_lost_admin: handoff, an epoch that lost its admin is replaced",
   onlySuccessorsFail,
-  { runs: 300 },
+  { runs: 270 },
   (scenario) => {
     // Exclude slow plans, which only sometimes become LIVE in time and may therefore fail on every retry.
     const actions = scenario.actions.filter(({ action }) =>
@@ -127,6 +129,7 @@ property(
     const world = runScenario({ ...scenario, actions, settings: { ...scenario.settings, onLostAdmin: "handoff" } }, 0);
     clearFaults(world);
     world.runFor(maxSettleMs(scenario.settings));
-    if (world.state.phase.kind === "serving") assert.equal(world.state.phase.health.kind, "answering");
+    fc.pre(world.state.phase.kind === "serving");
+    assert.equal(world.state.phase.health.kind, "answering");
   },
 );

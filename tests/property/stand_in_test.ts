@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { property } from "./check.ts";
 import type { Envoy } from "./world/envoys.ts";
 import { EXIT_TIME_TOLERANCE_MS } from "../../lib/core/model/timing.ts";
@@ -51,7 +52,7 @@ property(
     const actions = s.actions.filter(({ action }) => action.kind !== "stand_in");
     const kills = actions.filter(({ action }) => action.kind === "kill_stand_in").length;
     const world = runScenario({ ...s, actions }, REST_MS);
-    if (kills >= 5) return;
+    fc.pre(kills < 5);
     assert.deepEqual(orphans(world), []);
   },
 );
@@ -76,5 +77,6 @@ property("the end: no stand-in lives on", anyScenario, { runs: 400 }, (scenario)
   const world = runScenario(scenario, 0);
   world.stop();
   world.runFor(maxStopMs(scenario.settings));
-  if (world.hasEnded) assert.equal(world.standIns.count, 0);
+  fc.pre(world.hasEnded);
+  assert.equal(world.standIns.count, 0);
 });

@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import fc from "fast-check";
 import { ADMIN_TIMEOUT_MS, maxHandoffMs, maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { runScenario, type Scenario, verdictScenario } from "./world/scenario.ts";
@@ -29,10 +30,10 @@ property("verdicts: whatever happens, no rule of Envoy's is broken", verdictScen
 property(
   "verdicts: an epoch with a bad one goes, where something else is known",
   verdictScenario,
-  { runs: 150 },
+  { runs: 80 },
   (scenario) => {
     const { phase, verdict } = rested(scenario).state;
-    if (phase.kind !== "serving" || phase.health.kind !== "answering" || verdict?.step.kind !== "over") return;
+    fc.pre(phase.kind === "serving" && phase.health.kind === "answering" && verdict?.step.kind === "over");
     const isBad = verdict.step.verdict.outcome === "bad" && verdict.plan.key === phase.epoch.plan.key;
     if (isBad) assert.equal(verdict.back, undefined, verdict.step.verdict.why);
   },

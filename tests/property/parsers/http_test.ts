@@ -79,9 +79,9 @@ property(
   },
 );
 
-property("normalising a request target is idempotent", anyText, { runs: 3_000 }, (text) => {
+property("normalising a request target is idempotent", anyText, { runs: 2_600 }, (text) => {
   const once = normalizeTarget(`/${text}`);
-  if (once === undefined) return;
+  fc.pre(once !== undefined);
   assert.equal(normalizeTarget(once), once);
   const [path] = once.split("?");
   assert.ok(!/\/\.{1,2}(\/|$)/.test(path!) && !/%(2e|41|61|7e)/i.test(path!), once);

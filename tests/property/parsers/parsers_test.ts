@@ -195,15 +195,26 @@ const owner = {
   envoyVersion: "1.40.0",
 } as const;
 
+const oddValue = fc.constantFrom<unknown>(-1, 0, 1, 1.5, 65_535, 65_536, 1e25, "", "1", null, true, [], {}, undefined);
+/** An owner record with one field replaced or removed. Unlike corrupt text, it is valid JSON and reaches the validation. */
+const ownerWithOddField = fc.tuple(fc.constantFrom(...Object.keys(owner), "port"), oddValue).map(([name, value]) =>
+  JSON.stringify(name === "port" ? { ...owner, admin: { ...owner.admin, port: value } } : { ...owner, [name]: value })
+);
+
 property(
   "a corrupt owner record yields valid numbers or undefined",
-  corrupt(fc.constant(JSON.stringify(owner))),
+  fc.oneof({ weight: 1, arbitrary: corrupt(fc.constant(JSON.stringify(owner))) }, {
+    weight: 4,
+    arbitrary: ownerWithOddField,
+  }),
   {
-    runs: 500,
+    runs: 400,
   },
   (text) => {
     assert.deepEqual(parseOwnerFile(JSON.stringify(owner)), owner);
     const read = parseOrUndefined(() => parseOwnerFile(text));
+    fc.pre(isJson(text));
+    // Rejecting the record is a correct outcome.
     if (read === undefined) return;
     assert.ok(
       Number.isInteger(read.epoch) && read.epoch >= 0 && Number.isInteger(read.concurrency) && read.concurrency > 0,
@@ -226,10 +237,12 @@ property(
   "a corrupt trial record never yields anything but valid digests",
   fc.oneof(trialText, corrupt(trialText)),
   {
-    runs: 1_000,
+    runs: 600,
   },
   (text) => {
     const read = parseOrUndefined(() => parseTrial(text));
+    fc.pre(isJson(text));
+    // Rejecting the record is a correct outcome.
     if (read === undefined) return;
     const named = [read.digest, ...[read.before, read.proven].flatMap((links) => [links?.current, links?.previous])];
     for (const one of named) if (one !== undefined) assert.match(one, /^[0-9a-f]{64}$/);
@@ -254,6 +267,10 @@ property(
     assert.equal(typeof isNoExec("/run/epochd/state", text), "boolean");
   },
 );
+
+function isJson(text: string): boolean {
+  return parseOrUndefined(() => JSON.parse(text)) !== undefined;
+}
 
 /** Returns undefined if `parse` throws on invalid JSON, which the production callers treat like a missing file. */
 function parseOrUndefined<T>(parse: () => T): T | undefined {
