@@ -92,7 +92,7 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
     dir.write("epoch", text);
     dir.write("owner.json", text);
     const definedFields = JSON.parse(JSON.stringify(await state.look({ probeLock: false })));
-    assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, mine: false, slots: [] });
+    assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [] });
   }
   for (const text of ["{}", "[]", "null", '{"epoch": "4"}', '{"epoch": 4, "ready": true, "admin": {"kind": "tcp"}}']) {
     dir.write("owner.json", text);

@@ -91,7 +91,7 @@ Deno.test("push and rollback --binary exit with 2 on invalid arguments without c
     [["push", "/bin/true", "--sha256", "abc"], /--sha256 abc: expected 64/],
     [["push", "/bin/true", "--signature", fixture.directory.at("nowhere")], /read the signature/],
     [["push", fixture.directory.at("big")], /expected a minisign signature file/],
-    [["rollback", "--to", "abcd"], /--to: expected --binary/],
+    [["rollback", "--to", "abcd"], /--to: requires --binary/],
     [["rollback", "--binary", "abcd"], /expected --to abcd/],
     [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 digits/],
     [["rollback", "--binary", "--list"], /--list/],
@@ -322,7 +322,7 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   await assertPushRefused(epochd, [incompatible], /hot.restart.version.differs/);
   const { code, stdout, stderr } = await epochd.command("push", incompatible, "--drained", "--wait");
   assert.equal(code, 0, stderr);
-  assert.match(stdout, /^a drained restart of envoy ends \d+ connections?/);
+  assert.match(stdout, /^a drained restart of envoy closes \d+ connections?/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version], [0, "1.40.0"]);
   assert.notEqual(readStoreLink(fixture, "current"), undefined);
